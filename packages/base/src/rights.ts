@@ -1,7 +1,7 @@
 /** Rights, and the rules that grant or deny them: Kafka's ACLs, and roles. */
 
 /** In the order of Kafka's numbers, from 2. Rules for the last two are kept, but no operation needs them. */
-export const RESOURCE_TYPES = [
+export const KAFKA_RESOURCE_TYPES = [
   'topic',
   'group',
   'cluster',
@@ -9,6 +9,12 @@ export const RESOURCE_TYPES = [
   'delegationToken',
   'user',
 ] as const;
+
+/** The names of `mqttTopic` are filters: see `mqtt-rules.ts`. */
+export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopic'] = [
+  ...KAFKA_RESOURCE_TYPES,
+  'mqttTopic',
+];
 
 /** In the order of Kafka's numbers, from 2. Rules for the last three are kept, but no operation needs them. */
 export const ACTIONS = [

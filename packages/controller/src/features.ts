@@ -34,6 +34,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 8: replicas move; settings of brokers in the metadata; voters change on request.
  * - 9: users, rights, quotas and the audit log.
  * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
+ * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -81,9 +82,12 @@ export const JOURNAL_LEVEL = 10;
 /** From this level on, brokers coordinate idempotency keys, and know the calls behind the HTTP API. */
 export const HTTP_LEVEL = 10;
 
+/** From this level on, brokers coordinate MQTT sessions, and rules may name MQTT filters. */
+export const MQTT_LEVEL = 11;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 10 }],
+  [METADATA_VERSION, { min: 0, max: 11 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

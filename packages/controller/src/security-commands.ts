@@ -2,21 +2,30 @@
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { AlterSecurity, Decision, Nothing } from './commands.ts';
-import { METADATA_VERSION, SECURITY_LEVEL, levelOf } from './features.ts';
+import { METADATA_VERSION, MQTT_LEVEL, SECURITY_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
+import type { SecurityRecord } from './parts/security.ts';
 import { flawOfRecord } from './records.ts';
 import { replay } from './replay.ts';
 
 /** Passwords, rules, members of roles and quotas together. Every node keeps them in memory. */
 const ENTRIES_MAX = 200_000;
 
-/** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights. */
-export function checkSecurityLevel({ features }: ClusterImage): void {
+/** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights, or could not read these records. */
+export function checkSecurityLevel(
+  { features }: ClusterImage,
+  records: readonly SecurityRecord[] = [],
+): void {
   const level = levelOf(features, METADATA_VERSION);
-  if (level >= SECURITY_LEVEL) return;
+  const [what, needed] = records.some(
+    (one) => one.kind === 'accessRule' && one.type === 'mqttTopic',
+  )
+    ? ['rules for MQTT', MQTT_LEVEL]
+    : ['users, rights and quotas', SECURITY_LEVEL];
+  if (level >= needed) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `users, rights and quotas need ${METADATA_VERSION} ${SECURITY_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
+    `${what} need ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`,
   );
 }
 
@@ -24,7 +33,7 @@ export function decideAlterSecurity(
   image: ClusterImage,
   { id, records }: AlterSecurity,
 ): Decision<Nothing> {
-  checkSecurityLevel(image);
+  checkSecurityLevel(image, records);
   const mark = { kind: 'appliedChange', id } as const;
   const flaw = flawOfRecord(mark);
   if (flaw !== undefined) throw new ApiError('INVALID_REQUEST', flaw);

@@ -1,5 +1,6 @@
 /** `relevo acl`: who may do what. */
 import { Command } from 'commander';
+import { CLIENT_ID_PLACEHOLDER } from '@relevo/base/mqtt-rules';
 import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
 import type { Acl, Suggestions } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
@@ -241,6 +242,10 @@ async function suggest(
         `${prefix}* also covers the transactions of other services; for a narrower rule, set ${option}`,
       );
   }
+  if (commands.some((command) => command.includes(CLIENT_ID_PLACEHOLDER)))
+    out.note(
+      'a device chooses its own client id; to keep devices apart, give each a user and write {user}',
+    );
   if (unknownEvents > 0)
     out.note(
       `rights may be missing: the audit log has no details of ${plural(unknownEvents, 'event')}`,

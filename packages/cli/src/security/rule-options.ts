@@ -36,6 +36,12 @@ export const withRuleOptions = (command: Command): Command =>
     )
     .option('--manage <topics>', 'create, configure and delete these topics', topics)
     .option('--manage-group <name>', 'configure and delete this group or queue', repeated)
+    .option(
+      '--mqtt-publish <filter>',
+      "publish to these MQTT names, such as 'devices/{user}/#'",
+      repeated,
+    )
+    .option('--mqtt-subscribe <filter>', 'receive these MQTT names', repeated)
     .option('--monitor', 'see the cluster, its metrics, all topics and groups, but no records')
     .option('--operate', 'change the cluster, and also users and rights')
     .option(
@@ -54,7 +60,7 @@ export const withRuleOptions = (command: Command): Command =>
     })
     .addHelpText(
       'after',
-      "\nTasks may be repeated. In their names, '*' is all, and 'shop.*' all that begin with \"shop.\".",
+      "\nTasks may be repeated. In their names, '*' is all, and 'shop.*' all that begin with \"shop.\".\nA level of an MQTT filter may be {user} or {clientId}.",
     );
 
 const rights =
@@ -86,6 +92,8 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
     transact = [],
     manage = [],
     manageGroup = [],
+    mqttPublish = [],
+    mqttSubscribe = [],
   } = options;
   const { monitor = false, operate = false, right = [], rightPrefix = [], host } = options;
   const lists = {
@@ -95,6 +103,8 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
     transact,
     manage,
     manageGroup,
+    mqttPublish,
+    mqttSubscribe,
     rights: [...right, ...rightPrefix],
   };
   if (!monitor && !operate && Object.values(lists).every(({ length }) => length === 0))
@@ -127,6 +137,8 @@ const TASKS: Readonly<Record<string, string>> = {
   'read:topic': 'consume',
   'read:group': 'group',
   'write:transactionalId': 'transact',
+  'write:mqttTopic': 'mqtt-publish',
+  'read:mqttTopic': 'mqtt-subscribe',
 };
 
 /** A command for exactly these rights, in the cluster of the running command. */

@@ -1,5 +1,11 @@
 /** The smallest rules for what clients have used while `acl.mode` was `learn`. */
 import type { AuditEvent } from '@relevo/base/audit-event';
+import {
+  CLIENT_ID_PLACEHOLDER,
+  filterFor,
+  flawOfMqttRule,
+  isPlaceholder,
+} from '@relevo/base/mqtt-rules';
 import { printable } from '@relevo/base/printable';
 import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -7,14 +13,17 @@ import { lastingPartOf } from '../processor/processor-id.ts';
 import type { RightPattern } from './tasks.ts';
 
 export interface Suggestions {
-  /** Each is an argument for `allow`. Only the transactional ids that the SDK generates become prefixes: they change at each start. */
+  /**
+   * Each is an argument for `allow`. Only the transactional ids that the SDK generates become prefixes: they change at each start.
+   * A level of an MQTT name that is the client id, and not the user, becomes `{clientId}`.
+   */
   readonly grants: readonly { readonly user: string; readonly rights: readonly RightPattern[] }[];
   /** Rights that were used, but are not suggested. */
   readonly skipped: readonly (Right & {
     readonly user: string;
     /**
      * `anonymous`: the client has not logged in. `denied`: a rule forbids it. `name`: that of the user or resource is `*`,
-     * empty, too long or has control characters.
+     * empty, too long or has control characters, or an MQTT rule would not take it literally.
      */
     readonly reason: 'anonymous' | 'denied' | 'name';
   })[];
@@ -63,9 +72,10 @@ export async function suggestFrom(
   for await (const { kind, user = onlyUser, host = '', clientId = '', right, count } of events) {
     if ((kind !== 'wouldDeny' && kind !== 'dropped') || user !== (onlyUser ?? user)) continue;
     if (user === undefined || right === undefined) unknownEvents += count;
-    else if (!isExact(user) || !isExact(right.name)) skip(user, right, 'name');
+    else if (!isExact(user) || !isExact(right.name) || !fitsMqttRule(right))
+      skip(user, right, 'name');
     else {
-      const pattern = patternOf(right, clientId);
+      const pattern = patternOf(right, user, clientId);
       within(within(used, user), host).set(resourceOf(pattern) + pattern.action, pattern);
     }
   }
@@ -97,7 +107,19 @@ export async function suggestFrom(
 const isExact = (name: string): boolean =>
   name !== '' && name !== '*' && name.length < NAME_LENGTH_CUT && printable(name) === name;
 
-function patternOf(right: Right, clientId: string): RightPattern {
+const fitsMqttRule = (right: Right): boolean =>
+  right.type !== 'mqttTopic' ||
+  (flawOfMqttRule({ ...right, prefixed: false }) === undefined &&
+    !right.name.split('/').some(isPlaceholder));
+
+function patternOf(right: Right, user: string, clientId: string): RightPattern {
+  if (right.type === 'mqttTopic' && clientId !== user) {
+    const name = right.name.replaceAll(/[^/]+/g, (level) =>
+      level === clientId ? CLIENT_ID_PLACEHOLDER : level,
+    );
+    if (filterFor({ name, deny: false }, user, clientId) === right.name)
+      return { ...right, name, prefixed: false };
+  }
   if (right.type !== 'transactionalId') return { ...right, prefixed: false };
   const ofProducer = `${clientId}-`;
   const isRandom =

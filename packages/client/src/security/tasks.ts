@@ -1,4 +1,5 @@
 /** What a service does, and the rights that this needs. */
+import { flawOfMqttRule } from '@relevo/base/mqtt-rules';
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { RelevoError } from '../errors.ts';
@@ -27,6 +28,10 @@ export interface Tasks {
   readonly manage?: Names;
   /** Configures and deletes these groups or queues. Resetting their offsets needs `group` and `consume` instead. Changing offsets also needs `consume`. */
   readonly manageGroup?: Names;
+  /** Publishes over MQTT to the names that match these filters. A level may be `{user}` or `{clientId}`. */
+  readonly mqttPublish?: Names;
+  /** Receives over MQTT what matches these filters. A shared subscription also needs `group`. */
+  readonly mqttSubscribe?: Names;
   /** Sees the cluster, its metrics, and all topics, groups and transactions, but no records. */
   readonly monitor?: boolean;
   /** Changes the cluster: its settings, brokers and replicas, and also users and rights. */
@@ -48,6 +53,8 @@ const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[
   transact: [['transactionalId', 'write']],
   manage: [['topic', 'create', 'delete', 'alter', 'alterConfigs']],
   manageGroup: [['group', 'delete', 'alterConfigs']],
+  mqttPublish: [['mqttTopic', 'write']],
+  mqttSubscribe: [['mqttTopic', 'read']],
   monitor: [
     ['cluster', 'describe', 'describeConfigs'],
     ['topic', 'describe', 'describeConfigs'],
@@ -78,6 +85,10 @@ export function rightsFor(tasks: Tasks): NeededRight[] {
     ),
   );
   const rights = [...ofTasks, ...list('rights', tasks.rights ?? []).map(single)];
+  for (const right of rights) {
+    const flaw = right.type === 'mqttTopic' ? flawOfMqttRule(right) : undefined;
+    if (flaw !== undefined) throw new RelevoError('INVALID_ARGUMENT', flaw);
+  }
   if (rights.length > 0) return rights;
   throw new RelevoError('INVALID_ARGUMENT', `name at least one task: ${TASKS.join(', ')}`);
 }

@@ -6,7 +6,9 @@ import type { Route } from '../route.ts';
 const right = {
   action: z.enum(ACTIONS),
   type: z.enum(RESOURCE_TYPES),
-  name: name.describe('The cluster is called kafka-cluster. A queue is a group.'),
+  name: name.describe(
+    'The cluster is called kafka-cluster. A queue is a group. For mqttTopic: an MQTT filter, whose levels may be {user} or {clientId}.',
+  ),
 };
 const rule = {
   principal: name.describe('User:NAME, Role:NAME, or User:* for everybody.'),

@@ -28,6 +28,15 @@ export interface Authorizer {
   allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
   /** Whether there is a name for which it allows the action. Default: it does for the empty one. */
   allowsSome?(caller: Caller, action: Action, type: ResourceType): boolean;
+  /** Default: it does if it allows the action on their topic. */
+  allowsMqtt?(caller: Caller, action: Action, messages: MqttMessages): boolean;
+}
+
+/** All, or at least some, of the messages in a topic whose MQTT names match a filter. A name is a filter too. */
+export interface MqttMessages {
+  readonly filter: string;
+  readonly topic: string;
+  readonly extent: 'all' | 'some';
 }
 
 export interface AccessDeps {
@@ -112,18 +121,39 @@ export class Access {
     if (this.isOpen(caller)) return undefined;
     const action = actionOf(operation, type);
     if (!this.#holds(caller, action, type, name)) {
-      const isDenied = this.mode === 'enforce';
-      const right = { action, type, name: type === 'cluster' ? CLUSTER_NAME : name };
-      this.#deps?.audit.record(isDenied ? 'denied' : 'wouldDeny', caller, { operation, right });
-      if (isDenied) {
-        this.#deps?.denials.add(1);
-        return refusalOf(operation, type, name);
-      }
+      const refusal = this.lacks(caller, operation, type, name);
+      if (refusal !== undefined) return refusal;
     }
     const reads = action === 'read' ? this.#watched.get(caller.principal)?.reads : undefined;
     if (reads !== undefined && reads.size < READS_MAX)
       reads.set(type + name, [caller, operation, type, name]);
     return undefined;
+  }
+
+  /** What the rules say, also in the mode `learn`. */
+  holdsMqtt(caller: Caller, operation: 'publish' | 'subscribe', messages: MqttMessages): boolean {
+    if (this.isOpen(caller)) return true;
+    const action = actionOf(operation, 'mqttTopic');
+    return (
+      this.#authorizer?.allowsMqtt?.(caller, action, messages) ??
+      this.#holds(caller, action, 'topic', messages.topic)
+    );
+  }
+
+  /** Audits a missing right. Returns its refusal, unless the mode is `learn`. */
+  lacks(
+    caller: Caller,
+    operation: Operation,
+    type: ResourceType,
+    name: string,
+  ): ApiError | undefined {
+    const isDenied = this.mode === 'enforce';
+    const action = actionOf(operation, type);
+    const right = { action, type, name: type === 'cluster' ? CLUSTER_NAME : name };
+    this.#deps?.audit.record(isDenied ? 'denied' : 'wouldDeny', caller, { operation, right });
+    if (!isDenied) return undefined;
+    this.#deps?.denials.add(1);
+    return refusalOf(operation, type, name);
   }
 
   /** For requests that fail as a whole. Throws the refusal. */
@@ -199,6 +229,7 @@ const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
   transactionalId: 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED',
   group: 'GROUP_AUTHORIZATION_FAILED',
   topic: 'TOPIC_AUTHORIZATION_FAILED',
+  mqttTopic: 'TOPIC_AUTHORIZATION_FAILED',
 };
 
 function actionOf(operation: Operation, type: ResourceType): Action {

@@ -70,4 +70,9 @@ export const OPERATIONS = {
   // Queues
   takeJobs: { group: 'read', topic: 'read' },
   peekJobs: { group: 'describe', topic: 'read' },
+
+  // MQTT. Either right allows a message, and a denial of either forbids it.
+  publish: { mqttTopic: 'write', topic: 'write' },
+  subscribe: { mqttTopic: 'read', topic: 'read' },
+  describeMqttClients: { cluster: 'describe' },
 } as const;

@@ -54,6 +54,8 @@ const effectOf = ({ deny }: Acl): string => (deny ? 'deny' : 'allow');
 
 function resourceOf({ type, name, prefixed }: Acl): string {
   if (type === 'cluster') return 'the cluster';
+  if (type === 'mqttTopic')
+    return name === '*' ? 'every MQTT name' : `the MQTT names that match "${name}"`;
   if (prefixed) return `every ${type} that begins with "${name}"`;
   return name === '*' ? `every ${type}` : `the ${type} "${name}"`;
 }
@@ -94,7 +96,15 @@ function AddRule(): VNode {
         />
         <Select label="On" name="type" value={type} onChange={setType} options={RESOURCE_TYPES} />
       </div>
-      {type !== 'cluster' && (
+      {type === 'mqttTopic' && (
+        <Field
+          label="Filter"
+          name="name"
+          hint="Such as devices/{user}/# or devices/{clientId}/+. To publish is write, and to subscribe is read."
+          required
+        />
+      )}
+      {type !== 'cluster' && type !== 'mqttTopic' && (
         <>
           <Field label="Name" name="name" hint="* stands for all. A queue is a group." required />
           <Check label="Also all that begin with it" name="prefixed" />

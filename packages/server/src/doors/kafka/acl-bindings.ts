@@ -1,6 +1,6 @@
 /** ACLs and their filters in Kafka's numbers. In each field, 1 stands for any value. */
 import { ApiError } from '@relevo/base/errors';
-import { ACTIONS, RESOURCE_TYPES, coversName } from '@relevo/base/rights';
+import { ACTIONS, KAFKA_RESOURCE_TYPES, RESOURCE_TYPES, coversName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import type { AclCreation } from '@relevo/kafka/gen/create-acls-request';
 import type { DeleteAclsFilter } from '@relevo/kafka/gen/delete-acls-request';
@@ -43,7 +43,7 @@ export function aclOf({
   operation,
   permissionType,
 }: AclCreation): Acl {
-  const [type, action] = [RESOURCE_TYPES[resourceType - FIRST], ACTIONS[operation - FIRST]];
+  const [type, action] = [KAFKA_RESOURCE_TYPES[resourceType - FIRST], ACTIONS[operation - FIRST]];
   const [prefixed, deny] = [
     resourcePatternType === PATTERN.prefixed,
     permissionType === PERMISSION.deny,
@@ -62,7 +62,7 @@ export function aclOf({
 export function checkFilter(filter: DeleteAclsFilter): void {
   const isKnown = (number: number, last: number): boolean => number >= ANY && number <= last;
   if (
-    isKnown(filter.resourceTypeFilter, ANY + RESOURCE_TYPES.length) &&
+    isKnown(filter.resourceTypeFilter, ANY + KAFKA_RESOURCE_TYPES.length) &&
     isKnown(filter.patternTypeFilter, PATTERN.prefixed) &&
     isKnown(filter.operation, ANY + ACTIONS.length) &&
     isKnown(filter.permissionType, PERMISSION.allow)
@@ -74,9 +74,11 @@ export function checkFilter(filter: DeleteAclsFilter): void {
   );
 }
 
+/** Kafka has no number for MQTT rules, so its tools neither see nor delete them. */
 export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
   const { resourceNameFilter: name, patternTypeFilter: pattern } = filter;
   if (
+    acl.type === 'mqttTopic' ||
     (filter.principalFilter ?? acl.principal) !== acl.principal ||
     (filter.hostFilter ?? acl.host) !== acl.host
   )

@@ -1,15 +1,18 @@
 /**
  * Decides by the rules in the metadata, like Kafka's StandardAuthorizer: super users may do everything, a rule
- * that denies wins, and otherwise a rule must allow. Two things are added. A caller also has the rules of
- * its roles, and the audit log is only opened by a rule that names it.
+ * that denies wins, and otherwise a rule must allow. Three things are added. A caller also has the rules of
+ * its roles. The audit log and the state of MQTT are only opened by a rule that names them. And an MQTT
+ * message has the rules of its name together with those of its topic.
  */
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import { covers, isMqttName, overlap } from '@relevo/base/mqtt-names';
+import { CLIENT_ID_PLACEHOLDER, filterFor, isPlaceholder } from '@relevo/base/mqtt-rules';
 import { CLUSTER_NAME, coversAction, coversName } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import type { SecurityState } from '@relevo/controller/parts/security';
 import { namesIn } from '../../config/security-config.ts';
 import type { SecurityConfig } from '../../config/security-config.ts';
-import type { Authorizer } from '../access.ts';
+import type { Authorizer, MqttMessages } from '../access.ts';
 import { canonicalHost, userOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 
@@ -20,15 +23,23 @@ export interface Verdict {
 }
 
 type Subject = Pick<Caller, 'principal' | 'host'>;
+type MqttSubject = Subject & Pick<Caller, 'clientId'>;
 type Rules = Pick<SecurityState, 'acls' | 'roleMembers'>;
 
 export class AclAuthorizer implements Authorizer {
   readonly #superUsers: ReadonlySet<string>;
   readonly #allowsUnnamed: boolean;
   readonly #image: () => Rules;
+  readonly #topicsOf: (filter: string) => readonly string[];
   #built: RuleIndex | undefined;
 
-  constructor(config: SecurityConfig, image: () => Rules) {
+  /** `topicsOf`: the topics that the names of an MQTT filter map to. */
+  constructor(
+    config: SecurityConfig,
+    image: () => Rules,
+    topicsOf: (filter: string) => readonly string[] = () => ['mqtt'],
+  ) {
+    this.#topicsOf = topicsOf;
     this.#superUsers = new Set(namesIn(config['super.users']));
     this.#allowsUnnamed = config['allow.everyone.if.no.acl.found'];
     this.#image = image;
@@ -41,7 +52,8 @@ export class AclAuthorizer implements Authorizer {
   verdict(caller: Subject, { action, type, name }: Right): Verdict {
     const principals = this.#principalsOf(caller);
     if (principals === 'super') return { allowed: true, rule: undefined };
-    const isAudit = type === 'topic' && name === AUDIT_TOPIC;
+    if (type === 'mqttTopic') return this.#verdictOnFilter(caller, action, name);
+    const isGuarded = type === 'topic' && needsOwnRule(action, name);
     const patterns = this.#index.matching(type, type === 'cluster' ? CLUSTER_NAME : name);
     let allowing: Acl | undefined;
     for (const byPrincipal of patterns) {
@@ -49,11 +61,11 @@ export class AclAuthorizer implements Authorizer {
         for (const rule of byPrincipal.get(principal) ?? []) {
           if (!applies(rule, action, caller)) continue;
           if (rule.deny) return { allowed: false, rule };
-          if (!isAudit || rule.name === name) allowing ??= rule;
+          if (!isGuarded || rule.name === name) allowing ??= rule;
         }
       }
     }
-    const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isAudit;
+    const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
     return { allowed: allowing !== undefined || isOpen, rule: allowing };
   }
 
@@ -70,6 +82,52 @@ export class AclAuthorizer implements Authorizer {
       ({ deny, name, prefixed }) =>
         !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
     );
+  }
+
+  allowsMqtt(caller: MqttSubject, action: Action, messages: MqttMessages): boolean {
+    return this.#verdictOnMessages(caller, action, messages).allowed;
+  }
+
+  /** For questions of operators, which may have placeholders and know no client id. */
+  #verdictOnFilter(caller: Subject, action: Action, name: string): Verdict {
+    const clientId = CLIENT_ID_PLACEHOLDER;
+    const filter = filterFor(
+      { name: name === '*' ? '#' : name, deny: false },
+      userOf(caller.principal),
+      clientId,
+    );
+    if (filter === undefined) return NO_RULE;
+    const verdicts = this.#topicsOf(filter).map((topic) =>
+      this.#verdictOnMessages({ ...caller, clientId }, action, { filter, topic, extent: 'all' }),
+    );
+    return verdicts.find(({ allowed }) => !allowed) ?? verdicts[0] ?? NO_RULE;
+  }
+
+  #verdictOnMessages(
+    caller: MqttSubject,
+    action: Action,
+    { filter, topic, extent }: MqttMessages,
+  ): Verdict {
+    const principals = this.#principalsOf(caller);
+    const ofTopic = this.verdict(caller, { action, type: 'topic', name: topic });
+    if (principals === 'super' || ofTopic.rule?.deny === true) return ofTopic;
+    const [grants, forbids] = extent === 'all' ? [namesAll, namesSome] : [namesSome, namesAll];
+    const denied: string[] = [];
+    const allowing: (readonly [string, Acl])[] = [];
+    for (const rule of this.#index.mqttRules(principals, filter)) {
+      const named = filterFor(rule, userOf(caller.principal), caller.clientId);
+      if (named === undefined || !applies(rule, action, caller)) continue;
+      if (rule.deny && forbids(named, filter)) return { allowed: false, rule };
+      if (rule.deny) denied.push(named);
+      else if (grants(named, filter)) allowing.push([named, rule]);
+    }
+    if (ofTopic.rule !== undefined || needsOwnRule(action, topic)) return ofTopic;
+    const [, rule] =
+      allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
+      [];
+    if (rule !== undefined) return { allowed: true, rule };
+    // A topic without rules may be open to everybody, but not its names that have some.
+    return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
   }
 
   #principalsOf({ principal }: Subject): readonly string[] | 'super' {
@@ -92,12 +150,21 @@ export class AclAuthorizer implements Authorizer {
   }
 }
 
+const NO_RULE: Verdict = { allowed: false, rule: undefined };
+
+/** Wills and retained messages of all topics are in MQTT's internal topics. */
+const needsOwnRule = (action: Action, topic: string): boolean =>
+  topic === AUDIT_TOPIC || (action === 'read' && topic.startsWith('__relevo_mqtt_'));
+
+const namesAll = (rule: string, filter: string): boolean => rule === '*' || covers(rule, filter);
+const namesSome = (rule: string, filter: string): boolean => rule === '*' || overlap(rule, filter);
+
 const applies = (rule: Acl, action: Action, { host }: Subject): boolean =>
   coversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
 
 type ByPrincipal = Map<string, Acl[]>;
 
-/** The time of a look-up does not grow with the number of rules. */
+/** The time of a look-up does not grow with the number of rules, except for MQTT rules with wildcards or placeholders. */
 class RuleIndex {
   readonly source: Rules;
   readonly byPrincipal: ByPrincipal = new Map();
@@ -105,6 +172,9 @@ class RuleIndex {
   readonly roles = new Map<string, string[]>();
   readonly #patterns = new Map<string, ByPrincipal>();
   readonly #prefixLengths = new Set<number>();
+  readonly #mqttWildcards: ByPrincipal = new Map();
+  /** The names of those rules, with `+` for placeholders. */
+  readonly #mqttFilters = new Set<string>();
 
   constructor(source: Rules) {
     this.source = source;
@@ -117,7 +187,32 @@ class RuleIndex {
       append(ofPattern, rule.principal, rule);
       append(this.byPrincipal, rule.principal, rule);
       if (rule.prefixed) this.#prefixLengths.add(rule.name.length);
+      if (rule.type === 'mqttTopic' && /[+#{*]/.test(rule.name)) {
+        append(this.#mqttWildcards, rule.principal, rule);
+        this.#mqttFilters.add(
+          rule.name.replaceAll(/[^/]+/g, (level) => (isPlaceholder(level) ? '+' : level)),
+        );
+      }
     }
+  }
+
+  /** At least those MQTT rules of the principals that match a name of the filter. */
+  mqttRules(principals: readonly string[], filter: string): Acl[] {
+    const sources = isMqttName(filter)
+      ? [this.#mqttWildcards, this.#patterns.get(patternKey('mqttTopic', filter, false))]
+      : [this.byPrincipal];
+    const rules: Acl[] = [];
+    for (const source of sources)
+      for (const principal of principals)
+        for (const rule of source?.get(principal) ?? [])
+          if (rule.type === 'mqttTopic') rules.push(rule);
+    return rules;
+  }
+
+  /** Whether a rule of anybody is for this very filter, or `names` it with a wildcard. */
+  hasMqttRule(filter: string, names: typeof namesAll): boolean {
+    for (const rule of this.#mqttFilters) if (names(rule, filter)) return true;
+    return this.#patterns.has(patternKey('mqttTopic', filter, false));
   }
 
   /** The rules of each pattern that matches the resource. */

@@ -79,6 +79,7 @@ export class SecurityAdmin {
     await standing.untilCurrent();
     checkSecurityLevel(image());
     const records = decide(image());
+    checkSecurityLevel(image(), records);
     checkCount('changes', records.length, CHANGES_MAX);
     // An earlier attempt may have left nothing to do, but not have reached all brokers yet.
     if (records.length === 0 && changeId === '') return;

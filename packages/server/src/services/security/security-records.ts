@@ -1,6 +1,7 @@
 /** Checks what a client wants to change, and makes the metadata record for it. All of these throw an ApiError. */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { flawOfMqttRule } from '@relevo/base/mqtt-rules';
 import { ANONYMOUS_NAME, CLUSTER_NAME } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
@@ -89,7 +90,11 @@ export function aclRecord(acl: PlainFields<Acl>, removed: boolean): SecurityReco
   if (acl.type === 'cluster' && acl.name !== CLUSTER_NAME)
     throw invalid(`the name of the cluster in a rule must be ${CLUSTER_NAME}`);
   if (!acl.principal.includes(':')) throw invalid('the principal must be User:NAME or Role:NAME');
-  return valid(parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed })));
+  const record = parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed }));
+  valid(record);
+  const flaw = record.type === 'mqttTopic' ? flawOfMqttRule(record) : undefined;
+  if (flaw !== undefined) throw invalid(flaw);
+  return record;
 }
 
 /** Kafka's protocol accepts rules that can never match a caller. Relevo's own does not. */

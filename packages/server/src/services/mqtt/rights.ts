@@ -1,0 +1,45 @@
+/**
+ * What an MQTT client may do. Each message has an MQTT name and a topic, and the rules of both count. Every delivery
+ * is checked, so a subscription is refused only if it could receive nothing, and a lost right ends no connection.
+ */
+import type { ApiError } from '@relevo/base/errors';
+import type { Access } from '../access.ts';
+import type { Caller } from '../caller.ts';
+
+export class MqttRights {
+  readonly #access: Access;
+
+  constructor(deps: { readonly access: Access }) {
+    this.#access = deps.access;
+  }
+
+  /** Undefined: it is allowed. */
+  publishRefusal(caller: Caller, name: string, topic: string): ApiError | undefined {
+    return this.#access.holdsMqtt(caller, 'publish', { filter: name, topic, extent: 'all' })
+      ? undefined
+      : this.#access.lacks(caller, 'publish', 'mqttTopic', name);
+  }
+
+  /** `filter` is without `$share/GROUP/`. `topics` are those that its names map to. */
+  subscribeRefusal(
+    caller: Caller,
+    filter: string,
+    topics: readonly string[],
+  ): ApiError | undefined {
+    const access = this.#access;
+    // Deliveries leave no trace, so this is the only chance to learn that some of them lack a right.
+    const extent = access.mode === 'learn' ? 'all' : 'some';
+    const holds = (topic: string): boolean =>
+      access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });
+    return access.isOpen(caller) || (extent === 'all' ? topics.every(holds) : topics.some(holds))
+      ? undefined
+      : access.lacks(caller, 'subscribe', 'mqttTopic', filter);
+  }
+
+  mayReceive(caller: Caller, name: string, topic: string): boolean {
+    return (
+      this.#access.mode !== 'enforce' ||
+      this.#access.holdsMqtt(caller, 'subscribe', { filter: name, topic, extent: 'all' })
+    );
+  }
+}
