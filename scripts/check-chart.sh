@@ -66,6 +66,10 @@ has_none() {
 check plain
 check five --set replicas=5 --set clusterId=orders --set antiAffinity=hard
 check outside --set external.enabled=true --set external.host=relevo.example.org
+has_none outside 'mqtt'
+check mqtt --set mqtt.enabled=true --set external.enabled=true --set external.host=relevo.example.org
+has mqtt 'listener.mqtt: outside://0.0.0.0:1883' 'containerPort: 1883' 'targetPort: mqtt' 'nodePort: 31883'
+refused 'set mqtt.enabled' --set 'settings.listener\.mqtt=x'
 check monitored --set metrics.serviceMonitor.enabled=true --set settings.log\\.retention\\.ms=1000
 has_none monitored 'PrometheusRule|grafana_dashboard'
 check observed --set metrics.serviceMonitor.enabled=true --set metrics.prometheusRule.enabled=true \
@@ -81,7 +85,7 @@ has_none five 'kind: Job'
 check fewer --set replicas=4 --set scaleDownFrom=6
 has fewer 'kind: Job'
 # As after --reuse-values from a chart without these values.
-check reused --set tls=null --set auth=null --set scaleDownFrom=4
+check reused --set mqtt=null --set tls=null --set auth=null --set scaleDownFrom=4
 has_none reused 'relevo-tls|SSL'
 tls=(--set tls.secret=orders-tls)
 logins=("${tls[@]}" --set auth.adminSecret=orders-admin)

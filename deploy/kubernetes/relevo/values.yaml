@@ -55,8 +55,14 @@ external:
   firstNodePort: 30190
   # The same for Kafka clients.
   firstKafkaNodePort: 30290
+  # With mqtt.enabled: one port for all brokers.
+  mqttNodePort: 31883
   # The name or address of the nodes for clients outside.
   host: ''
+
+mqtt:
+  # MQTT on port 1883, also over WebSocket. It has the same TLS and logins as the other protocols.
+  enabled: false
 
 persistence:
   size: 20Gi

@@ -52,6 +52,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if not (has .Values.antiAffinity (list "soft" "hard" "none")) -}}
 {{- fail "antiAffinity must be soft, hard or none" -}}
 {{- end -}}
+{{- if hasKey .Values.settings "listener.mqtt" -}}
+{{- fail "settings must not have listener.mqtt: set mqtt.enabled=true" -}}
+{{- end -}}
 {{- include "relevo.checkSecurity" . -}}
 {{- $own := list "cluster.id" "node.id" "process.roles" "log.dir" "controller.quorum.voters" "listener.http" "listener.grpc" "advertised.grpc" "listener.kafka" "advertised.kafka" "listener.any" "inter.broker.listener.name" "cluster.listener.names" "cluster.secret.file" -}}
 {{- $own = concat $own (include "relevo.securitySettings" . | fromYaml | keys) -}}
@@ -60,4 +63,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- fail (printf "settings must not have %s: the chart sets it itself" $key) -}}
 {{- end -}}
 {{- end -}}
+{{- end -}}
+
+{{/* The value may be missing after --reuse-values. */}}
+{{- define "relevo.mqttNodePort" -}}
+{{- .Values.external.mqttNodePort | default 31883 | int -}}
 {{- end -}}

@@ -15,6 +15,9 @@ data:
     {{- else }}
     listener.grpc: inside://0.0.0.0:9093
     {{- end }}
+    {{- if (.Values.mqtt).enabled }}
+    listener.mqtt: outside://0.0.0.0:1883
+    {{- end }}
     # The internal services are only on the inside listener, for brokers that know the secret.
     inter.broker.listener.name: inside
     cluster.listener.names: inside

@@ -35,6 +35,11 @@ spec:
     - name: kafka
       port: 9092
       targetPort: kafka
+    {{- if (.Values.mqtt).enabled }}
+    - name: mqtt
+      port: 1883
+      targetPort: mqtt
+    {{- end }}
 {{- if .Values.external.enabled }}
 {{- range $id := until (int .Values.replicas) }}
 ---
@@ -61,4 +66,21 @@ spec:
       targetPort: kafka-outside
       nodePort: {{ add (int $.Values.external.firstKafkaNodePort) $id }}
 {{- end }}
+{{- end }}
+{{- if and .Values.external.enabled (.Values.mqtt).enabled }}
+---
+# One node port for all brokers, because any of them serves any device.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "relevo.name" . }}-mqtt
+  labels: {{- include "relevo.labels" . | nindent 4 }}
+spec:
+  type: NodePort
+  selector: {{- include "relevo.selector" . | nindent 4 }}
+  ports:
+    - name: mqtt
+      port: 1883
+      targetPort: mqtt
+      nodePort: {{ include "relevo.mqttNodePort" . }}
 {{- end }}

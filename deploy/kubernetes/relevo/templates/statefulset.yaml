@@ -100,6 +100,10 @@ spec:
               containerPort: 9094
             - name: kafka
               containerPort: 9092
+            {{- if (.Values.mqtt).enabled }}
+            - name: mqtt
+              containerPort: 1883
+            {{- end }}
             {{- if .Values.external.enabled }}
             - name: grpc-outside
               containerPort: 19093
