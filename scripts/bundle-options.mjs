@@ -19,7 +19,12 @@ export const BUNDLE_OPTIONS = {
   // jest. So the packages outside the bundle are loaded with require(), which accepts ES modules
   // from Node.js 20.19 on.
   supported: { 'dynamic-import': false },
-  define: { 'import.meta.url': 'packUrl' },
+  define: {
+    'import.meta.url': 'packUrl',
+    // Or ws would look for its optional native packages.
+    'process.env.WS_NO_BUFFER_UTIL': 'true',
+    'process.env.WS_NO_UTF_8_VALIDATE': 'true',
+  },
   banner: { js: "const packUrl = require('node:url').pathToFileURL(__filename).href;" },
   // V8 keeps the text in memory, with two bytes per character if one comment has a character beyond
   // Latin-1. Names are kept for stack traces.

@@ -476,6 +476,17 @@ export type SocketHandler = (socket: Socket) => SocketEvents;
 /** Whether a connection that starts with these bytes uses a protocol. Undefined: more are needed. */
 export type ProtocolMatcher = (firstBytes: Uint8Array) => boolean | undefined;
 
+/** A listener's connections may also come as WebSockets. Its handler sees no difference. */
+export interface WebSocketOptions {
+  /** Clients must offer it. */
+  readonly subprotocol: string;
+  readonly messageBytesMax: number;
+  /** Why a request with these headers is forbidden; undefined: it is not. */
+  readonly refusal: (
+    headers: Readonly<Record<'origin' | 'host', string | undefined>>,
+  ) => string | undefined;
+}
+
 /** Connections of bytes, for protocols other than gRPC. */
 export interface Sockets {
   /**
@@ -483,7 +494,12 @@ export interface Sockets {
    * On a shared port (`listener.any`), `matches` selects the connections. Only Kafka's listener omits
    * it: its requests have no fixed first bytes, so it gets the remaining connections.
    */
-  listen(address: string, accept: SocketHandler, matches?: ProtocolMatcher): Promise<Listener>;
+  listen(
+    address: string,
+    accept: SocketHandler,
+    matches?: ProtocolMatcher,
+    webSocket?: WebSocketOptions,
+  ): Promise<Listener>;
   /** Rejects with an Error that names the address if nobody accepts the connection in time. */
   connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void>;
 }

@@ -29,6 +29,10 @@ export class ListenPorts {
     this.#shared = sharedAddress === undefined ? undefined : this.#port(sharedAddress);
   }
 
+  isShared(address: string): boolean {
+    return address === this.#options.sharedAddress;
+  }
+
   /** Undefined: the protocol's server listens itself. */
   at(address: string): SharedPort | undefined {
     const { sharedAddress, tls, trustedProxies = [] } = this.#options;

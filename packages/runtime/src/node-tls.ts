@@ -92,8 +92,12 @@ export class NodeTls {
 
   #server(requestCert: boolean): Server {
     // A bad certificate is refused by the protocol above, which can tell the client why.
-    // HTTP clients offer both protocols, and gRPC clients only the second.
-    const options = { requestCert, rejectUnauthorized: false, ALPNProtocols: ['http/1.1', 'h2'] };
+    // HTTP clients offer the first two protocols, and gRPC clients only the second.
+    const options = {
+      requestCert,
+      rejectUnauthorized: false,
+      ALPNProtocols: ['http/1.1', 'h2', 'mqtt'],
+    };
     const server = createServer({ ...this.#material.options, ...options }, (secure) => {
       const accepted = this.#handshakes.get(addressesOf(secure));
       secure.on('error', () => secure.destroy());

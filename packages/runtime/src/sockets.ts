@@ -8,6 +8,7 @@ import type {
   Socket,
   SocketHandler,
   Sockets,
+  WebSocketOptions,
 } from '@relevo/base/ports';
 import type { ClientBook } from './client-limits.ts';
 import { splitAddress } from './grpc-dialer.ts';
@@ -15,6 +16,10 @@ import { cannotListen } from './listen-error.ts';
 import type { ListenPorts } from './listen-ports.ts';
 import { addressText, hostOf, readProxyHeader } from './proxy-header.ts';
 import type { ToldAddresses } from './proxy-header.ts';
+import { SharedPort } from './shared-port.ts';
+import type { TakeSocket } from './shared-port.ts';
+import { asksFor, webSocketServer } from './web-sockets.ts';
+import type { Upgrade } from './web-sockets.ts';
 
 /** With more queued bytes than this, `send` returns false. */
 const QUEUED_BYTES_MAX = 64 * 1024;
@@ -39,37 +44,41 @@ export class NodeSockets implements Sockets {
     address: string,
     accept: SocketHandler,
     matches?: ProtocolMatcher,
+    webSocket?: WebSocketOptions,
   ): Promise<Listener> {
     const { host, port } = splitAddress(address);
     const open = new Set<NetSocket>();
-    const take = (socket: NetSocket, opening: Opening, origin?: Origin): void => {
-      open.add(socket);
-      const peer = addressOf(socket.remoteAddress, socket.remotePort);
-      const connection = { close: () => socket.destroy() };
-      this.#clients?.connected(peer, connection);
-      socket.once('close', () => {
-        open.delete(socket);
-        this.#clients?.disconnected(peer, connection);
-      });
-      if (this.#clients !== undefined) watchUse(socket, peer, this.#clients);
-      new Connection(socket, accept, opening, origin);
-    };
-    const shared = this.#ports?.at(address);
+    const shared = this.#ports?.at(address) ?? (webSocket && new SharedPort(address));
     if (shared !== undefined) {
-      const listener = await shared.serve(matches ?? 'Kafka', (socket, told, origin) => {
-        socket.setKeepAlive(true, KEEPALIVE_MS).resume();
-        take(socket, told ?? 'none', origin);
-      });
+      // On a port of its own, the protocol also gets the clients that are wrong here, and can say so.
+      const isAlone = webSocket !== undefined && this.#ports?.isShared(address) !== true;
+      const upgraded =
+        webSocket &&
+        shared.serve(
+          asksFor(isAlone ? undefined : webSocket.subprotocol),
+          this.#upgrading(webSocket, accept, open),
+        );
+      const direct = shared.serve(
+        isAlone ? () => true : (matches ?? 'Kafka'),
+        (socket, told, origin) => {
+          this.#count(socket.setKeepAlive(true, KEEPALIVE_MS).resume(), open);
+          new Connection(socket, accept, told ?? 'none', origin);
+        },
+      );
+      const [listener, other] = await Promise.all([direct, upgraded]);
       return {
         address: listener.address,
         close: async (graceMs) => {
-          await listener.close(graceMs);
+          await Promise.all([listener.close(graceMs), other?.close(graceMs)]);
           await untilClosed(open, graceMs);
         },
       };
     }
     const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
-    const server = createServer(options, (socket) => take(socket, 'unread'));
+    const server = createServer(options, (socket) => {
+      this.#count(socket, open);
+      new Connection(socket, accept, 'unread');
+    });
     await new Promise<void>((resolve, reject) => {
       server.once('error', (error) => reject(cannotListen(address, error)));
       server.listen({ host, port }, resolve);
@@ -81,6 +90,31 @@ export class NodeSockets implements Sockets {
       address: address.replace(/:\d+$/, `:${takenPort}`),
       close: (graceMs) => closeServer(server, open, graceMs),
     };
+  }
+
+  #upgrading(options: WebSocketOptions, accept: SocketHandler, open: Set<NetSocket>): TakeSocket {
+    let server: Promise<Upgrade> | undefined;
+    return (socket, told, origin) => {
+      this.#count(socket.setKeepAlive(true, KEEPALIVE_MS), open);
+      const peer = told?.peer ?? addressOf(socket.remoteAddress, socket.remotePort);
+      const local = told?.local ?? addressOf(socket.localAddress, socket.localPort);
+      server ??= webSocketServer(options, accept);
+      void server.then((upgrade) =>
+        upgrade(socket, { peer, local, isProxied: told !== undefined, origin }),
+      );
+    };
+  }
+
+  #count(socket: NetSocket, open: Set<NetSocket>): void {
+    open.add(socket);
+    const peer = addressOf(socket.remoteAddress, socket.remotePort);
+    const connection = { close: () => socket.destroy() };
+    this.#clients?.connected(peer, connection);
+    socket.once('close', () => {
+      open.delete(socket);
+      this.#clients?.disconnected(peer, connection);
+    });
+    if (this.#clients !== undefined) watchUse(socket, peer, this.#clients);
   }
 
   connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void> {

@@ -6,6 +6,7 @@ import type {
   SocketEvents,
   SocketHandler,
   Sockets,
+  WebSocketOptions,
 } from '@relevo/base/ports';
 import type { Life } from './life.ts';
 
@@ -26,8 +27,9 @@ export class MortalSockets implements Sockets {
     address: string,
     accept: SocketHandler,
     matches?: ProtocolMatcher,
+    webSocket?: WebSocketOptions,
   ): Promise<Listener> {
-    const opening = this.#sockets.listen(address, this.#untilDeath(accept), matches);
+    const opening = this.#sockets.listen(address, this.#untilDeath(accept), matches, webSocket);
     this.#life.atEnd(() =>
       opening.then(
         (listener) => listener.close(0),

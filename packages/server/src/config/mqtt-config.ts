@@ -4,7 +4,7 @@ import { isTopicName } from '@relevo/base/topic-name';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { namedAddresses } from './listener-addresses.ts';
-import { GIB, KIB, MIB, integer, list, milliseconds } from './setting-types.ts';
+import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
 import type { Fields } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
@@ -18,8 +18,7 @@ export const mqttFields: Fields<MqttConfig> = {
   'mqtt.topics': list(z.string(), 'must be FILTER=TOPIC, separated by commas').default([]),
   'mqtt.retained.max.bytes': integer(0, 2 * GIB).default(256 * MIB),
   'mqtt.session.expiry.max.ms': integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
-  'mqtt.packet.max.bytes': integer(KIB, 64 * MIB).default(MIB),
-  'mqtt.connect.timeout.ms': milliseconds(1000).default(10_000),
+  'mqtt.packet.max.bytes': integer(KIB, 16 * MIB).default(MIB),
 };
 
 export interface MqttConfig {
@@ -39,8 +38,6 @@ export interface MqttConfig {
   readonly 'mqtt.session.expiry.max.ms': number;
   /** The largest packet that an MQTT client may send. Default: 1 MiB. */
   readonly 'mqtt.packet.max.bytes': number;
-  /** The time that an MQTT client has to send CONNECT. Default: 10,000. */
-  readonly 'mqtt.connect.timeout.ms': number;
 }
 
 export interface MqttRule {

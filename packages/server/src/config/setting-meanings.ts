@@ -175,7 +175,6 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'mqtt.session.expiry.max.ms':
     'The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time.',
   'mqtt.packet.max.bytes': 'The largest packet that an MQTT client may send.',
-  'mqtt.connect.timeout.ms': 'The time that an MQTT client has to send CONNECT.',
   'listener.security.protocol.map':
     '`NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry.',
   'security.transition':

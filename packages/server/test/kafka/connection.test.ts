@@ -15,7 +15,7 @@ import { MESSAGE_BYTES_MAX, apiWithCallback } from '@relevo/server/doors/kafka/a
 import type { KafkaApi, Respond } from '@relevo/server/doors/kafka/api';
 import { ARRIVING_BYTES_MAX, Arrivals } from '@relevo/server/doors/kafka/arrivals';
 import { Connection } from '@relevo/server/doors/kafka/connection';
-import { SlowReaders, UNREAD_BYTES_MAX } from '@relevo/server/doors/kafka/slow-readers';
+import { HeldBytes, HELD_BYTES_MAX } from '@relevo/base/held-bytes';
 import { Access } from '@relevo/server/services/access';
 import { Produces } from '@relevo/server/services/produces';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
@@ -60,7 +60,7 @@ class HandSocket implements Socket {
 class Door {
   nowMs = 0;
   readonly arrivals = new Arrivals();
-  readonly slowReaders = new SlowReaders();
+  readonly slowReaders = new HeldBytes();
   readonly running: Respond<HeartbeatResponse>[] = [];
   readonly warnings: string[] = [];
   readonly #api: KafkaApi;
@@ -234,7 +234,7 @@ test('when clients leave too much unread, the one that is slow for the longest t
     expect(socket.isPaused).toBe(true);
   }
   const third = door.connect().connection;
-  door.slowReaders.add(third, UNREAD_BYTES_MAX - 100);
+  door.slowReaders.add(third, HELD_BYTES_MAX - 100);
   expect(slow.map(({ socket }) => socket.isOpen)).toEqual([true, true]);
   slow[1]?.connection.onDrain();
   door.slowReaders.add(third, 100);

@@ -21,7 +21,7 @@ import type { KafkaApi, KafkaCall, Respond } from '@relevo/server/doors/kafka/ap
 import { apiVersions } from '@relevo/server/doors/kafka/apis/18-api-versions';
 import { Arrivals } from '@relevo/server/doors/kafka/arrivals';
 import { Connection } from '@relevo/server/doors/kafka/connection';
-import { SlowReaders } from '@relevo/server/doors/kafka/slow-readers';
+import { HeldBytes } from '@relevo/base/held-bytes';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 export const PRODUCE = 0;
@@ -55,7 +55,7 @@ export class DoorWorld {
   readonly logged: string[] = [];
   ended = 0;
   readonly #arrivals = new Arrivals();
-  readonly #slowReaders = new SlowReaders();
+  readonly #slowReaders = new HeldBytes();
   #client: Ports | undefined;
 
   constructor(seed: string) {

@@ -8,13 +8,14 @@
  * Nothing is read from the connection while
  *
  *     one of its requests waits, or too many run          also for a quota: `ClientThrottle`
- *     or the client does not read its responses           `SlowReaders`
+ *     or the client does not read its responses           `HeldBytes`
  *     or there is no memory for its next request          `Arrivals`
  *     or producers have too many unanswered bytes here    `hold` … `release`
  *
  * What a client has sent before it closes the connection still runs, because it need not wait for a response (acks=0).
  * Only requests that wait for something to tell it, such as Fetch, are stopped.
  */
+import type { Holder, HeldBytes } from '@relevo/base/held-bytes';
 import { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -48,7 +49,6 @@ import type { ClientThrottleDeps } from './client-throttle.ts';
 import type { DoorMetrics } from './door-metrics.ts';
 import { errorNumber } from './error-numbers.ts';
 import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
-import type { SlowReader, SlowReaders } from './slow-readers.ts';
 
 /** Unanswered requests of a connection. Kafka's clients send 5 at a time by default. */
 const REQUESTS_MAX = 64;
@@ -64,7 +64,7 @@ export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly logger: Logger;
   readonly metrics: Pick<DoorMetrics, 'answered'>;
   readonly arrivals: Arrivals;
-  readonly slowReaders: SlowReaders;
+  readonly slowReaders: HeldBytes;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   readonly requestBytesMax: number;
   readonly onEnded: () => void;
@@ -92,7 +92,7 @@ interface Pending {
   stop: (() => void) | undefined;
 }
 
-export class Connection implements SocketEvents, ProducerOutlet, Arriving, SlowReader {
+export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holder {
   readonly client: KafkaClient;
   readonly openedMs: number;
   readonly #socket: Socket;

@@ -1,4 +1,5 @@
 /** The addresses at which clients of the Kafka protocol connect, and their connections. */
+import { HeldBytes } from '@relevo/base/held-bytes';
 import { parseHostPort } from '@relevo/base/host-port';
 import type {
   Clock,
@@ -25,7 +26,6 @@ import type { ClientThrottleDeps } from './client-throttle.ts';
 import { Connection } from './connection.ts';
 import { DoorMetrics } from './door-metrics.ts';
 import { ONLY_BROKER_ID } from './proxy/proxied-apis.ts';
-import { SlowReaders } from './slow-readers.ts';
 
 /** How often idle and blocked connections are looked for. */
 const REVIEW_EVERY_MS = 1_000;
@@ -59,7 +59,7 @@ export class KafkaListeners {
   readonly #listeners: Listener[] = [];
   readonly #connections = new Set<Connection>();
   readonly #arrivals = new Arrivals();
-  readonly #slowReaders = new SlowReaders();
+  readonly #slowReaders = new HeldBytes();
   readonly #metrics: DoorMetrics;
   #review: TimerHandle | undefined;
 

@@ -1,0 +1,38 @@
+/**
+ * Memory that only clients can free, by reading an answer or by completing a request. Each client's is limited, but there
+ * are thousands: above a limit for all of them, those that have held theirs for the longest time are disconnected.
+ */
+
+/** Beyond what the system buffers for each connection. */
+export const HELD_BYTES_MAX: number = 256 * 1024 * 1024;
+
+export interface Holder {
+  close(): void;
+}
+
+export class HeldBytes {
+  /** The client that has held its memory for the longest time first. */
+  readonly #held = new Map<Holder, number>();
+  #bytes = 0;
+
+  add(client: Holder, bytes: number): void {
+    this.#held.set(client, (this.#held.get(client) ?? 0) + bytes);
+    this.#bytes += bytes;
+    for (const slowest of this.#held.keys()) {
+      if (this.#bytes <= HELD_BYTES_MAX) return;
+      this.remove(slowest);
+      slowest.close();
+    }
+  }
+
+  set(client: Holder, bytes: number): void {
+    if (bytes === 0) this.remove(client);
+    else this.add(client, bytes - (this.#held.get(client) ?? 0));
+  }
+
+  /** The client holds nothing any more, or is gone. */
+  remove(client: Holder): void {
+    this.#bytes -= this.#held.get(client) ?? 0;
+    this.#held.delete(client);
+  }
+}

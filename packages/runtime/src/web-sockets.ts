@@ -1,0 +1,93 @@
+/** WebSocket connections (RFC 6455) as `Socket`s. Their binary messages are one stream of bytes. */
+import { createServer } from 'node:http';
+import type { IncomingMessage } from 'node:http';
+import type { Socket as NetSocket } from 'node:net';
+import { HeldBytes } from '@relevo/base/held-bytes';
+import type { ProtocolMatcher, Socket, SocketHandler, WebSocketOptions } from '@relevo/base/ports';
+import type { WebSocket } from 'ws';
+
+const HEAD_BYTES_MAX = 16 * 1024;
+const CLOSE_CODES = { normal: 1000, unsupportedData: 1003 };
+
+export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
+
+/** Takes a paused connection that `asksFor` has matched. */
+export type Upgrade = (socket: NetSocket, addresses: Addresses) => void;
+
+/** Matches the whole head of a GET request: one that offers this subprotocol, or any if it is undefined. */
+export const asksFor = (subprotocol: string | undefined): ProtocolMatcher => (bytes) => {
+  if (!'GET '.startsWith(String.fromCharCode(...bytes.subarray(0, 4)))) return false;
+  const text = Buffer.from(bytes.subarray(0, HEAD_BYTES_MAX)).toString('latin1');
+  const end = text.search(/\n\r?\n/);
+  if (end < 0) return bytes.length < HEAD_BYTES_MAX ? undefined : false;
+  const lines = [...text.slice(0, end).matchAll(/^sec-websocket-protocol:(.*)/gim)];
+  return subprotocol === undefined || lines.some(([, list]) => offers(list, subprotocol));
+};
+
+const offers = (list: string | undefined, subprotocol: string): boolean => list?.split(',').some((one) => one.trim() === subprotocol) === true;
+
+/** Loads the library, so call it for the first such connection. */
+export async function webSocketServer({ subprotocol, messageBytesMax, refusal }: WebSocketOptions, accept: SocketHandler): Promise<Upgrade> {
+  const { WebSocketServer } = await import('ws');
+  const usage = `this port serves ${subprotocol}, directly or over a WebSocket with the subprotocol "${subprotocol}"\n`;
+  const asText = { 'Content-Type': 'text/plain' };
+  const upgrades = new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    autoPong: false,
+    maxPayload: messageBytesMax,
+    handleProtocols: () => subprotocol,
+    verifyClient: ({ req: { headers }, origin }, done) => {
+      const why = refusal({ origin, host: headers.host });
+      if (why !== undefined) done(false, 403, `${why}\n`, asText);
+      else done(offers(headers['sec-websocket-protocol'], subprotocol), 400, usage, asText);
+    },
+  });
+  const known = new WeakMap<NetSocket, Addresses>();
+  const incomplete = new HeldBytes();
+  const http = createServer((_, response) => response.writeHead(426, { ...asText, upgrade: 'websocket', connection: 'close' }).end(usage));
+  http.on('upgrade', (request: IncomingMessage, _, head: Buffer) => {
+    const { socket } = request;
+    upgrades.handleUpgrade(request, socket, head, (webSocket) => {
+      const addresses = known.get(socket);
+      if (addresses === undefined) return webSocket.terminate();
+      // The library keeps a message until it is complete.
+      const holder = { close: () => socket.destroy() };
+      const release = (): void => incomplete.remove(holder);
+      socket.prependListener('data', ({ length }: Buffer) => incomplete.add(holder, length));
+      webSocket.on('message', release).on('close', release);
+      serve(webSocket, socket, addresses, accept);
+    });
+  });
+  return (socket, addresses) => {
+    if (socket.destroyed) return;
+    known.set(socket, addresses);
+    http.emit('connection', socket.resume());
+  };
+}
+
+function serve(webSocket: WebSocket, socket: NetSocket, addresses: Addresses, accept: SocketHandler): void {
+  const events = accept({
+    send: (parts, onSent) => {
+      socket.cork();
+      for (const part of parts.slice(0, -1)) webSocket.send(part);
+      webSocket.send(parts.at(-1) ?? Buffer.alloc(0), onSent && (() => onSent()));
+      socket.uncork();
+      return !socket.writableNeedDrain;
+    },
+    pause: () => webSocket.pause(),
+    resume: () => webSocket.resume(),
+    end: () => webSocket.close(CLOSE_CODES.normal),
+    destroy: () => webSocket.terminate(),
+    ...addresses,
+  });
+  webSocket.on('message', (bytes: Buffer, isBinary) => {
+    if (isBinary) return events.onBytes(bytes);
+    webSocket.close(CLOSE_CODES.unsupportedData, 'send binary messages');
+    socket.destroySoon();
+  });
+  // Pongs must not pile up for a client that does not read.
+  webSocket.on('ping', (bytes) => socket.writableNeedDrain || webSocket.pong(bytes));
+  webSocket.on('error', () => socket.destroySoon()).once('close', () => events.onEnd());
+  socket.on('drain', () => events.onDrain?.());
+}

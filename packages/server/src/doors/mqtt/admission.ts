@@ -1,0 +1,92 @@
+/** What a CONNECT gets: a client id, a login, and the terms of its session. Refusals are thrown. */
+import { Buffer } from 'node:buffer';
+import { ApiError } from '@relevo/base/errors';
+import type { Random } from '@relevo/base/ports';
+import type { MqttConfig } from '../../config/mqtt-config.ts';
+import type { ConnectRequest } from '../../services/mqtt/device.ts';
+import { loginRefusal } from '../../services/security/logins.ts';
+import type { Applicant, Logins } from '../../services/security/logins.ts';
+import type { Login } from '../../services/security/sessions.ts';
+import type { Connect } from './decode.ts';
+import { Refusal } from './reasons.ts';
+import { REQUESTS_MAX } from './request-budget.ts';
+import { ALIASES_MAX } from './topic-aliases.ts';
+import type { Properties } from './wire.ts';
+
+const CLIENT_ID_MAX = 1024;
+/** For clients that tell none. Those of 3.1.1 cannot. */
+const RECEIVE_MAXIMUM = { '3.1.1': 100, '5': 0xffff };
+const JWT = /^ey[\w-]+\.[\w-]+\.[\w-]*$/;
+
+export function clientIdOf({ clientId, version, cleanStart }: Connect, random: Random): string {
+  if (clientId.length > CLIENT_ID_MAX || clientId.startsWith('$share/'))
+    throw new Refusal(
+      'clientIdInvalid',
+      `a client id may have ${CLIENT_ID_MAX} characters, and not start with $share/`,
+    );
+  if (clientId !== '') return clientId;
+  if (version === '3.1.1' && !cleanStart)
+    throw new Refusal('clientIdInvalid', 'a persistent session needs a client id');
+  return `auto-${Buffer.from(random.bytes(9)).toString('hex')}`;
+}
+
+/** A listener without SASL ignores user and password. */
+export async function logIn(
+  logins: Logins,
+  applicant: Applicant,
+  { user = '', password, properties }: Connect,
+): Promise<Login> {
+  const refused = (why: string): ApiError => logins.refused(applicant, 'PLAIN', loginRefusal(why));
+  if (properties.authenticationMethod !== undefined) {
+    const { message } = refused(
+      'enhanced authentication is not supported: send a password, or a token as the password',
+    );
+    throw new Refusal('badAuthenticationMethod', message);
+  }
+  if (password === undefined || applicant.security.login !== 'sasl')
+    return logins.implicit(applicant);
+  if (!logins.takesSecrets(applicant))
+    throw refused(
+      'passwords and tokens need TLS: turn it on, or set sasl.plaintext.secrets.allowed',
+    );
+  const secret = Buffer.from(password).toString();
+  const mechanisms = logins.mechanisms(applicant);
+  const isToken =
+    mechanisms.includes('OAUTHBEARER') &&
+    (JWT.test(secret) || mechanisms.every((name) => name === 'OAUTHBEARER'));
+  try {
+    return await (isToken
+      ? logins.withToken(applicant, secret)
+      : logins.withPassword(applicant, user, secret));
+  } catch (error) {
+    throw error instanceof ApiError && !error.retriable
+      ? new Refusal('badUserOrPassword', error.message)
+      : error;
+  }
+}
+
+export const limitedExpiry = (seconds: number, config: MqttConfig): number =>
+  Math.min(seconds, Math.floor(config['mqtt.session.expiry.max.ms'] / 1000));
+
+/** `told`: the properties of CONNACK. */
+export function termsOf(
+  connect: Connect,
+  clientId: string,
+  config: MqttConfig,
+): { readonly request: ConnectRequest; readonly told: Properties } {
+  const { version, cleanStart, will } = connect;
+  const { sessionExpirySeconds = 0, receiveMaximum = RECEIVE_MAXIMUM[version] } =
+    connect.properties;
+  const asked = version === '3.1.1' && !cleanStart ? Infinity : sessionExpirySeconds;
+  const expirySeconds = limitedExpiry(asked, config);
+  return {
+    request: { version, cleanStart, expirySeconds, receiveMaximum, will },
+    told: {
+      assignedClientId: clientId === connect.clientId ? undefined : clientId,
+      sessionExpirySeconds: expirySeconds === asked ? undefined : expirySeconds,
+      receiveMaximum: REQUESTS_MAX,
+      topicAliasMaximum: ALIASES_MAX,
+      maximumPacketSize: config['mqtt.packet.max.bytes'],
+    },
+  };
+}

@@ -1,0 +1,264 @@
+/**
+ * The life of one connection.
+ *
+ *     new ──CONNECT──> connecting ──login and session──> open ──DISCONNECT──> closed
+ *     any ──a refusal, a deadline, or the socket has ended and its last packet is handled──> closed
+ *
+ * Packets that cannot be handled yet wait in the framer, also beyond the end of the socket.
+ */
+import type { Buffer } from 'node:buffer';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { HeldBytes } from '@relevo/base/held-bytes';
+import { ANONYMOUS } from '@relevo/base/ports';
+import type { Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
+import type { ListenerSecurity } from '../../config/listener-security.ts';
+import { canonicalHost } from '../../services/caller.ts';
+import type { Caller } from '../../services/caller.ts';
+import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
+import type { Farewell } from '../../services/mqtt/device.ts';
+import { LOGIN_TIMEOUT_MS } from '../../services/security/logins.ts';
+import type { Logins } from '../../services/security/logins.ts';
+import type { Session, Sessions } from '../../services/security/sessions.ts';
+import { clientIdOf, logIn, termsOf } from './admission.ts';
+import { Conversation } from './conversation.ts';
+import type { ConversationDeps } from './conversation.ts';
+import { decodeConnect } from './decode.ts';
+import type { Connect } from './decode.ts';
+import { Encoder } from './encode.ts';
+import { Framer } from './framer.ts';
+import { Outbound } from './outbound.ts';
+import type { OutboundDeps, OutboundEvents } from './outbound.ts';
+import { Refusal, reasonOf } from './reasons.ts';
+import type { Reason } from './reasons.ts';
+import { FIRST_BYTE } from './wire.ts';
+
+export const REVIEW_EVERY_MS = 250;
+const CONNECT_TIMEOUT_MS = 10_000;
+/** Enough for the largest payload of a will, and a token. */
+const CONNECT_BYTES_MAX = 128 * 1024;
+/** The socket is paused when this much waits. */
+const READ_AHEAD_BYTES = 32 * 1024;
+/** For a client to read the last packet, and close its side. */
+const LINGER_MS = 2000;
+/** For the packets and requests that an ended connection has left. */
+const LEFTOVERS_MS = 30_000;
+const LOST: Farewell = { reason: 'connection lost', sendsWill: true };
+const TLS_HANDSHAKE = 0x16;
+
+export interface ConnectionDeps extends ConversationDeps, OutboundDeps, Pick<MqttServices, 'mqtt'> {
+  readonly listener: string;
+  readonly security: ListenerSecurity;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly logins: Logins;
+  readonly sessions: Sessions;
+  /** What waits in the framers. */
+  readonly unhandled: HeldBytes;
+  readonly isStopping: () => boolean;
+}
+
+export class Connection implements SocketEvents, OutboundEvents {
+  readonly #socket: Socket;
+  readonly #deps: ConnectionDeps;
+  readonly #framer = new Framer();
+  readonly #outbound: Outbound;
+  #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
+  #flow: 'reading' | 'paused' | 'ended' = 'reading';
+  /** `held`: the next packet waits for `wake`. */
+  #input: 'free' | 'held' | 'woken' = 'free';
+  #encoder = new Encoder('3.1.1');
+  #clientId = '';
+  #login: Session | undefined;
+  #conversation: Conversation | undefined;
+  /** Counted by `review`, so the time in which the broker itself stood still is not held against a client. */
+  #waitedMs = 0;
+  #patienceMs = CONNECT_TIMEOUT_MS;
+
+  constructor(socket: Socket, deps: ConnectionDeps) {
+    this.#socket = socket;
+    this.#deps = deps;
+    this.#outbound = new Outbound(socket, this, deps);
+  }
+
+  onBytes(bytes: Uint8Array): void {
+    if (this.#state === 'closed') return;
+    if (this.#state === 'open') this.#waitedMs = 0;
+    this.#framer.push(bytes);
+    this.#read();
+  }
+
+  onDrain(): void {
+    this.#outbound.drained();
+    this.#conversation?.resume();
+  }
+
+  onEnd(): void {
+    this.#flow = 'ended';
+    this.#outbound.socketEnded();
+    this.#wait(LEFTOVERS_MS);
+    this.#read();
+  }
+
+  onDelivered(bytes: number): void {
+    this.#conversation?.charge('consumer_byte_rate', bytes);
+  }
+
+  wake(): void {
+    if (this.#input !== 'held') return;
+    this.#input = 'woken';
+    this.#deps.timers.soon(() => this.#read());
+  }
+
+  /** To free memory. Not at once, because a session may be in the middle of a delivery. */
+  close(): void {
+    this.#deps.timers.soon(() => {
+      this.refuse('busy', 'the broker is short of memory, and this client has held some for the longest time');
+      this.#socket.destroy();
+    });
+  }
+
+  /** Call it every REVIEW_EVERY_MS. False: nothing is left of the connection. */
+  review(): boolean {
+    const isLate = this.#waitedMs >= this.#patienceMs;
+    this.#waitedMs += REVIEW_EVERY_MS;
+    if (this.#state === 'closed' && this.#flow === 'ended') {
+      if (isLate) this.#deps.budget.forget(this);
+      return this.#deps.budget.has(this);
+    }
+    const isKeptWaiting = this.#state === 'open' && this.#input !== 'free' && !this.#outbound.isClogged;
+    if (isKeptWaiting && this.#flow !== 'ended') this.#waitedMs = 0;
+    else if (isLate) this.#expire();
+    return true;
+  }
+
+  /** Closes the connection, and tells the client why if its version can. */
+  refuse(reason: Reason, why: string): void {
+    if (this.#state === 'closed') return;
+    const { counters, logger } = this.#deps;
+    counters.errors(reason).add(1);
+    const isRoutine = ['shuttingDown', 'keepAliveTimeout', 'takenOver'].includes(reason);
+    logger[isRoutine ? 'debug' : 'warn'](`an MQTT connection was closed (${reason})`, { peer: this.#socket.peer, clientId: this.#clientId, why });
+    this.#outbound.answer(this.#encoder[this.#state === 'open' ? 'disconnect' : 'refuse'](reason, why));
+    this.leave({ reason: why, sendsWill: true });
+  }
+
+  leave(farewell: Farewell): void {
+    if (this.#state === 'closed') return;
+    this.#state = 'closed';
+    this.#wait(this.#flow === 'ended' ? LEFTOVERS_MS : LINGER_MS);
+    this.#framer.clear();
+    this.#deps.unhandled.remove(this);
+    // Unread bytes would reset the connection, and the client might miss the last packet.
+    this.#setFlow('reading');
+    this.#outbound.end();
+    this.#conversation?.close(farewell);
+    this.#login?.close();
+  }
+
+  #read(): void {
+    const framer = this.#framer;
+    try {
+      this.#input = this.#handlePackets();
+    } catch (error) {
+      this.#fail(error);
+    }
+    if (this.#flow === 'ended' && this.#input === 'free') this.leave(LOST);
+    this.#setFlow(this.#input === 'held' && framer.bytes >= READ_AHEAD_BYTES ? 'paused' : 'reading');
+    this.#deps.unhandled.set(this, framer.bytes);
+  }
+
+  #handlePackets(): 'free' | 'held' {
+    const { config, unhandled, isStopping } = this.#deps;
+    const bytesMax = config['mqtt.packet.max.bytes'];
+    for (let first; (first = this.#framer.firstByte) !== undefined; ) {
+      const conversation = this.#conversation;
+      if (this.#state === 'new') checkOpening(first);
+      else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
+      if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
+      const packet = this.#framer.next(conversation ? bytesMax : Math.min(bytesMax, CONNECT_BYTES_MAX));
+      if (packet === undefined) break;
+      unhandled.remove(this);
+      if (conversation === undefined) this.#connect(packet);
+      else conversation.handle(packet);
+    }
+    return 'free';
+  }
+
+  #connect(packet: Buffer): void {
+    const connect = decodeConnect(packet, (version) => (this.#encoder = new Encoder(version)));
+    this.#encoder = new Encoder(connect.version, connect.properties);
+    this.#clientId = clientIdOf(connect, this.#deps.random);
+    this.#state = 'connecting';
+    this.#wait(LOGIN_TIMEOUT_MS);
+    this.#open(connect).catch((error: unknown) => this.#fail(error));
+  }
+
+  async #open(connect: Connect): Promise<void> {
+    const { mqtt, config } = this.#deps;
+    const caller = await this.#admit(connect);
+    if (caller === undefined) return;
+    const { request, told } = termsOf(connect, caller.clientId, config);
+    const session = await mqtt.connect(caller, request);
+    if (this.#state === 'closed') {
+      session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
+      return;
+    }
+    this.#state = 'open';
+    if (this.#flow !== 'ended') this.#wait(1500 * connect.keepAliveSeconds || Infinity);
+    this.#outbound.answer(this.#encoder.accept(session.isResumed, told));
+    this.#conversation = new Conversation({ connection: this, caller, session, isPersistent: request.expirySeconds > 0, encoder: this.#encoder, outbound: this.#outbound }, this.#deps);
+    session.start(this.#conversation);
+    this.#read();
+  }
+
+  /** Undefined: the connection was closed meanwhile. */
+  async #admit(connect: Connect): Promise<Caller | undefined> {
+    const { listener, security, logins, sessions, quotas, timers } = this.#deps;
+    const { peer, origin } = this.#socket;
+    const callerOf = (principal: Caller['principal']): Caller => ({ principal, listener, address: peer, host: canonicalHost(origin.host), clientId: this.#clientId, protocol: 'mqtt' });
+    const login = await logIn(logins, { caller: callerOf(ANONYMOUS), security, tls: origin.tls }, connect);
+    const delayMs = quotas.connect(callerOf(login.principal));
+    if (delayMs > 0) await new Promise<void>((resolve) => void timers.after(delayMs, resolve));
+    if (this.#state === 'closed') return undefined;
+    this.#login = sessions.open(login, (revocation) => this.#fail(revocation));
+    return callerOf(this.#login.principal);
+  }
+
+  #fail(error: unknown): void {
+    if (error instanceof Refusal) this.refuse(error.reason, error.message);
+    else if (error instanceof ApiError) {
+      const reason = reasonOf(error);
+      this.refuse(error.retriable && reason !== 'quotaExceeded' ? 'unavailable' : reason, error.message);
+    } else {
+      this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
+      this.refuse('unspecified', 'internal error: see the log of the broker');
+    }
+  }
+
+  #expire(): void {
+    if (this.#flow === 'ended') return this.leave(LOST);
+    switch (this.#state) {
+      case 'new': return this.refuse('protocolError', `no CONNECT within ${CONNECT_TIMEOUT_MS} ms`);
+      case 'connecting': return this.refuse('unavailable', 'the session could not be opened in time: try again');
+      case 'open': return this.refuse('keepAliveTimeout', 'keep-alive expired');
+      case 'closed': return this.#socket.destroy();
+    }
+  }
+
+  #wait(patienceMs: number): void {
+    this.#waitedMs = 0;
+    this.#patienceMs = patienceMs;
+  }
+
+  #setFlow(flow: 'reading' | 'paused'): void {
+    if (this.#flow === flow || this.#flow === 'ended') return;
+    this.#flow = flow;
+    if (flow === 'paused') this.#socket.pause();
+    else this.#socket.resume();
+  }
+}
+
+function checkOpening(firstByte: number): void {
+  if (firstByte === FIRST_BYTE.connect) return;
+  throw new Refusal('protocolError', firstByte === TLS_HANDSHAKE ? 'the client speaks TLS, which this listener does not: use mqtt:// or ws://' : 'the first packet is not CONNECT: this port is for MQTT clients');
+}

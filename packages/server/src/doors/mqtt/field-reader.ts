@@ -1,0 +1,103 @@
+import { Buffer, isUtf8 } from 'node:buffer';
+import { Refusal } from './reasons.ts';
+import { DISALLOWED, PROPERTIES, USER_PROPERTY } from './wire.ts';
+import type { Properties, PropertyName } from './wire.ts';
+
+/** User properties or filters in one packet. Each takes far more memory than its bytes. */
+export const ITEMS_MAX = 1000;
+
+export const malformed = (what: string): Refusal => new Refusal('malformedPacket', `malformed packet: ${what}`);
+
+/** Reads the fields of one packet. All methods throw a Refusal. */
+export class FieldReader {
+  readonly #bytes: Buffer;
+  #at = 0;
+
+  constructor(packet: Buffer) {
+    this.#bytes = packet;
+  }
+
+  get hasMore(): boolean {
+    return this.#at < this.#bytes.length;
+  }
+
+  uint8(): number {
+    return this.#bytes.readUInt8(this.#advance(1));
+  }
+
+  uint16(): number {
+    return this.#bytes.readUInt16BE(this.#advance(2));
+  }
+
+  uint32(): number {
+    return this.#bytes.readUInt32BE(this.#advance(4));
+  }
+
+  flag(): boolean {
+    const value = this.uint8();
+    if (value > 1) throw new Refusal('protocolError', `a property must be 0 or 1, not ${value}`);
+    return value === 1;
+  }
+
+  varint(): number {
+    for (let value = 0, shift = 0; shift < 28; shift += 7) {
+      const byte = this.uint8();
+      value |= (byte & 0x7f) << shift;
+      if (byte < 0x80) return value;
+    }
+    throw malformed('a number has more than four bytes');
+  }
+
+  /** A copy: a will is kept for long, and must not hold on to all that arrived with it. */
+  binary(): Uint8Array {
+    return new Uint8Array(this.#bytes.subarray(this.#advance(this.uint16()), this.#at));
+  }
+
+  text(): string {
+    const start = this.#advance(this.uint16());
+    const text = this.#bytes.toString('utf8', start, this.#at);
+    if (text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(start, this.#at))) throw malformed('a text is not UTF-8');
+    if (text.includes('\0')) throw malformed('a text has U+0000');
+    return text;
+  }
+
+  /** Text that other clients may get. */
+  plainText(): string {
+    const text = this.text();
+    if (text.search(DISALLOWED) >= 0) throw malformed('a text has a control character or a non-character');
+    return text;
+  }
+
+  /** A view. */
+  rest(): Uint8Array {
+    return this.#bytes.subarray(this.#advance(this.#bytes.length - this.#at));
+  }
+
+  /** User properties are always allowed. */
+  properties(allowed: readonly PropertyName[]): Properties {
+    const end = this.varint() + this.#at;
+    const found: Record<string, unknown> = {};
+    const pairs: [string, string][] = [];
+    while (this.#at < end) {
+      const id = this.uint8();
+      if (id === USER_PROPERTY) {
+        if (pairs.push([this.plainText(), this.plainText()]) > ITEMS_MAX) throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} user properties`);
+        found['userProperties'] = pairs;
+        continue;
+      }
+      const name = allowed.find((one) => PROPERTIES[one][0] === id);
+      if (name === undefined) throw malformed(`property ${id} is not allowed here`);
+      if (name in found) throw new Refusal('protocolError', `property ${id} is there twice`);
+      found[name] = this[PROPERTIES[name][1]]();
+    }
+    if (this.#at > end) throw malformed('the properties are longer than announced');
+    return found;
+  }
+
+  /** Returns where the bytes start. */
+  #advance(length: number): number {
+    this.#at += length;
+    if (this.#at > this.#bytes.length) throw malformed('it ends within a field');
+    return this.#at - length;
+  }
+}

@@ -1,0 +1,77 @@
+/** Cuts a stream into packets. It takes memory only for bytes that have arrived, and linear time however they are cut. */
+import { Buffer } from 'node:buffer';
+import type { ProtocolMatcher } from '@relevo/base/ports';
+import { malformed } from './field-reader.ts';
+import { Refusal } from './reasons.ts';
+import { FIRST_BYTE } from './wire.ts';
+
+const EMPTY = Buffer.alloc(0);
+const LENGTH_BYTES_MAX = 4;
+
+/** As the start of a Kafka connection, this byte would announce a first request of 256 MiB. */
+export const startsWithConnect: ProtocolMatcher = ([first]) => first === FIRST_BYTE.connect;
+
+export class Framer {
+  /** What is before `#start` belongs to earlier packets, and is never overwritten. */
+  #buffer: Buffer = EMPTY;
+  #start = 0;
+  #end = 0;
+
+  get bytes(): number {
+    return this.#end - this.#start;
+  }
+
+  /** That of the next packet. */
+  get firstByte(): number | undefined {
+    return this.bytes === 0 ? undefined : this.#buffer[this.#start];
+  }
+
+  /** Keeps the bytes. */
+  push(piece: Uint8Array): void {
+    const { bytes } = this;
+    if (bytes === 0) {
+      this.#use(Buffer.from(piece.buffer, piece.byteOffset, piece.length), piece.length);
+      return;
+    }
+    if (this.#end + piece.length > this.#buffer.length) {
+      const larger = Buffer.allocUnsafe(2 * bytes + piece.length);
+      this.#use(larger, this.#buffer.copy(larger, 0, this.#start, this.#end));
+    }
+    this.#buffer.set(piece, this.#end);
+    this.#end += piece.length;
+  }
+
+  /** A whole packet, if there is one. Throws a Refusal as soon as a header announces more than `bytesMax`. */
+  next(bytesMax: number): Buffer | undefined {
+    const size = this.#size();
+    if (size === undefined) return undefined;
+    if (size > bytesMax) throw new Refusal('packetTooLarge', `a packet has ${size} bytes, and the limit is ${bytesMax}`);
+    if (size > this.bytes) return undefined;
+    const packet = this.#buffer.subarray(this.#start, this.#start + size);
+    this.#start += size;
+    if (this.bytes === 0) this.clear();
+    // A small rest must not keep the memory of a large packet.
+    else if (this.#start > Buffer.poolSize + 4 * this.bytes) this.#use(Buffer.from(this.#buffer.subarray(this.#start, this.#end)), this.bytes);
+    return packet;
+  }
+
+  clear(): void {
+    this.#use(EMPTY, 0);
+  }
+
+  #use(buffer: Buffer, end: number): void {
+    this.#buffer = buffer;
+    this.#start = 0;
+    this.#end = end;
+  }
+
+  #size(): number | undefined {
+    for (let length = 0, count = 1; count <= LENGTH_BYTES_MAX; count++) {
+      if (count >= this.bytes) return undefined;
+      const byte = this.#buffer.readUInt8(this.#start + count);
+      length |= (byte & 0x7f) << (7 * (count - 1));
+      if (byte < 0x80) return 1 + count + length;
+    }
+    throw malformed('its length has more than four bytes');
+  }
+}

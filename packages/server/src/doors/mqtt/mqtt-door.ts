@@ -1,0 +1,110 @@
+/** The listeners for MQTT clients and their connections, as a component of a broker. */
+import { HeldBytes } from '@relevo/base/held-bytes';
+import type { Listener, Ports, Socket, TimerHandle, WebSocketOptions } from '@relevo/base/ports';
+import type { Component } from '../../component.ts';
+import { securityOf } from '../../config/listener-security.ts';
+import type { ListenerSecurity } from '../../config/listener-security.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { Connection, REVIEW_EVERY_MS } from './connection.ts';
+import type { ConnectionDeps } from './connection.ts';
+import { DoorMetrics } from './door-metrics.ts';
+import { startsWithConnect } from './framer.ts';
+import { RequestBudget } from './request-budget.ts';
+import { siteRefusal } from './sites.ts';
+
+/** How long open requests may take when the broker stops. Clients then have as long to close their side. */
+const GRACE_MS = 500;
+const GRACE_CHECK_EVERY_MS = 10;
+/** Clients join many packets into one WebSocket message. */
+const JOINED_BYTES_MAX = 16 * 1024 * 1024;
+
+export type MqttDoorDeps = Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'> &
+  Pick<ConnectionDeps, 'mqtt' | 'logins' | 'sessions' | 'quotas'>;
+
+export class MqttDoor implements Component {
+  readonly name = 'the MQTT protocol';
+  readonly #config: NodeConfig;
+  readonly #deps: MqttDoorDeps;
+  readonly #listeners: Listener[] = [];
+  readonly #connections = new Set<Connection>();
+  readonly #budget = new RequestBudget();
+  #review: TimerHandle | undefined;
+  #isStopping = false;
+
+  constructor(config: NodeConfig, deps: MqttDoorDeps) {
+    this.#config = config;
+    this.#deps = deps;
+  }
+
+  async start(): Promise<void> {
+    const { sockets, logger, metrics } = this.#deps;
+    const config = this.#config;
+    const shared = {
+      config,
+      budget: this.#budget,
+      unread: new HeldBytes(),
+      unhandled: new HeldBytes(),
+      counters: new DoorMetrics(metrics, () => this.#connections.size),
+      isStopping: () => this.#isStopping,
+    };
+    for (const { listener, address } of config['listener.mqtt']) {
+      const security = securityOf(config, listener);
+      const deps = { ...this.#deps, ...shared, listener, security };
+      const accept = (socket: Socket): Connection => {
+        const connection = new Connection(socket, deps);
+        this.#connections.add(connection);
+        return connection;
+      };
+      const opened = await sockets.listen(
+        address,
+        accept,
+        startsWithConnect,
+        this.#webSocket(security),
+      );
+      this.#listeners.push(opened);
+      logger.info('listening for MQTT clients', { listener, address: opened.address });
+    }
+    if (this.#listeners.length > 0) this.#reviewLater();
+  }
+
+  async stop(isAbrupt: boolean): Promise<void> {
+    this.#isStopping = true;
+    this.#review?.cancel();
+    const closed = Promise.all(this.#listeners.map((listener) => listener.close(2 * GRACE_MS)));
+    // A message that is stored but not acknowledged would be published again.
+    for (
+      let leftMs = isAbrupt ? 0 : GRACE_MS;
+      leftMs > 0 && !this.#budget.isEmpty;
+      leftMs -= GRACE_CHECK_EVERY_MS
+    ) {
+      await new Promise<void>(
+        (resolve) => void this.#deps.timers.after(GRACE_CHECK_EVERY_MS, resolve),
+      );
+    }
+    for (const connection of this.#connections)
+      connection.refuse('shuttingDown', 'the broker was shut down');
+    await closed;
+  }
+
+  #webSocket(security: ListenerSecurity): WebSocketOptions {
+    const refusalOf = siteRefusal(this.#config, security);
+    return {
+      subprotocol: 'mqtt',
+      messageBytesMax: JOINED_BYTES_MAX,
+      refusal: (headers) => {
+        const why = refusalOf(headers);
+        // A browser does not show the answer.
+        if (why !== undefined) this.#deps.logger.warn('a WebSocket was refused', { why });
+        return why;
+      },
+    };
+  }
+
+  #reviewLater(): void {
+    this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
+      for (const connection of this.#connections)
+        if (!connection.review()) this.#connections.delete(connection);
+      this.#reviewLater();
+    });
+  }
+}

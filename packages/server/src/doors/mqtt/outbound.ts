@@ -1,0 +1,89 @@
+/** What a connection sends: one write for each turn of the event loop, and no more than its client reads. */
+import type { HeldBytes, Holder } from '@relevo/base/held-bytes';
+import type { Socket, Timers } from '@relevo/base/ports';
+import type { Template } from './encode.ts';
+import { WriteBatch } from './write-batch.ts';
+
+/** A larger batch is written before the turn ends. */
+const BATCH_BYTES_MAX = 64 * 1024;
+const UNREAD_ANSWERS_MAX = 4096;
+
+export interface OutboundDeps {
+  readonly timers: Timers;
+  readonly unread: HeldBytes;
+}
+
+export interface OutboundEvents extends Holder {
+  onDelivered(bytes: number): void;
+}
+
+export class Outbound {
+  readonly #socket: Socket;
+  readonly #events: OutboundEvents;
+  readonly #deps: OutboundDeps;
+  #batch: WriteBatch | undefined;
+  #state: 'flowing' | 'blocked' | 'ended' = 'flowing';
+  #unreadAnswers = 0;
+
+  constructor(socket: Socket, events: OutboundEvents, deps: OutboundDeps) {
+    this.#socket = socket;
+    this.#events = events;
+    this.#deps = deps;
+  }
+
+  get hasRoom(): boolean {
+    return this.#state === 'flowing';
+  }
+
+  /** The client asks and does not read. Messages do not count: a slow subscriber must still be heard. */
+  get isClogged(): boolean {
+    return this.#state === 'blocked' && this.#unreadAnswers >= UNREAD_ANSWERS_MAX;
+  }
+
+  answer(packet: Uint8Array): void {
+    if (this.#state === 'blocked') this.#unreadAnswers++;
+    const batch = this.#current();
+    batch.add(packet);
+    if (batch.bytes >= BATCH_BYTES_MAX) this.#flush();
+  }
+
+  publish(template: Template, packetId: number): void {
+    const batch = this.#current();
+    batch.addPublish(template, packetId);
+    if (batch.bytes >= BATCH_BYTES_MAX) this.#flush();
+  }
+
+  drained(): void {
+    if (this.#state === 'blocked') this.#state = 'flowing';
+    this.#unreadAnswers = 0;
+    this.#deps.unread.remove(this.#events);
+  }
+
+  /** Closes the socket after what is queued. Later packets are dropped. */
+  end(): void {
+    if (this.#state === 'ended') return;
+    this.#flush();
+    this.#state = 'ended';
+    this.#socket.end();
+  }
+
+  socketEnded(): void {
+    this.#state = 'ended';
+    this.drained();
+  }
+
+  #current(): WriteBatch {
+    if (this.#batch === undefined) this.#deps.timers.soon(() => this.#flush());
+    return (this.#batch ??= new WriteBatch());
+  }
+
+  #flush(): void {
+    const batch = this.#batch;
+    this.#batch = undefined;
+    if (batch === undefined || batch.bytes === 0 || this.#state === 'ended') return;
+    if (batch.deliveredBytes > 0) this.#events.onDelivered(batch.deliveredBytes);
+    if (this.#socket.send(batch.finish())) return;
+    this.#state = 'blocked';
+    this.#deps.unread.add(this.#events, batch.bytes);
+  }
+}

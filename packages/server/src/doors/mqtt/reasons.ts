@@ -1,0 +1,61 @@
+/** The reason codes of MQTT 5 (section 2.4), and which of them an error of the services gets. */
+import { ERRORS } from '@relevo/base/errors';
+import type { ApiError } from '@relevo/base/errors';
+
+export const REASONS = {
+  success: 0x00,
+  noSubscriptionExisted: 0x11,
+  unspecified: 0x80,
+  malformedPacket: 0x81,
+  protocolError: 0x82,
+  implementationSpecific: 0x83,
+  unsupportedVersion: 0x84,
+  clientIdInvalid: 0x85,
+  badUserOrPassword: 0x86,
+  notAuthorized: 0x87,
+  unavailable: 0x88,
+  busy: 0x89,
+  shuttingDown: 0x8b,
+  badAuthenticationMethod: 0x8c,
+  keepAliveTimeout: 0x8d,
+  takenOver: 0x8e,
+  filterInvalid: 0x8f,
+  nameInvalid: 0x90,
+  packetIdNotFound: 0x92,
+  aliasInvalid: 0x94,
+  packetTooLarge: 0x95,
+  quotaExceeded: 0x97,
+} as const;
+
+export type Reason = keyof typeof REASONS;
+
+/** Ends a connection. A client of MQTT 5 is told the reason and the message. */
+export class Refusal extends Error {
+  override readonly name = 'Refusal';
+  readonly reason: Reason;
+
+  constructor(reason: Reason, message: string) {
+    super(message);
+    this.reason = reason;
+  }
+}
+
+/** One that every kind of answer may have. */
+export function reasonOf({ code }: ApiError): Reason {
+  if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED') return 'notAuthorized';
+  const isLimit = code === 'POLICY_VIOLATION' || code === 'THROTTLING_QUOTA_EXCEEDED';
+  return isLimit ? 'quotaExceeded' : 'implementationSpecific';
+}
+
+/** The return codes of CONNACK in MQTT 3.1.1. For other reasons, the connection is closed without one. */
+export const RETURN_CODES: Readonly<Partial<Record<Reason, number>>> = {
+  success: 0,
+  unsupportedVersion: 1,
+  clientIdInvalid: 2,
+  unavailable: 3,
+  busy: 3,
+  quotaExceeded: 3,
+  implementationSpecific: 3,
+  badUserOrPassword: 4,
+  notAuthorized: 5,
+};
