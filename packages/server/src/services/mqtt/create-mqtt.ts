@@ -1,15 +1,108 @@
-import type { MqttClientDetails, MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
-import type { Caller } from '../caller.ts';
-import type { ConnectRequest, DeviceSession } from './device.ts';
+/** The services behind the MQTT door. Every broker has them, because any may coordinate sessions. They do nothing until they are used. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { MQTT_LEVEL } from '@relevo/controller/features';
+import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
+import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import type { Lane, SessionCalls, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
+import { SessionShard } from '@relevo/coordination/mqtt/session-shard';
+import { partitionForKey } from '@relevo/record/murmur2';
+import type { Component } from '../../component.ts';
+import { mqttRules } from '../../config/mqtt-config.ts';
+import type { NodeConfig } from '../../config/node-config.ts';
+import { Coordinators } from '../../coordinators/coordinators.ts';
+import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
+import { changedTopics } from '../../coordinators/image-catalog.ts';
+import { MqttClients } from './clients.ts';
+import { Connections } from './connections.ts';
+import type { ConnectionsDeps } from './connections.ts';
+import { FilterTree } from './filter-tree.ts';
+import { MappedLogs } from './mapped-logs.ts';
+import type { MappedLogsDeps } from './mapped-logs.ts';
+import { Mapping } from './mapping.ts';
+import { QueueMemory } from './message-queue.ts';
+import { OutboxWriter } from './outbox-writer.ts';
+import type { OutboxWriterDeps } from './outbox-writer.ts';
+import { RetainedMessages } from './retained-messages.ts';
+import { MqttRights } from './rights.ts';
+import { Shares } from './shares.ts';
 
 export interface MqttServices {
-  readonly mqtt: {
-    /** Rejects with an ApiError: a refusal as in `DeviceSession`, or a retriable one. */
-    connect(caller: Caller, request: ConnectRequest): Promise<DeviceSession>;
+  readonly mqtt: Pick<Connections, 'connect'>;
+  readonly mqttClients: Pick<MqttClients, 'list' | 'describe'>;
+}
+
+type Deps = CoordinatorsDeps &
+  Omit<MappedLogsDeps, 'retained'> &
+  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'standing'> &
+  Pick<OutboxWriterDeps, 'producerIds'>;
+
+/** Small, because a new coordinator replays all of the segment that is not compacted yet. */
+const SEGMENT_BYTES = 32 * 1024 * 1024;
+
+export function createMqtt(config: NodeConfig, node: Deps): MqttServices & { readonly component: Component } {
+  const replicationSetting = 'offsets.topic.replication.factor';
+  const internal = {
+    brokerId: node.nodeId,
+    level: MQTT_LEVEL,
+    replicationFactor: config[replicationSetting],
+    segmentBytes: SEGMENT_BYTES,
+    topicConfig: { 'max.message.bytes': String(BATCH_BYTES_MAX) },
   };
-  readonly mqttClients: {
-    list(caller: Caller, query: MqttClientQuery): Promise<MqttClientList>;
-    /** Rejects with RESOURCE_NOT_FOUND. */
-    describe(caller: Caller, clientId: string): Promise<MqttClientDetails>;
+  const coordinators = new Coordinators<SessionCalls, Lane>(node, {
+    ...internal,
+    topic: '__relevo_mqtt_sessions',
+    partitions: 6,
+    names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
+    newShard: () => new SessionShard((will, client) => placeWill(deps, will, client)),
+    notify: (lane, shard): void => outbox.wake(lane, shard),
+  });
+  const retained = new Coordinators<RetainedCalls, Followed>(node, {
+    ...internal,
+    topic: '__relevo_mqtt_retained',
+    partitions: 1,
+    names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
+    newShard: (): RetainedShard => {
+      retainedMessages.stop();
+      return new RetainedShard(config['mqtt.retained.max.bytes']);
+    },
+    notify: (followed): void => retainedMessages.follow(followed),
+    lost: (): void => retainedMessages.stop(),
+  });
+  const mapping = new Mapping(mqttRules(config));
+  const logs = new MappedLogs({ ...node, retained });
+  const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
+  const deps: Deps & ConnectionsDeps = {
+    ...{ ...node, coordinators, mapping, logs, retainedMessages },
+    rights: new MqttRights(node),
+    subscriptions: new FilterTree(),
+    feeds: new Map(),
+    queueMemory: new QueueMemory(),
+    missedRecords: node.metrics.counter('relevo_mqtt_missed_records_total', 'Records that were deleted before an MQTT session had read them.'),
+    joinShare: node.brokerCalls.defineStream('mqtt.share', (head, stream) => shares.serve(head, stream)),
   };
+  const outbox = new OutboxWriter(deps);
+  const connections = new Connections(deps);
+  const expirySeconds = Math.floor(config['mqtt.session.expiry.max.ms'] / 1000);
+  const shares: Shares = new Shares({ ...deps, connections, expirySeconds });
+  const component: Component = {
+    name: 'MQTT services',
+    imageChanged: (delta) => {
+      shares.dropFenced();
+      if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic))) connections.topicsChanged();
+    },
+    stop: async (isAbrupt) => {
+      await connections.stop(isAbrupt);
+      for (const part of [coordinators, retained, retainedMessages]) part.stop();
+    },
+  };
+  return { mqtt: connections, mqttClients: new MqttClients({ ...deps, connections }), component };
+}
+
+function placeWill({ rights, image }: ConnectionsDeps, will: Will, { address }: StoredClient): number | undefined {
+  const { principal, clientId, host = '', name, topic } = will;
+  const caller = { principal, clientId, host, address, listener: '', protocol: 'mqtt' };
+  if (rights.publishRefusal(caller, name, topic) !== undefined) return undefined;
+  const partitions = image().topicsByName.get(topic)?.partitions.length;
+  return partitions === undefined ? will.partition : partitionForKey(utf8Encode(name), partitions);
 }

@@ -1,0 +1,52 @@
+/** The connections of each run of a broker, and when it was last heard of. */
+import type { SessionCalls, StoredClient } from './session-calls.ts';
+
+/** The connections of a broker are lost when it is silent for this long. */
+export const HOST_TIMEOUT_MS = 6_000;
+
+interface Host {
+  /** By serial. */
+  readonly clients: Map<number, StoredClient>;
+  /** Undefined: its time starts at the next look. */
+  heardMs?: number;
+}
+
+export class Hosts {
+  readonly #hosts = new Map<string, Host>();
+
+  changed(client: StoredClient | undefined, before: StoredClient | undefined): void {
+    if (before?.state === 'connected') {
+      const { host, serial } = before.connection;
+      const clients = this.#hosts.get(host)?.clients;
+      if (clients?.delete(serial) === true && clients.size === 0) this.#hosts.delete(host);
+    }
+    if (client?.state === 'connected') {
+      const { host, serial } = client.connection;
+      const clients = this.#hosts.get(host)?.clients ?? new Map<number, StoredClient>();
+      this.#hosts.set(host, { clients: clients.set(serial, client) });
+    }
+  }
+
+  /** `lost`: only the coordinator has them. `unknown`: only the broker has them. */
+  heartbeat(
+    { host: name, serials, lastSerial }: SessionCalls['heartbeat'][0],
+    nowMs: number,
+  ): { readonly lost: StoredClient[]; readonly unknown: readonly number[] } {
+    const host = this.#hosts.get(name);
+    if (host === undefined) return { lost: [], unknown: serials };
+    host.heardMs = nowMs;
+    const open = new Set(serials);
+    return {
+      lost: [...host.clients.values()].filter(({ connection: { serial } }) => serial <= lastSerial && !open.has(serial)),
+      unknown: serials.filter((serial) => !host.clients.has(serial)),
+    };
+  }
+
+  /** The clients of silent brokers. */
+  lost(nowMs: number): StoredClient[] {
+    return [...this.#hosts.values()].flatMap((host) => {
+      host.heardMs ??= nowMs;
+      return nowMs - host.heardMs > HOST_TIMEOUT_MS ? [...host.clients.values()] : [];
+    });
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * Messages that must reach the log exactly once: wills, and QoS 2 of persistent sessions. They are stored together
+ * with the change of their session. Each partition has a lane with one batch at a time:
+ *
+ *     stored ──> in a batch with a producer id and epoch of its own ──> written ──> removed
+ *
+ * A batch is fixed before it is written. So the next coordinator writes the same one, and the log drops the repeat.
+ */
+import { partitionName } from '@relevo/base/ids';
+import { NOTHING } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.ts';
+import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
+import { Table } from './table.ts';
+import { Waiters, reply } from './waiters.ts';
+
+interface Batch extends BatchProducer {
+  /** It has the first entries of its lane. */
+  readonly count: number;
+}
+
+export class Outbox {
+  readonly #entries = new Table<OutboxEntry>('outbox', (...change) => this.#index(...change));
+  readonly #batches = new Table<Batch>('batch');
+  readonly #lanes = new Map<string, Lane & { readonly entries: Map<string, OutboxEntry> }>();
+  /** By client id. */
+  readonly #counts = new Map<string, number>();
+  readonly #flushes = new Waiters<string>();
+  #lastId = 0;
+
+  get bytes(): number {
+    return this.#entries.bytes;
+  }
+
+  /** Those with entries. */
+  get lanes(): Lane[] {
+    return [...this.#lanes.values()].map(({ topic, partition }) => ({ topic, partition }));
+  }
+
+  has(clientId: string): boolean {
+    return this.#counts.has(clientId);
+  }
+
+  add(entry: OutboxEntry): CoordinatorRecord[] {
+    return this.#entries.write(String(++this.#lastId), entry);
+  }
+
+  flush(clientId: string, to: CallId, now: Now): Decision<null, never> {
+    if (!this.has(clientId)) return { ...NOTHING, replies: reply(to, null) };
+    this.#flushes.add(to, clientId, now);
+    return NOTHING;
+  }
+
+  nextBatch(
+    { lane, written, producer, bytesMax }: SessionCalls['nextBatch'][0],
+    to: CallId,
+  ): Decision<SessionCalls['nextBatch'][1], never> {
+    const name = partitionName(lane.topic, lane.partition);
+    const waiting = [...(this.#lanes.get(name)?.entries ?? [])];
+    const present = this.#batches.rows.get(name);
+    const finished = waiting.splice(0, present?.count ?? 0);
+    if (present !== undefined && (present.id !== written?.id || present.epoch !== written.epoch)) {
+      const entries = finished.map(([, entry]) => entry);
+      return { ...NOTHING, replies: reply(to, { producer: present, entries }) };
+    }
+    const entries: OutboxEntry[] = [];
+    let room = bytesMax;
+    for (const [, entry] of waiting) {
+      room -= entry.recordBytes;
+      if (room < 0 && entries.length > 0) break;
+      entries.push(entry);
+    }
+    const next = entries.length > 0 ? { ...producer, count: entries.length } : undefined;
+    const done = new Map<string, number>();
+    for (const [, { clientId }] of finished) count(done, clientId, 1);
+    return {
+      records: [
+        ...finished.flatMap(([id]) => this.#entries.write(id, undefined)),
+        ...this.#batches.write(name, next),
+      ],
+      replies: [
+        ...reply(to, next === undefined ? null : { producer, entries }),
+        ...this.#flushes.answer((id) => (done.get(id) === this.#counts.get(id) ? null : undefined)),
+      ],
+      notices: [],
+    };
+  }
+
+  expire(now: Now): Reply<never>[] {
+    return this.#flushes.expire(now, 'the log has not yet accepted a will or a QoS 2 message of this client');
+  }
+
+  forget(call: CallId): void {
+    this.#flushes.forget(call);
+  }
+
+  replay(key: string, value: Uint8Array | null): void {
+    this.#entries.replay(key, value);
+    this.#batches.replay(key, value);
+  }
+
+  #index(id: string, added: OutboxEntry | undefined, removed: OutboxEntry | undefined): void {
+    this.#lastId = Math.max(this.#lastId, Number(id));
+    const entry = added ?? removed;
+    if (entry === undefined) return;
+    const { topic, partition, clientId } = entry;
+    const name = partitionName(topic, partition);
+    const lane = this.#lanes.get(name) ?? { topic, partition, entries: new Map<string, OutboxEntry>() };
+    if (added === undefined) lane.entries.delete(id);
+    else lane.entries.set(id, added);
+    if (lane.entries.size === 0) this.#lanes.delete(name);
+    else this.#lanes.set(name, lane);
+    count(this.#counts, clientId, added === undefined ? -1 : 1);
+  }
+}
+
+function count(counts: Map<string, number>, key: string, change: number): void {
+  const sum = (counts.get(key) ?? 0) + change;
+  if (sum === 0) counts.delete(key);
+  else counts.set(key, sum);
+}

@@ -1,0 +1,225 @@
+/**
+ * MQTT's retained messages. They are derived from the log: the coordinator's broker reads the mapped topics, and
+ * stores the retained messages of each part together with the position after it. So a crash cannot separate a
+ * record from its copy, and a subscription can ask for the state at the very offsets where its live messages begin.
+ */
+import { utf8Decode } from '@relevo/base/bytes';
+import { covers } from '@relevo/base/mqtt-names';
+import { DeadlineQueue } from '../deadline-queue.ts';
+import { NOTHING } from '../shard.ts';
+import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, ResponseOf, Shard } from '../shard.ts';
+import type { Offsets, RetainedQuery } from './session-calls.ts';
+import { Table } from './table.ts';
+import { Waiters, reply } from './waiters.ts';
+
+const TICK_MS = 1_000;
+const PAGE_BYTES = 64 * 1024;
+/** Names that one call compares with its filter. */
+const PAGE_NAMES = 5_000;
+const DELETIONS_MAX = 250;
+/** With the rest of its decision, it must fit into a batch. */
+const MESSAGE_BYTES_MAX = 20 * 1024 * 1024;
+
+export interface RetainedMessage {
+  readonly partition: string;
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly expiresMs: number | undefined;
+  readonly bytes: Uint8Array;
+}
+
+export interface RetainedCalls {
+  /** Comes before the first use of a topic. Returns the `ends` of the first call: earlier records are not MQTT's. */
+  follow: [{ readonly topicId: string; readonly ends: Offsets }, Offsets];
+  /** For a deleted topic. It takes several calls if there are many messages. */
+  unfollow: [{ readonly topicId: string }, null];
+  /** Only within one broker. `changes`: by name; undefined deletes. Returns the names that found no room. */
+  index: [
+    {
+      readonly partition: string;
+      readonly from: number;
+      readonly to: number;
+      readonly changes: ReadonlyMap<string, RetainedMessage | undefined>;
+    },
+    readonly string[],
+  ];
+  /** In order of name. Ask again with `after`, until it is missing. */
+  find: [RetainedQuery, { readonly messages: readonly RetainedMessage[]; readonly after?: string }];
+}
+
+/** What the coordinator's broker is to read. A partition without a position starts at 0. */
+export interface Followed {
+  readonly topicIds: readonly string[];
+  readonly positions: Offsets;
+}
+
+type RetainedDecision = Decision<ResponseOf<RetainedCalls>, Followed>;
+
+export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf<RetainedCalls>, Followed> {
+  readonly #messages = new Table<RetainedMessage>('message', (name, message) => this.#changed(name, message));
+  readonly #topics = new Table<{ ends: Offsets }>('topic');
+  readonly #stored = new Table<{ offset: number }>('position', (partition, row) => {
+    if (row === undefined) this.#positions.delete(partition);
+    else this.#positions.set(partition, row.offset);
+  });
+  /** Ahead of the stored ones, by records that change nothing. */
+  readonly #positions = new Map<string, number>();
+  readonly #expiries = new DeadlineQueue<string>();
+  readonly #finds = new Waiters<RetainedQuery>();
+  readonly #bytesMax: number;
+  /** Sorted. Undefined: the shard is loading. */
+  #names: string[] | undefined;
+  #tickMs = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  handle({ kind, request }: RequestOf<RetainedCalls>, to: CallId, now: Now): RetainedDecision {
+    switch (kind) {
+      case 'follow':
+        return this.#follow(request, to);
+      case 'unfollow':
+        return { ...NOTHING, records: this.#unfollow(request.topicId), replies: reply(to, null) };
+      case 'index':
+        return this.#index(request, to);
+      case 'find':
+        if (this.#hasReached(request.before)) return { ...NOTHING, replies: reply(to, this.#page(request)) };
+        this.#finds.add(to, request, now);
+        return NOTHING;
+    }
+  }
+
+  tick(now: Now): RetainedDecision {
+    const records = [...this.#positions].flatMap(([partition, offset]) =>
+      this.#stored.rows.get(partition)?.offset === offset ? [] : this.#stored.write(partition, { offset }),
+    );
+    for (let count = 0; count < DELETIONS_MAX; count++) {
+      const name = this.#expiries.take(now.wallMs);
+      if (name === undefined) {
+        this.#tickMs = now.monotonicMs + TICK_MS;
+        break;
+      }
+      records.push(...this.#messages.write(name, undefined));
+    }
+    return {
+      records,
+      replies: this.#finds.expire(now, 'the retained messages are behind the log'),
+      notices: [{ topicIds: [...this.#topics.rows.keys()], positions: Object.fromEntries(this.#positions) }],
+    };
+  }
+
+  nextDeadlineMs(): number {
+    return this.#tickMs;
+  }
+
+  replay({ key, value }: CoordinatorRecord): void {
+    const name = utf8Decode(key);
+    for (const table of [this.#messages, this.#topics, this.#stored]) table.replay(name, value);
+  }
+
+  loaded(): RetainedDecision {
+    this.#names = [...this.#messages.rows.keys()].toSorted();
+    return NOTHING;
+  }
+
+  topicsChanged(): RetainedDecision {
+    return NOTHING;
+  }
+
+  forget(call: CallId): void {
+    this.#finds.forget(call);
+  }
+
+  #follow({ topicId, ends }: RetainedCalls['follow'][0], to: CallId): RetainedDecision {
+    const known = this.#topics.rows.get(topicId);
+    if (known !== undefined) return { ...NOTHING, replies: reply(to, known.ends) };
+    const positions = Object.entries(ends).flatMap(([partition, offset]) => this.#stored.write(partition, { offset }));
+    return {
+      records: [...this.#topics.write(topicId, { ends }), ...positions],
+      replies: reply(to, ends),
+      notices: [{ topicIds: [topicId], positions: ends }],
+    };
+  }
+
+  #unfollow(topicId: string): CoordinatorRecord[] {
+    const records: CoordinatorRecord[] = [];
+    for (const [name, { partition }] of this.#messages.rows) {
+      if (partition.startsWith(topicId)) records.push(...this.#messages.write(name, undefined));
+      if (records.length === DELETIONS_MAX) return records;
+    }
+    for (const partition of this.#positions.keys()) {
+      if (partition.startsWith(topicId)) records.push(...this.#stored.write(partition, undefined));
+    }
+    return [...records, ...this.#topics.write(topicId, undefined)];
+  }
+
+  #index({ partition, from, to: offset, changes }: RetainedCalls['index'][0], to: CallId): RetainedDecision {
+    if (from !== (this.#positions.get(partition) ?? 0)) {
+      const refusal = { code: 'NOT_COORDINATOR', message: 'the position has changed' } as const;
+      return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
+    }
+    const dropped: string[] = [];
+    let room = this.#bytesMax - this.#messages.bytes;
+    const records = [...changes].flatMap(([name, message]) => {
+      const size = message?.bytes.length ?? 0;
+      const growth = size - (this.#messages.rows.get(name)?.bytes.length ?? 0);
+      const fits = growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
+      if (fits) room -= growth;
+      else dropped.push(name);
+      // No value is better than an outdated one.
+      return this.#messages.write(name, fits ? message : undefined);
+    });
+    if (records.length === 0) this.#positions.set(partition, offset);
+    else records.push(...this.#stored.write(partition, { offset }));
+    // These records are not replayed yet, so the callers must ask again.
+    const woken = this.#finds.answer(({ before, after }) =>
+      this.#hasReached(before, { [partition]: offset }) ? { messages: [], after } : undefined,
+    );
+    return { ...NOTHING, records, replies: [...reply(to, dropped), ...woken] };
+  }
+
+  #hasReached(wanted: Offsets, moved: Offsets = {}): boolean {
+    return Object.entries(wanted).every(
+      ([partition, offset]) => (moved[partition] ?? this.#positions.get(partition) ?? 0) >= offset,
+    );
+  }
+
+  #page({ filter, before, after }: RetainedQuery): RetainedCalls['find'][1] {
+    const prefix = filter.replace(/\/?[+#].*/s, '');
+    const names = prefix === filter ? [filter] : (this.#names ?? []);
+    const first = lowerBound(names, prefix > after ? prefix : `${after}\0`);
+    const messages: RetainedMessage[] = [];
+    for (let at = first, bytes = 0; ; at++) {
+      const name = names[at];
+      if (name?.startsWith(prefix) !== true) return { messages };
+      const message = this.#messages.rows.get(name);
+      if (message && message.offset < (before[message.partition] ?? 0) && covers(filter, name)) {
+        messages.push(message);
+        bytes += message.bytes.length;
+      }
+      if (bytes >= PAGE_BYTES || at - first >= PAGE_NAMES) return { messages, after: name };
+    }
+  }
+
+  #changed(name: string, message: RetainedMessage | undefined): void {
+    if (message?.expiresMs === undefined) this.#expiries.delete(name);
+    else this.#expiries.set(name, message.expiresMs);
+    if (this.#names === undefined) return;
+    const at = lowerBound(this.#names, name);
+    const isListed = this.#names[at] === name;
+    if (message === undefined && isListed) this.#names.splice(at, 1);
+    if (message !== undefined && !isListed) this.#names.splice(at, 0, name);
+  }
+}
+
+/** The index of the first name that is not less than `name`. */
+function lowerBound(sorted: readonly string[], name: string): number {
+  let low = 0;
+  for (let high = sorted.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] ?? '') < name) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

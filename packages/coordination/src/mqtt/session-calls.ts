@@ -1,0 +1,161 @@
+/** What brokers ask the coordinator of an MQTT session, and what it stores. */
+import type { MqttClient, MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
+import type { Principal } from '@relevo/base/ports';
+
+/** By partition key: `TOPIC_ID/PARTITION`. */
+export type Offsets = Readonly<Record<string, number>>;
+
+export interface ConnectionId {
+  /** Names one run of a broker. */
+  readonly host: string;
+  /** Grows with each connection of that run. */
+  readonly serial: number;
+}
+
+export interface StoredClient extends MqttClient {
+  /** The latest one. Only it may change the session. */
+  readonly connection: ConnectionId;
+  readonly isResumed: boolean;
+}
+
+export interface StoredSubscription {
+  readonly filter: string;
+  readonly qos: 0 | 1 | 2;
+  readonly noLocal: boolean;
+  readonly retainAsPublished: boolean;
+  readonly identifier?: number | undefined;
+  /** It gets no earlier records. Partitions in which the session has passed them are left out. */
+  readonly from: Offsets;
+}
+
+/** The retained messages that a new subscription is still to get. */
+export interface RetainedQuery {
+  readonly filter: string;
+  /** Later ones reach it as live messages. */
+  readonly before: Offsets;
+  /** Only greater names. */
+  readonly after: string;
+}
+
+/** A delivery that is not acknowledged. The message itself is read again when it is needed. */
+export interface StoredFlight {
+  readonly packetId: number;
+  readonly qos: 0 | 1 | 2;
+  readonly retain: boolean;
+  readonly identifiers: readonly number[];
+  readonly partition: string;
+  readonly offset: number;
+  /** It comes from the retained messages, not from the log. */
+  readonly retainedName?: string | undefined;
+  /** PUBREC has arrived. */
+  readonly isReleased: boolean;
+}
+
+export interface Progress {
+  /** The first record that is neither finished nor among `flights`. */
+  readonly positions: Offsets;
+  readonly retained: readonly RetainedQuery[];
+  readonly missedRecords: number;
+  readonly flights: readonly StoredFlight[];
+  readonly lastPacketId: number;
+  /** The packet ids of the device's QoS 2 messages that wait for PUBREL. */
+  readonly received: readonly number[];
+}
+
+export interface SessionState {
+  readonly subscriptions: readonly StoredSubscription[];
+  readonly progress: Progress | undefined;
+}
+
+export interface Lane {
+  readonly topic: string;
+  readonly partition: number;
+}
+
+/** A message on its way into the log. */
+export interface OutboxEntry extends Lane {
+  readonly clientId: string;
+  readonly timestampMs: number;
+  /** Its size in a batch. */
+  readonly recordBytes: number;
+  readonly bytes: Uint8Array;
+}
+
+export interface Will extends OutboxEntry {
+  readonly name: string;
+  readonly delaySeconds: number;
+  /** For the check of rights when it is sent. */
+  readonly principal: Principal;
+  readonly host?: string | undefined;
+}
+
+export interface BatchProducer {
+  readonly id: number;
+  readonly epoch: number;
+}
+
+export interface OfConnection {
+  readonly clientId: string;
+  readonly connection: ConnectionId;
+}
+
+export interface SessionCalls {
+  /**
+   * Takes the session, if `replaces` is its latest connection. Otherwise it returns `previous`, so a late copy of
+   * the call changes nothing.
+   */
+  connect: [
+    {
+      readonly client: Omit<StoredClient, 'state' | 'connectedMs' | 'isResumed'>;
+      readonly replaces: ConnectionId | undefined;
+      readonly cleanStart: boolean;
+      readonly will: Will | undefined;
+    },
+    (
+      | { readonly previous: StoredClient }
+      | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean })
+    ),
+  ];
+  /** Atomic. A `number` is applied once. False: the connection has lost the session. */
+  save: [
+    OfConnection & {
+      readonly number: number;
+      /** Undefined: unchanged. */
+      readonly subscriptions: readonly StoredSubscription[] | undefined;
+      readonly progress: Progress;
+      readonly outbox: readonly OutboxEntry[];
+    },
+    boolean,
+  ];
+  /** Waits until the outbox has no message of the client. */
+  flush: [{ readonly clientId: string }, null];
+  leave: [
+    OfConnection & {
+      readonly reason: string;
+      readonly sendsWill: boolean;
+      readonly expirySeconds?: number | undefined;
+    },
+    null,
+  ];
+  /** The host has these connections, and no others up to `lastSerial`. Returns those that have no session. */
+  heartbeat: [
+    { readonly host: string; readonly serials: readonly number[]; readonly lastSerial: number },
+    readonly number[],
+  ];
+  /** Removes the batch that is `written`, and returns the one to write. A new batch gets `producer`. */
+  nextBatch: [
+    {
+      readonly lane: Lane;
+      readonly written: BatchProducer | undefined;
+      readonly producer: BatchProducer;
+      readonly bytesMax: number;
+    },
+    { readonly producer: BatchProducer; readonly entries: readonly OutboxEntry[] } | null,
+  ];
+  read: [
+    { readonly clientId: string },
+    (SessionState & { readonly client: StoredClient; readonly will: string | undefined }) | null,
+  ];
+  list: [MqttClientQuery, MqttClientList];
+  isSubscribed: [{ readonly filter: string }, boolean];
+}

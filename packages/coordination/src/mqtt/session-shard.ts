@@ -1,0 +1,298 @@
+/**
+ * The sessions of the MQTT clients whose ids hash to one partition.
+ *
+ *     connected ──(leaves, or its broker is silent)──> offline ──(expires)──> ended ──(a week)──> forgotten
+ *         ↑─────────────────────(connects)────────────────┴─────────────────────┘
+ *
+ * A will moves to the outbox when its delay has passed or the session ends, whichever comes first.
+ */
+import { utf8Decode } from '@relevo/base/bytes';
+import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
+import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import { DeadlineQueue } from '../deadline-queue.ts';
+import { NOTHING } from '../shard.ts';
+import type { CallId, CallRefusal, CoordinatorRecord, Decision, Now, RequestOf, ResponseOf, Shard } from '../shard.ts';
+import { Hosts } from './hosts.ts';
+import { Outbox } from './outbox.ts';
+import type { ConnectionId, Lane, OfConnection, OutboxEntry, Progress, SessionCalls, SessionState, StoredClient, Will } from './session-calls.ts';
+import { Table } from './table.ts';
+import { reply } from './waiters.ts';
+
+const TICK_MS = 200;
+/** Per decision; the others follow with the next one. */
+const CLIENTS_MAX = 1_000;
+const WILL_BYTES_MAX = 4 * 1024 * 1024;
+/** Clients without a session are remembered, to tell why they left. */
+const ENDED_MS = 7 * 24 * 3_600_000;
+const ENDED_MAX = 10_000;
+const SHARD_BYTES_MAX = 256 * 1024 * 1024;
+
+export const TAKEN_OVER = 'another connection took over its client id';
+const BROKER_LOST = { reason: 'its broker failed, or lost contact with the cluster', sendsWill: true };
+
+type Request<Kind extends keyof SessionCalls> = SessionCalls[Kind][0];
+type SessionDecision = Decision<ResponseOf<SessionCalls>, Lane>;
+
+interface Change {
+  readonly records: readonly CoordinatorRecord[];
+  readonly outbox?: readonly OutboxEntry[];
+}
+
+/** The partition for a will that is due; undefined: its user may not publish it any more. */
+export type PlaceWill = (will: Will, client: StoredClient) => number | undefined;
+
+/** A notice names a lane of the outbox that has work. */
+export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<SessionCalls>, Lane> {
+  readonly #clients = new Table<StoredClient>('client', (id, client, before) => {
+    this.#hosts.changed(client, before);
+    this.#schedule(id);
+  });
+  readonly #wills = new Table<Will>('will', (id) => this.#schedule(id));
+  readonly #subscriptions = new Table<Pick<SessionState, 'subscriptions'>>('subscriptions');
+  readonly #progress = new Table<{ progress: Progress; connection: ConnectionId; number: number }>('progress');
+  readonly #outbox = new Outbox();
+  readonly #tables = [this.#clients, this.#wills, this.#subscriptions, this.#progress, this.#outbox];
+  readonly #hosts = new Hosts();
+  /** Both by the wall clock, because they outlast a coordinator. */
+  readonly #offline = new DeadlineQueue<string>();
+  readonly #ended = new DeadlineQueue<string>();
+  readonly #placeWill: PlaceWill;
+  #tickMs = 0;
+
+  constructor(placeWill: PlaceWill) {
+    this.#placeWill = placeWill;
+  }
+
+  handle({ kind, request }: RequestOf<SessionCalls>, to: CallId, now: Now): SessionDecision {
+    switch (kind) {
+      case 'connect':
+        return this.#connect(request, to, now);
+      case 'save':
+        return this.#save(request, to);
+      case 'flush':
+        return this.#outbox.flush(request.clientId, to, now);
+      case 'nextBatch':
+        return this.#outbox.nextBatch(request, to);
+      case 'leave': {
+        const client = this.#heldBy(request);
+        return this.#decision(reply(to, null), client && [this.#leave(client, request, now)]);
+      }
+      case 'heartbeat': {
+        const { lost, unknown } = this.#hosts.heartbeat(request, now.monotonicMs);
+        return this.#decision(reply(to, unknown), some(this.#losses(lost, now)));
+      }
+      case 'read': {
+        const client = this.#clients.rows.get(request.clientId);
+        const will = this.#wills.rows.get(request.clientId)?.name;
+        return this.#decision(reply(to, client ? { client, will, ...this.#stateOf(client) } : null));
+      }
+      case 'list':
+        return this.#decision(reply(to, pageOf([...this.#clients.rows.values()], request)));
+      case 'isSubscribed': {
+        const isSubscribed = [...this.#subscriptions.rows.values()].some(({ subscriptions }) =>
+          subscriptions.some(({ filter }) => filter === request.filter),
+        );
+        return this.#decision(reply(to, isSubscribed));
+      }
+    }
+  }
+
+  needsLatest({ kind }: RequestOf<SessionCalls>): boolean {
+    return kind !== 'leave' && kind !== 'nextBatch';
+  }
+
+  tick(now: Now): SessionDecision {
+    this.#tickMs = now.monotonicMs + TICK_MS;
+    const decision = this.#decision(this.#outbox.expire(now), some(this.#dueChanges(now)));
+    return { ...decision, notices: [...decision.notices, ...this.#outbox.lanes] };
+  }
+
+  nextDeadlineMs(): number | undefined {
+    return this.#bytes === 0 ? undefined : this.#tickMs;
+  }
+
+  replay({ key, value }: CoordinatorRecord): void {
+    const name = utf8Decode(key);
+    for (const table of this.#tables) table.replay(name, value);
+  }
+
+  forget(call: CallId): void {
+    this.#outbox.forget(call);
+  }
+
+  loaded(): SessionDecision {
+    return NOTHING;
+  }
+
+  topicsChanged(): SessionDecision {
+    return NOTHING;
+  }
+
+  get #bytes(): number {
+    return this.#tables.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  #connect(request: Request<'connect'>, to: CallId, now: Now): SessionDecision {
+    const { clientId } = request.client;
+    const accept = (client: StoredClient, change?: Change): SessionDecision => {
+      const { isResumed } = client;
+      const state = isResumed ? this.#stateOf(client) : { subscriptions: [], progress: undefined };
+      const hasOutbox = this.#outbox.has(clientId) || (change?.outbox ?? []).length > 0;
+      return this.#decision(reply(to, { ...state, isResumed, hasOutbox }), change && [change]);
+    };
+    const repeated = this.#heldBy(request.client);
+    if (repeated !== undefined) return accept(repeated);
+    const previous = this.#clients.rows.get(clientId);
+    const refusal = this.#refusal(request.client.user, previous);
+    if (refusal !== undefined) return this.#decision([{ to, outcome: { refusal } }]);
+    if (previous !== undefined && !isSame(previous.connection, request.replaces))
+      return this.#decision(reply(to, { previous }));
+    const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
+    const isResumed = !request.cleanStart && left?.state === 'offline' && !isExpired(left, now);
+    const client: StoredClient = { ...request.client, state: 'connected', connectedMs: now.wallMs, lastLeft: left?.lastLeft, isResumed };
+    return accept(client, {
+      records: [
+        ...this.#clients.write(clientId, client),
+        ...this.#wills.write(clientId, request.will),
+        ...(isResumed ? [] : this.#discard(clientId)),
+      ],
+      outbox: left && (!isResumed || this.#isWillDue(left, now)) ? this.#will(left, now) : [],
+    });
+  }
+
+  #refusal(user: string, previous: StoredClient | undefined): CallRefusal | undefined {
+    if (previous === undefined || previous.state === 'ended') {
+      const message = 'there is no room for more MQTT sessions: lower mqtt.session.expiry.max.ms';
+      return this.#bytes > SHARD_BYTES_MAX ? { code: 'POLICY_VIOLATION', message } : undefined;
+    }
+    // Devices keep their sessions when logins are turned on.
+    if (previous.user === user || previous.user === ANONYMOUS_NAME) return undefined;
+    const message = 'the session of this client id belongs to another user: use another client id';
+    return { code: 'GROUP_AUTHORIZATION_FAILED', message };
+  }
+
+  #save(request: Request<'save'>, to: CallId): SessionDecision {
+    const { clientId, connection, number, progress, subscriptions, outbox } = request;
+    if (this.#heldBy(request) === undefined) return this.#decision(reply(to, false));
+    const last = this.#progress.rows.get(clientId);
+    if (last !== undefined && isSame(last.connection, connection) && last.number >= number)
+      return this.#decision(reply(to, true));
+    const records = this.#progress.write(clientId, { progress, connection, number });
+    if (subscriptions) records.push(...this.#subscriptions.write(clientId, { subscriptions }));
+    return this.#decision(reply(to, true), [{ records, outbox }]);
+  }
+
+  #leave(client: StoredClient, farewell: Omit<Request<'leave'>, keyof OfConnection>, now: Now): Change {
+    const { reason, sendsWill, expirySeconds = client.expirySeconds } = farewell;
+    return this.#age({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
+  }
+
+  /** Stores an offline client, and does what is due for it. */
+  #age(client: StoredClient, now: Now, sendsWill = true): Change {
+    const { clientId } = client;
+    const hasEnded = isExpired(client, now);
+    const isDue = hasEnded || this.#isWillDue(client, now);
+    return {
+      records: [
+        ...this.#clients.write(clientId, hasEnded ? { ...client, state: 'ended' } : client),
+        ...(hasEnded ? this.#discard(clientId) : []),
+        ...(isDue || !sendsWill ? this.#wills.write(clientId, undefined) : []),
+      ],
+      outbox: isDue && sendsWill ? this.#will(client, now) : [],
+    };
+  }
+
+  *#losses(clients: readonly StoredClient[], now: Now): Generator<Change> {
+    for (const client of clients) yield this.#leave(client, BROKER_LOST, now);
+  }
+
+  *#dueChanges(now: Now): Generator<Change> {
+    yield* this.#losses(this.#hosts.lost(now.monotonicMs), now);
+    for (let id; (id = this.#offline.take(now.wallMs)) !== undefined; ) {
+      const client = this.#clients.rows.get(id);
+      if (client !== undefined) yield this.#age(client, now);
+    }
+    const ended = this.#ended;
+    for (let id; (id = ended.take(ended.size > ENDED_MAX ? Number.MAX_VALUE : now.wallMs)) !== undefined; )
+      yield { records: this.#clients.write(id, undefined) };
+  }
+
+  #schedule(id: string): void {
+    const client = this.#clients.rows.get(id);
+    this.#offline.delete(id);
+    this.#ended.delete(id);
+    if (client?.state === 'ended') this.#ended.set(id, after(client, client.expirySeconds) + ENDED_MS);
+    if (client?.state !== 'offline') return;
+    const { delaySeconds = Infinity } = this.#wills.rows.get(id) ?? {};
+    this.#offline.set(id, after(client, Math.min(client.expirySeconds, delaySeconds)));
+  }
+
+  #isWillDue(client: StoredClient, { wallMs }: Now): boolean {
+    return after(client, this.#wills.rows.get(client.clientId)?.delaySeconds ?? Infinity) <= wallMs;
+  }
+
+  #will(client: StoredClient, { wallMs: timestampMs }: Now): OutboxEntry[] {
+    const will = this.#wills.rows.get(client.clientId);
+    const partition = will && this.#placeWill(will, client);
+    return will === undefined || partition === undefined ? [] : [{ ...will, partition, timestampMs }];
+  }
+
+  #discard(id: string): CoordinatorRecord[] {
+    return [...this.#subscriptions.write(id, undefined), ...this.#progress.write(id, undefined)];
+  }
+
+  #heldBy({ clientId, connection }: OfConnection): StoredClient | undefined {
+    const client = this.#clients.rows.get(clientId);
+    return client?.state === 'connected' && isSame(client.connection, connection) ? client : undefined;
+  }
+
+  #stateOf({ clientId }: StoredClient): SessionState {
+    return {
+      subscriptions: this.#subscriptions.rows.get(clientId)?.subscriptions ?? [],
+      progress: this.#progress.rows.get(clientId)?.progress,
+    };
+  }
+
+  #decision(replies: SessionDecision['replies'], changes: readonly Change[] = []): SessionDecision {
+    const entries = changes.flatMap(({ outbox = [] }) => outbox);
+    const added = entries.flatMap((entry) => this.#outbox.add(entry));
+    return { records: [...changes.flatMap(({ records }) => records), ...added], replies, notices: entries };
+  }
+}
+
+/** As many as fit into one decision. */
+function some(changes: Iterable<Change>): Change[] {
+  const taken: Change[] = [];
+  let bytes = 0;
+  for (const change of changes) {
+    bytes += change.outbox?.[0]?.bytes.length ?? 0;
+    if (taken.push(change) === CLIENTS_MAX || bytes > WILL_BYTES_MAX) break;
+  }
+  return taken;
+}
+
+function pageOf(all: readonly StoredClient[], query: MqttClientQuery): MqttClientList {
+  const found = all.filter(({ clientId, user }) => clientId.includes(query.search) || user.includes(query.search));
+  return {
+    clients: found
+      .filter(({ clientId }) => clientId > query.after)
+      .toSorted((a, b) => (a.clientId < b.clientId ? -1 : 1))
+      .slice(0, query.limit),
+    total: found.length,
+    connected: found.filter(({ state }) => state === 'connected').length,
+  };
+}
+
+const offline = (client: StoredClient, reason: string, { wallMs }: Now): StoredClient => ({
+  ...client,
+  state: 'offline',
+  lastLeft: { atMs: wallMs, reason },
+});
+
+/** The time at which the client has been away for this long. */
+const after = ({ lastLeft }: StoredClient, seconds: number): number => (lastLeft?.atMs ?? 0) + 1000 * seconds;
+
+const isExpired = (client: StoredClient, { wallMs }: Now): boolean => after(client, client.expirySeconds) <= wallMs;
+
+const isSame = (one: ConnectionId, other: ConnectionId | undefined): boolean =>
+  one.host === other?.host && one.serial === other.serial;

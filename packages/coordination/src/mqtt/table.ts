@@ -1,0 +1,70 @@
+/**
+ * The records of MQTT's coordinators:
+ *
+ *     key   = TABLE "/" ID
+ *     value = JSON LF BYTES
+ */
+import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import type { CoordinatorRecord } from '../shard.ts';
+
+const LINE_FEED = 0x0a;
+/** About the memory of a row without its value. */
+const ROW_BYTES = 300;
+
+/** The field `bytes` is stored as it is, and the others as JSON. */
+export type Row = object & { readonly bytes?: Uint8Array };
+
+export function packRow({ bytes = new Uint8Array(), ...fields }: Row): Uint8Array {
+  return concatBytes([utf8Encode(`${JSON.stringify(fields)}\n`), bytes]);
+}
+
+/** Copies the bytes, so that the row keeps no batch alive. Empty ones are left out. */
+export function unpackRow(packed: Uint8Array): Row {
+  const end = packed.indexOf(LINE_FEED) + 1;
+  const fields = JSON.parse(utf8Decode(packed.subarray(0, end))) as object;
+  return end < packed.length ? { ...fields, bytes: new Uint8Array(packed.subarray(end)) } : fields;
+}
+
+type OnReplay<Value> = (id: string, row: Value | undefined, before: Value | undefined) => void;
+
+export class Table<Value extends Row> {
+  readonly rows: Map<string, Value> = new Map();
+  readonly #sizes = new Map<string, number>();
+  readonly #prefix: string;
+  readonly #onReplay: OnReplay<Value> | undefined;
+  #bytes = 0;
+
+  constructor(name: string, onReplay?: OnReplay<Value>) {
+    this.#prefix = `${name}/`;
+    this.#onReplay = onReplay;
+  }
+
+  /** About the memory of all rows. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The records that set the row, or delete it. It changes when they are replayed. */
+  write(id: string, row: Value | undefined): CoordinatorRecord[] {
+    if (row === undefined && !this.rows.has(id)) return [];
+    return [{ key: utf8Encode(this.#prefix + id), value: row === undefined ? null : packRow(row) }];
+  }
+
+  /** Ignores the records of other tables. */
+  replay(key: string, value: Uint8Array | null): void {
+    if (!key.startsWith(this.#prefix)) return;
+    const id = key.slice(this.#prefix.length);
+    const before = this.rows.get(id);
+    this.#bytes -= this.#sizes.get(id) ?? 0;
+    if (value === null) {
+      this.rows.delete(id);
+      this.#sizes.delete(id);
+    } else {
+      // Only `write` makes these records.
+      this.rows.set(id, unpackRow(value) as Value);
+      this.#sizes.set(id, ROW_BYTES + value.length);
+      this.#bytes += ROW_BYTES + value.length;
+    }
+    this.#onReplay?.(id, this.rows.get(id), before);
+  }
+}

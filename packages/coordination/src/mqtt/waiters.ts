@@ -1,0 +1,38 @@
+/** Calls that a later decision answers. They time out, because a shard is not told when a caller on another broker gives up. */
+import type { CallId, Now, Reply } from '../shard.ts';
+
+const WAIT_MS = 5_000;
+
+export const reply = <Response>(to: CallId, response: Response): Reply<Response>[] => [
+  { to, outcome: { response } },
+];
+
+export class Waiters<Request> {
+  readonly #calls = new Map<CallId, { readonly request: Request; readonly untilMs: number }>();
+
+  add(to: CallId, request: Request, { monotonicMs }: Now): void {
+    this.#calls.set(to, { request, untilMs: monotonicMs + WAIT_MS });
+  }
+
+  forget(call: CallId): void {
+    this.#calls.delete(call);
+  }
+
+  /** Answers the calls for which there is a response. */
+  answer<Response>(responseTo: (request: Request) => Response | undefined): Reply<Response>[] {
+    return [...this.#calls].flatMap(([to, { request }]) => {
+      const response = responseTo(request);
+      return response !== undefined && this.#calls.delete(to) ? reply(to, response) : [];
+    });
+  }
+
+  expire({ monotonicMs }: Now, message: string): Reply<never>[] {
+    const replies: Reply<never>[] = [];
+    for (const [to, { untilMs }] of this.#calls) {
+      if (untilMs > monotonicMs) break;
+      this.#calls.delete(to);
+      replies.push({ to, outcome: { refusal: { code: 'REQUEST_TIMED_OUT', message } } });
+    }
+    return replies;
+  }
+}

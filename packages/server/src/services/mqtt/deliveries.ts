@@ -1,0 +1,231 @@
+/**
+ * Sends the messages of an inbox to the device, and keeps those that it has not acknowledged.
+ *
+ *     QoS 1:  taken ────────────> PUBLISH ──> PUBACK
+ *     QoS 2:  taken ──> stored ──> PUBLISH ──> PUBREC ──> stored ──> PUBREL ──> PUBCOMP
+ *
+ * Without the first store, the next broker would send the message under another packet id. Without the second, it
+ * would send it after the device has forgotten the id. Everything else may be stored later.
+ */
+import type { Clock } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { Progress, StoredFlight } from '@relevo/coordination/mqtt/session-calls';
+import type { Caller } from '../caller.ts';
+import type { Delivery, Device, Qos } from './device.ts';
+import type { Inbox, InboxDeps } from './inbox.ts';
+import { partitionAt } from './mapped-logs.ts';
+import type { Queued } from './message-queue.ts';
+import { expiresMsOf, messageIn } from './messages.ts';
+import type { LoggedMessage } from './messages.ts';
+import type { MqttRights } from './rights.ts';
+
+const PACKET_ID_MAX = 65_535;
+/** Taken from the inbox at a time. */
+const TAKEN_BYTES = 64 * 1024;
+const NO_IDENTIFIERS: readonly number[] = [];
+
+export interface Receiver extends Omit<Device, 'deliver'> {
+  deliver(delivery: Delivery & { readonly message: LoggedMessage }): boolean;
+}
+
+export interface DeliveriesDeps extends InboxDeps {
+  readonly clock: Clock;
+  readonly image: () => ClusterImage;
+  readonly rights: MqttRights;
+}
+
+export interface DeliveriesOwner {
+  readonly caller: Caller;
+  readonly receiveMaximum: number;
+  readonly inbox: Inbox;
+  /** Undefined: nothing may be sent now. */
+  readonly receiver: Receiver | undefined;
+  /** Calls `then` when the present progress is stored. Calls keep their order. */
+  store(then: () => void): void;
+  wake(): void;
+}
+
+interface Flight extends StoredFlight {
+  isReleased: boolean;
+  /** Until it is sent. That of an earlier connection must be read again first. */
+  message: LoggedMessage | undefined;
+  isSent: boolean;
+  readonly from: Queued['from'] | 'earlierConnection';
+}
+
+export class Deliveries {
+  readonly #owner: DeliveriesOwner;
+  readonly #deps: DeliveriesDeps;
+  /** By packet id, oldest first. */
+  readonly #flights = new Map<number, Flight>();
+  readonly #unsent: Flight[] = [];
+  #sentCount = 0;
+  #lastPacketId: number;
+  #isStoring = false;
+  #reading: AbortController | undefined;
+
+  constructor(owner: DeliveriesOwner, progress: Progress | undefined, deps: DeliveriesDeps) {
+    this.#owner = owner;
+    this.#deps = deps;
+    this.#lastPacketId = progress?.lastPacketId ?? 0;
+    for (const stored of progress?.flights ?? [])
+      this.#add({ ...stored, message: undefined, isSent: false, from: 'earlierConnection' });
+  }
+
+  /** A shared subscription keeps its own messages. */
+  get progress(): Pick<Progress, 'flights' | 'lastPacketId'> {
+    const own = [...this.#flights.values()].filter(({ from }) => typeof from === 'string');
+    const flights = own.map(({ message: _message, isSent: _isSent, from: _from, ...stored }) => stored);
+    return { flights, lastPacketId: this.#lastPacketId };
+  }
+
+  /** Sends all that the device has room for. */
+  send(): void {
+    const owner = this.#owner;
+    while (owner.receiver?.hasRoom === true && !this.#isStoring && this.#reading === undefined) {
+      const [next] = this.#unsent;
+      if (next === undefined) {
+        if (!this.#take()) break;
+      } else if (this.#sentCount >= owner.receiveMaximum && next.qos > 0) break;
+      else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
+      else this.#sendNext(next, owner.receiver);
+    }
+    owner.inbox.refill();
+  }
+
+  acknowledge(kind: 'puback' | 'pubrec' | 'pubcomp', packetId: number, isRefusal: boolean): void {
+    const flight = this.#flights.get(packetId);
+    if (flight?.isSent === false) return;
+    if (kind === 'pubrec' && !isRefusal) {
+      if (flight?.qos === 2) this.#release(flight);
+      else this.#owner.receiver?.release(packetId);
+    } else if (flight && kind === (flight.qos === 1 ? 'puback' : flight.isReleased ? 'pubcomp' : 'pubrec')) {
+      this.#finish(flight);
+    }
+  }
+
+  close(): void {
+    this.#reading?.abort();
+  }
+
+  /** False: there is nothing to take, or no room. */
+  #take(): boolean {
+    const { inbox, receiveMaximum } = this.#owner;
+    let bytes = 0;
+    while (bytes < TAKEN_BYTES && this.#flights.size < receiveMaximum) {
+      const item = inbox.take();
+      if (item === undefined) break;
+      this.#add(this.#flightOf(item));
+      bytes += item.message.size;
+    }
+    if (this.#unsent.some(({ qos }) => qos === 2)) {
+      this.#isStoring = true;
+      this.#owner.store(() => {
+        this.#isStoring = false;
+        this.#owner.wake();
+      });
+    }
+    return bytes > 0;
+  }
+
+  /** Overlapping subscriptions get one delivery, with the highest QoS. */
+  #flightOf({ message, subscriptions, from }: Queued): Flight {
+    let granted: Qos = 0;
+    let retain = from === 'retained';
+    let identifiers = NO_IDENTIFIERS;
+    for (const { options } of subscriptions) {
+      if (options.qos > granted) granted = options.qos;
+      retain ||= options.retainAsPublished && message.retain;
+      if (options.identifier !== undefined) identifiers = [...identifiers, options.identifier];
+    }
+    const qos = granted < message.qos ? granted : message.qos;
+    const { partition, offset } = message;
+    const packetId = qos === 0 ? 0 : this.#newPacketId();
+    const retainedName = from === 'retained' ? message.name : undefined;
+    return { packetId, qos, retain, identifiers, partition, offset, retainedName, isReleased: false, message, isSent: false, from };
+  }
+
+  #newPacketId(): number {
+    do this.#lastPacketId = (this.#lastPacketId % PACKET_ID_MAX) + 1;
+    while (this.#flights.has(this.#lastPacketId));
+    return this.#lastPacketId;
+  }
+
+  #add(flight: Flight): void {
+    if (flight.qos > 0) this.#flights.set(flight.packetId, flight);
+    this.#unsent.push(flight);
+  }
+
+  #sendNext(flight: Flight, receiver: Receiver | undefined): void {
+    const { message, qos, from } = flight;
+    this.#unsent.shift();
+    this.#sentCount++;
+    flight.isSent = true;
+    flight.message = undefined;
+    const delivery = message && this.#deliveryOf(flight, message);
+    if (delivery !== undefined && receiver?.deliver(delivery) === true && qos > 0) return;
+    // The device may hold the packet id, and would take the next message with it for a repeat.
+    if (qos === 2 && from === 'earlierConnection') this.#release(flight);
+    else this.#finish(flight);
+  }
+
+  /** Undefined: it has expired, or is not allowed. */
+  #deliveryOf(flight: Flight, message: LoggedMessage): Parameters<Receiver['deliver']>[0] | undefined {
+    const { rights, clock } = this.#deps;
+    if (!rights.mayReceive(this.#owner.caller, message.name, message.topic)) return undefined;
+    const { packetId, qos, retain, identifiers } = flight;
+    const isDuplicate = flight.from === 'earlierConnection';
+    const expiresMs = expiresMsOf(message);
+    let { expirySeconds } = message;
+    if (expiresMs !== undefined) {
+      const left = Math.ceil((expiresMs - clock.wallMs()) / 1000);
+      // With an interval of 0, it still reaches those who do not keep it waiting.
+      if (left < (expirySeconds === 0 ? 0 : 1) && !isDuplicate) return undefined;
+      expirySeconds = Math.max(0, Math.min(left, expirySeconds ?? 0));
+    }
+    return { message, packetId, qos, retain, identifiers, isDuplicate, expirySeconds };
+  }
+
+  #release(flight: Flight): void {
+    flight.isReleased = true;
+    this.#owner.store(() => this.#owner.receiver?.release(flight.packetId));
+  }
+
+  #finish({ packetId, from }: Flight): void {
+    this.#flights.delete(packetId);
+    this.#sentCount--;
+    if (typeof from === 'object') from.done();
+  }
+
+  async #readAgain(flight: Flight): Promise<void> {
+    const { signal } = (this.#reading = new AbortController());
+    if (flight.retainedName === undefined) await this.#readLog(flight, signal);
+    else {
+      const query = { filter: flight.retainedName, before: { [flight.partition]: flight.offset + 1 }, after: '' };
+      let page;
+      do page = await this.#deps.retainedMessages.find(query);
+      while (page.after === '' && !signal.aborted);
+      // If it was replaced, the new one follows from the log.
+      flight.message = page.messages[0];
+    }
+    if (signal.aborted) return;
+    this.#reading = undefined;
+    if (flight.message === undefined) this.#sendNext(flight, undefined);
+    this.#owner.wake();
+  }
+
+  async #readLog(first: Flight, signal: AbortSignal): Promise<void> {
+    const { logs, mapping, image } = this.#deps;
+    const partition = partitionAt(image(), first.partition);
+    if (partition === undefined) return;
+    const { topic, key } = partition;
+    const chunk = await logs.read(partition, first.offset, signal);
+    if (chunk?.isGap) this.#owner.inbox.missed(partition, 1);
+    const records = new Map(chunk?.records.map((record) => [record.offset, record]));
+    for (const flight of this.#unsent) {
+      const record = flight.partition === key && !flight.isReleased ? records.get(flight.offset) : undefined;
+      const name = record && mapping.nameOf(topic, record);
+      if (record && name) flight.message = messageIn(record, name, { ...record, topic, partition: key });
+    }
+  }
+}

@@ -1,0 +1,40 @@
+/** Finds the values whose filters match a name, in a time that does not grow with the other filters. */
+export class FilterTree<Value extends { readonly filter: string }> {
+  #values: Set<Value> | undefined;
+  #children: Map<string, FilterTree<Value>> | undefined;
+
+  add(value: Value, levels: string[] = value.filter.split('/')): void {
+    const level = levels.shift();
+    if (level === undefined) return void (this.#values ??= new Set()).add(value);
+    const child = this.#children?.get(level) ?? new FilterTree<Value>();
+    (this.#children ??= new Map()).set(level, child);
+    child.add(value, levels);
+  }
+
+  delete(value: Value, levels: string[] = value.filter.split('/')): void {
+    const level = levels.shift();
+    if (level === undefined) return void this.#values?.delete(value);
+    const child = this.#children?.get(level);
+    if (child === undefined) return;
+    child.delete(value, levels);
+    if (!child.#values?.size && !child.#children?.size) this.#children?.delete(level);
+  }
+
+  match(name: string, visit: (value: Value) => void): void {
+    this.#match(name.split('/'), 0, visit);
+  }
+
+  #match(levels: readonly string[], at: number, visit: (value: Value) => void): void {
+    const level = levels[at];
+    if (level === undefined) this.#values?.forEach(visit);
+    const children = this.#children;
+    if (children === undefined) return;
+    const exact = level === undefined ? undefined : children.get(level);
+    if (exact !== undefined) exact.#match(levels, at + 1, visit);
+    if (at === 0 && level?.startsWith('$') === true) return;
+    const one = children.get('+');
+    if (one !== undefined && level !== undefined) one.#match(levels, at + 1, visit);
+    const rest = children.get('#');
+    if (rest !== undefined) rest.#values?.forEach(visit);
+  }
+}

@@ -1,0 +1,160 @@
+/** The topics that store MQTT messages: creates and reads them, in the cluster's name. Callers authorize each message. */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import type { TopicImage } from '@relevo/controller/image';
+import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
+import type { Coordinators } from '../../coordinators/coordinators.ts';
+import { CLUSTER } from '../access.ts';
+import { AutoTopics } from '../auto-topics.ts';
+import type { AutoTopicsDeps } from '../auto-topics.ts';
+import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
+import type { LogOffsets } from '../groups/log-offsets.ts';
+import { patiently, pause } from '../patience.ts';
+import type { PatienceDeps } from '../patience.ts';
+import type { ConsumedRecord } from '../relay/records.ts';
+import type { Relay } from '../relay/relay.ts';
+
+const RETRY_MS = 500;
+
+export interface Partition {
+  /** Names it in `Offsets`. A topic that is deleted and created again has other keys. */
+  readonly key: string;
+  readonly topic: string;
+  readonly number: number;
+}
+
+export interface Chunk {
+  readonly records: readonly ConsumedRecord[];
+  /** Where to read on. Below the start: the log has lost its end, in an unclean election. */
+  readonly next: number;
+  /** All records below `next` were deleted. */
+  readonly isGap?: boolean;
+}
+
+export interface MappedLogsDeps extends PatienceDeps, AutoTopicsDeps {
+  readonly logger: Logger;
+  readonly relay: Relay;
+  readonly offsets: LogOffsets;
+  readonly retained: Pick<Coordinators<RetainedCalls>, 'call'>;
+}
+
+export const partitionsOf = (topic: TopicImage | undefined): Partition[] =>
+  topic?.partitions.map((_, number) => ({ key: `${topic.id}/${number}`, topic: topic.name, number })) ?? [];
+
+export class MappedLogs {
+  readonly #deps: MappedLogsDeps;
+  readonly #creator: AutoTopics;
+  readonly #opened = new Map<string, { readonly id: string; readonly origins: Offsets }>();
+  readonly #opening = new Map<string, Promise<TopicImage>>();
+
+  constructor(deps: MappedLogsDeps) {
+    this.#deps = deps;
+    this.#creator = new AutoTopics(deps);
+  }
+
+  /** Undefined: it needs `open`. */
+  opened(name: string): TopicImage | undefined {
+    const topic = this.#deps.image().topicsByName.get(name);
+    return topic?.id === this.#opened.get(name)?.id ? topic : undefined;
+  }
+
+  /** Creates the topic if needed, and makes sure that its retained messages are kept. */
+  async open(name: string): Promise<TopicImage> {
+    const known = this.opened(name) ?? this.#opening.get(name);
+    if (known !== undefined) return known;
+    const opening = patiently(this.#deps, () => this.#open(name)).finally(() => this.#opening.delete(name));
+    this.#opening.set(name, opening);
+    return opening;
+  }
+
+  partitions(topic: string): Partition[] {
+    return partitionsOf(this.#deps.image().topicsByName.get(topic));
+  }
+
+  /** Where it ended when MQTT first used its topic. */
+  origin({ topic, key }: Partition): number {
+    return this.#opened.get(topic)?.origins[key] ?? 0;
+  }
+
+  /** Opens the topics, and finds the offsets of their next records. */
+  async ends(topics: Iterable<string>): Promise<Offsets> {
+    const opened = await Promise.all([...topics].map((name) => this.open(name)));
+    return this.#endsOf(opened.flatMap(partitionsOf));
+  }
+
+  /** Waits for records, and tries again after errors. Undefined: the signal has aborted, or the topic is deleted. */
+  async read(partition: Partition, from: number, signal: AbortSignal): Promise<Chunk | undefined> {
+    const { logger, timers } = this.#deps;
+    while (!signal.aborted && this.#exists(partition)) {
+      try {
+        return await this.#fetch(partition, from, signal).catch((error: unknown) => {
+          if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE') return this.#intoRange(partition, from);
+          throw error;
+        });
+      } catch (error) {
+        const facts = { partition: partitionName(partition.topic, partition.number), reason: messageOf(error) };
+        if (this.#exists(partition)) logger.warn('MQTT messages cannot be read, still trying', facts);
+        await pause(timers, RETRY_MS);
+      }
+    }
+    return undefined;
+  }
+
+  async #open(name: string): Promise<TopicImage> {
+    const { relay, retained } = this.#deps;
+    await this.#creator.ensure(CLUSTER, name);
+    const topic = await relay.producer.topic(name);
+    const follow = (ends?: Offsets): Promise<Offsets | null> => retained.call(name, 'follow', { topicId: topic.id, ends });
+    // Only the first use needs a leader for every partition.
+    const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
+    this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
+    return topic;
+  }
+
+  async #endsOf(partitions: readonly Partition[]): Promise<Offsets> {
+    const ends = partitions.map(
+      async ({ key, topic, number }) => [key, await this.#deps.offsets.find(topic, number, LATEST, 'stable')] as const,
+    );
+    return Object.fromEntries(await Promise.all(ends));
+  }
+
+  #exists({ topic, key, number }: Partition): boolean {
+    return key === `${this.#deps.image().topicsByName.get(topic)?.id}/${number}`;
+  }
+
+  #fetch({ topic, number }: Partition, offset: number, signal: AbortSignal): Promise<Chunk | undefined> {
+    return new Promise((resolve, reject) => {
+      let records: readonly ConsumedRecord[] = [];
+      const finish = (chunk?: Chunk): void => {
+        signal.removeEventListener('abort', abort);
+        consumer.stop();
+        resolve(chunk);
+      };
+      const abort = (): void => finish();
+      const request = { topic, partitions: [number], from: { offset, leaderEpoch: -1 } };
+      const consumer = this.#deps.relay.consume(CLUSTER, request, {
+        records: (more) => {
+          records = records.concat(more);
+          return true;
+        },
+        advanced: ({ offset: next }) => {
+          if (next > offset) finish({ records, next });
+        },
+        end: (error) => {
+          reject(error);
+          finish();
+        },
+      });
+      signal.addEventListener('abort', abort);
+    });
+  }
+
+  async #intoRange({ topic, number }: Partition, from: number): Promise<Chunk> {
+    const { offsets } = this.#deps;
+    const start = await offsets.find(topic, number, EARLIEST);
+    if (from < start) return { records: [], next: start, isGap: true };
+    return { records: [], next: Math.min(from, await offsets.find(topic, number, LATEST)) };
+  }
+}

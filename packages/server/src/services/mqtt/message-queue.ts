@@ -1,0 +1,68 @@
+/** The messages that one session has read and not yet sent. The log keeps what does not fit. */
+import type { LoggedMessage } from './messages.ts';
+import type { Subscription } from './subscription.ts';
+
+const QUEUE_BYTES = 2 * 1024 * 1024;
+/** While all queues of a broker together have more than `BROKER_BYTES`. */
+const TIGHT_QUEUE_BYTES = 16 * 1024;
+const BROKER_BYTES = 128 * 1024 * 1024;
+const ITEM_BYTES = 128;
+
+export interface Queued {
+  readonly message: LoggedMessage;
+  readonly subscriptions: Pick<Subscription, 'options'>[];
+  /** Where it is from. A shared subscription wants to be told when it is finished. */
+  readonly from: 'log' | 'retained' | { readonly done: () => void };
+}
+
+/** The memory of all queues of a broker. A message counts once, however many have it. */
+export class QueueMemory {
+  bytes = 0;
+  readonly #holders = new Map<LoggedMessage, { count: number }>();
+
+  change(message: LoggedMessage, by: 1 | -1): void {
+    this.bytes += by * ITEM_BYTES;
+    const holders = this.#holders.get(message);
+    if (holders === undefined) this.#holders.set(message, { count: 1 });
+    else if ((holders.count += by) === 0) this.#holders.delete(message);
+    else return;
+    this.bytes += by * message.size;
+  }
+}
+
+export class MessageQueue {
+  readonly #items: Queued[] = [];
+  readonly #memory: QueueMemory;
+  #bytes = 0;
+
+  constructor(memory: QueueMemory) {
+    this.#memory = memory;
+  }
+
+  get items(): readonly Queued[] {
+    return this.#items;
+  }
+
+  /** From 1 on, it is full. */
+  get load(): number {
+    return this.#bytes / (this.#memory.bytes > BROKER_BYTES ? TIGHT_QUEUE_BYTES : QUEUE_BYTES);
+  }
+
+  push(item: Queued): void {
+    this.#items.push(item);
+    this.#bytes += item.message.size;
+    this.#memory.change(item.message, 1);
+  }
+
+  shift(): Queued | undefined {
+    const item = this.#items.shift();
+    if (item === undefined) return undefined;
+    this.#bytes -= item.message.size;
+    this.#memory.change(item.message, -1);
+    return item;
+  }
+
+  clear(): void {
+    while (this.#items.length > 0) this.shift();
+  }
+}

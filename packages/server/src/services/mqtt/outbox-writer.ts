@@ -1,0 +1,78 @@
+/** Writes the batches of the outboxes that this broker coordinates: see `coordination/src/mqtt/outbox.ts`. */
+import { messageOf } from '@relevo/base/errors';
+import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
+import type { Logger } from '@relevo/base/ports';
+import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
+import type { TopicImage } from '@relevo/controller/image';
+import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import type { ProducerIds } from '../producer-ids.ts';
+import { SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';
+import { portionsOf } from '../relay/portions.ts';
+import { unpackRecord } from './messages.ts';
+import type { PublisherDeps } from './publisher.ts';
+
+const BATCH_BYTES = 1024 * 1024;
+
+export interface OutboxWriterDeps extends PublisherDeps {
+  readonly logger: Logger;
+  readonly producerIds: Pick<ProducerIds, 'take'>;
+}
+
+interface Writer {
+  isBusy: boolean;
+  hasMore: boolean;
+  /** The last one that it has offered. No other lane uses its id, so only this lane's next batch can fence it. */
+  producer?: BatchProducer;
+}
+
+export class OutboxWriter {
+  readonly #deps: OutboxWriterDeps;
+  readonly #writers = new Map<string, Writer>();
+
+  constructor(deps: OutboxWriterDeps) {
+    this.#deps = deps;
+  }
+
+  /** The coordinator repeats this while the lane has work, so a writer that fails just ends. */
+  wake({ topic, partition }: Lane, shard: number): void {
+    const name = partitionName(topic, partition);
+    const key = `${shard} ${name}`;
+    const writer = this.#writers.get(key) ?? { isBusy: false, hasMore: true };
+    this.#writers.set(key, writer);
+    writer.hasMore = true;
+    if (writer.isBusy) return;
+    writer.isBusy = true;
+    this.#run(writer, { topic, partition }, shard).catch((error: unknown) => {
+      writer.isBusy = false;
+      this.#deps.logger.warn('wills and QoS 2 messages wait for the log', { partition: name, reason: messageOf(error) });
+    });
+  }
+
+  async #run(writer: Writer, lane: Lane, shard: number): Promise<void> {
+    const { coordinators, producerIds, logs, relay } = this.#deps;
+    for (let written: BatchProducer | undefined; writer.hasMore || written !== undefined; ) {
+      const last = writer.producer;
+      const producer = last && last.epoch < PRODUCER_EPOCH_MAX ? { id: last.id, epoch: last.epoch + 1 } : await producerIds.take();
+      const topic = await logs.open(lane.topic);
+      const bytesMax = Math.min(BATCH_BYTES, relay.producer.layoutOf(topic).batchBytes) - BATCH_OVERHEAD;
+      writer.producer = producer;
+      writer.hasMore = false;
+      const batch = await coordinators.callShard(shard, 'nextBatch', { lane, written, producer, bytesMax });
+      if (batch !== null) await this.#write(await relay.producer.topic(lane.topic, [lane]), lane, batch.producer, batch.entries);
+      written = batch?.producer;
+    }
+    writer.isBusy = false;
+  }
+
+  async #write(topic: TopicImage, lane: Lane, { id, epoch }: BatchProducer, entries: readonly OutboxEntry[]): Promise<void> {
+    const { relay, clock } = this.#deps;
+    // The topic may have been created again, with fewer partitions.
+    const partition = lane.partition % topic.partitions.length;
+    const records = entries.map(({ bytes, timestampMs }) => ({ ...unpackRecord(bytes), timestampMs, partition }));
+    const [portion] = portionsOf(topic.name, records, { ...relay.producer.layoutOf(topic), batchBytes: Infinity });
+    const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
+    const numbers = { partition, producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
+    if (portion !== undefined) await relay.producer.writeNumbered(topic, call, portion, numbers);
+  }
+}

@@ -1,0 +1,122 @@
+/** Finds retained messages from any broker. On their coordinator's broker, it also reads the log for them. */
+import { messageOf } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { Counter, Ports } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { Followed, RetainedCalls, RetainedMessage } from '@relevo/coordination/mqtt/retained-shard';
+import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
+import type { Coordinators } from '../../coordinators/coordinators.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import { pause } from '../patience.ts';
+import { partitionAt, partitionsOf } from './mapped-logs.ts';
+import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
+import type { Mapping } from './mapping.ts';
+import { expiresMsOf, isRetained, messageIn, packRecord, unpackRecord } from './messages.ts';
+import type { LoggedMessage } from './messages.ts';
+
+const RETRY_MS = 200;
+/** A larger chunk takes several decisions. */
+const CHANGES_BYTES = 4 * 1024 * 1024;
+
+export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
+  readonly image: () => ClusterImage;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly retained: Coordinators<RetainedCalls, Followed>;
+  readonly logs: MappedLogs;
+  readonly mapping: Mapping;
+}
+
+export class RetainedMessages {
+  readonly #deps: RetainedMessagesDeps;
+  /** By partition key. */
+  readonly #readers = new Map<string, AbortController>();
+  readonly #dropped: Counter;
+
+  constructor(deps: RetainedMessagesDeps) {
+    this.#deps = deps;
+    this.#dropped = deps.metrics.counter(
+      'relevo_mqtt_retained_dropped_total',
+      'Retained MQTT messages that were not kept, because mqtt.retained.max.bytes was reached.',
+    );
+  }
+
+  /** One page. Ask again with `after`, until it is undefined. An error gives an empty page. */
+  async find(query: RetainedQuery): Promise<{ messages: LoggedMessage[]; after: string | undefined }> {
+    const { retained, image, timers, logger } = this.#deps;
+    const existing = Object.entries(query.before).filter(([key]) => partitionAt(image(), key));
+    try {
+      const page = await retained.call('', 'find', { ...query, before: Object.fromEntries(existing) });
+      const messages = page.messages.flatMap((stored) => {
+        const topic = partitionAt(image(), stored.partition)?.topic;
+        const record = unpackRecord(stored.bytes);
+        return topic === undefined ? [] : [messageIn(record, record.name, { ...stored, topic })];
+      });
+      return { messages, after: page.after };
+    } catch (error) {
+      logger.warn('MQTT subscriptions wait for their retained messages', { reason: messageOf(error) });
+      await pause(timers, RETRY_MS);
+      return { messages: [], after: query.after };
+    }
+  }
+
+  /** The coordinator repeats this every second, so a reader that fails just ends. */
+  follow({ topicIds, positions }: Followed): void {
+    const { image, logger } = this.#deps;
+    const failed = (error: unknown): void => logger.debug('retained messages were not stored', { reason: messageOf(error) });
+    for (const topicId of topicIds) {
+      const topic = image().topicsById.get(topicId as Uuid);
+      if (topic === undefined) this.#unfollow(topicId as Uuid).catch(failed);
+      for (const partition of partitionsOf(topic)) {
+        if (this.#readers.get(partition.key)?.signal.aborted === false) continue;
+        const reader = new AbortController();
+        this.#readers.set(partition.key, reader);
+        this.#read(partition, positions[partition.key] ?? 0, reader.signal)
+          .finally(() => reader.abort())
+          .catch(failed);
+      }
+    }
+  }
+
+  /** The coordinator has moved, or loads its state again. */
+  stop(): void {
+    for (const reader of this.#readers.values()) reader.abort();
+    this.#readers.clear();
+  }
+
+  async #read(partition: Partition, start: number, signal: AbortSignal): Promise<void> {
+    const { logs, logger, retained } = this.#deps;
+    const facts = { partition: partitionName(partition.topic, partition.number) };
+    for (let from = start, chunk; (chunk = await logs.read(partition, from, signal)); ) {
+      if (chunk.isGap) logger.warn('records were deleted before their retained MQTT messages were stored', facts);
+      const step = { partition: partition.key, from, ...this.#changesIn(chunk, partition) };
+      const dropped = await retained.callShard(0, 'index', step);
+      from = step.to;
+      if (dropped.length === 0) continue;
+      this.#dropped.add(dropped.length);
+      logger.warn('retained MQTT messages are not kept', { name: dropped[0], do: 'raise mqtt.retained.max.bytes' });
+    }
+  }
+
+  #changesIn({ records, next }: Chunk, { topic, key: partition }: Partition): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
+    const changes = new Map<string, RetainedMessage | undefined>();
+    let size = 0;
+    for (const record of records.filter(isRetained)) {
+      const { offset, timestampMs } = record;
+      if (size > CHANGES_BYTES) return { changes, to: offset };
+      const name = this.#deps.mapping.nameOf(topic, record);
+      if (name === undefined) continue;
+      const message = messageIn(record, name, { topic, partition, offset, timestampMs });
+      const kept = { partition, offset, timestampMs, expiresMs: expiresMsOf(message), bytes: packRecord(name, record) };
+      changes.set(name, message.payload.length === 0 ? undefined : kept);
+      size += message.size + kept.bytes.length;
+    }
+    return { changes, to: next };
+  }
+
+  async #unfollow(topicId: Uuid): Promise<void> {
+    const { standing, image, retained } = this.#deps;
+    await standing.untilCurrent();
+    if (!image().topicsById.has(topicId)) await retained.callShard(0, 'unfollow', { topicId });
+  }
+}

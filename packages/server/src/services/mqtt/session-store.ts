@@ -1,0 +1,68 @@
+/** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
+import { ApiError } from '@relevo/base/errors';
+import type { Lane, OfConnection, OutboxEntry, Progress, SessionCalls, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type { Coordinators } from '../../coordinators/coordinators.ts';
+import { retrying } from '../../shares/retries.ts';
+import { pause } from '../patience.ts';
+import type { PatienceDeps } from '../patience.ts';
+
+/** Longer than any failover. */
+const PATIENCE_MS = 10_000;
+
+export interface SessionStoreDeps extends PatienceDeps {
+  readonly coordinators: Coordinators<SessionCalls, Lane>;
+}
+
+export interface Stateful {
+  readonly id: OfConnection;
+  readonly progress: Progress;
+  readonly subscriptions: readonly StoredSubscription[];
+}
+
+export const sessionLost = (): ApiError =>
+  new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');
+
+/** Repeats the call during a failover, and while the coordinator is too busy. */
+export function callCoordinator<Kind extends keyof SessionCalls>(
+  deps: SessionStoreDeps,
+  kind: Kind,
+  request: SessionCalls[Kind][0],
+  clientId: string,
+): Promise<SessionCalls[Kind][1]> {
+  const { clock, coordinators } = deps;
+  const endMs = clock.monotonicMs() + PATIENCE_MS;
+  return retrying(deps, () => clock.monotonicMs() < endMs, () => coordinators.call(clientId, kind, request));
+}
+
+export class SessionStore {
+  /** They go with the next write. */
+  readonly outbox: OutboxEntry[] = [];
+  /** Set it while they change: positions without their subscriptions would skip messages. */
+  isSavingSubscriptions = false;
+  readonly #session: Stateful;
+  readonly #deps: SessionStoreDeps;
+  #last: Promise<void> = Promise.resolve();
+  #isLastWaiting = false;
+  #number = 0;
+
+  constructor(session: Stateful, deps: SessionStoreDeps) {
+    this.#session = session;
+    this.#deps = deps;
+  }
+
+  /** After a failure, all later calls fail too: they could store a packet id without its message. */
+  save(): Promise<void> {
+    if (!this.#isLastWaiting) this.#last = this.#last.then(() => this.#write());
+    this.#isLastWaiting = true;
+    return this.#last;
+  }
+
+  async #write(): Promise<void> {
+    await pause(this.#deps.timers, 0);
+    this.#isLastWaiting = false;
+    const { id, progress } = this.#session;
+    const subscriptions = this.isSavingSubscriptions ? this.#session.subscriptions : undefined;
+    const request = { ...id, number: ++this.#number, progress, subscriptions, outbox: this.outbox.splice(0) };
+    if (!(await callCoordinator(this.#deps, 'save', request, id.clientId))) throw sessionLost();
+  }
+}

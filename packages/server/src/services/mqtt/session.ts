@@ -1,0 +1,243 @@
+/**
+ * A session while its device is connected to this broker.
+ *
+ *     open ──(the connection ends)──> detached ──(earlier requests are done, the state is stored)──> closed
+ *
+ * Requests run one after the other, so a device can subscribe to an answer and publish its question at once.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { OfConnection, Progress, SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type { Caller } from '../caller.ts';
+import { pause } from '../patience.ts';
+import { Deliveries } from './deliveries.ts';
+import type { Receiver } from './deliveries.ts';
+import type { ConnectRequest, DeviceSession, Farewell, Message, Qos, SubscribeRequest } from './device.ts';
+import { Inbox } from './inbox.ts';
+import { Publisher } from './publisher.ts';
+import type { Publish, PublisherDeps, Release } from './publisher.ts';
+import { SessionStore, callCoordinator } from './session-store.ts';
+import { Subscriptions, isShared } from './subscriptions.ts';
+import type { SubscriptionsDeps } from './subscriptions.ts';
+
+const GROUP_MAX = 1_000;
+/** Without a confirmation this recent, requests wait: a broker that was frozen may have lost the session. */
+export const CONFIRMED_MS = 3_000;
+const UNCONFIRMED_MAX_MS = 15_000;
+const POLL_MS = 50;
+/** The positions of an idle session move too, and a crash should not set them far back. */
+const IDLE_SAVE_MS = 60_000;
+
+export type SessionDeps = PublisherDeps & SubscriptionsDeps;
+
+export interface SessionOptions extends ConnectRequest, SessionState {
+  readonly id: OfConnection;
+  readonly caller: Caller;
+  readonly isResumed: boolean;
+  readonly confirmedMs: number;
+  readonly onClosed: () => void;
+}
+
+type Request = Publish | Release | { readonly kind: 'task'; readonly run: () => Promise<void> };
+
+export class Session implements DeviceSession {
+  readonly id: OfConnection;
+  readonly caller: Caller;
+  readonly isResumed: boolean;
+  readonly receiveMaximum: number;
+  readonly inbox: Inbox;
+  /** The coordinator has confirmed a request of this time. */
+  confirmedMs: number;
+  receiver: Receiver | undefined;
+  readonly #deps: SessionDeps;
+  readonly #isPersistent: boolean;
+  readonly #onClosed: () => void;
+  readonly #store: SessionStore;
+  readonly #publisher: Publisher;
+  readonly #subscriptions: Subscriptions;
+  readonly #deliveries: Deliveries;
+  readonly #requests: Request[] = [];
+  #working: Promise<void> | undefined;
+  #closing: Promise<void> | undefined;
+  #isSendDue = false;
+  /** SUBACK comes before the messages. */
+  #isSubscribing = false;
+  #saveMs = 0;
+
+  constructor(options: SessionOptions, deps: SessionDeps) {
+    const { caller, progress } = options;
+    this.id = options.id;
+    this.caller = caller;
+    this.isResumed = options.isResumed;
+    this.receiveMaximum = options.receiveMaximum;
+    this.confirmedMs = options.confirmedMs;
+    this.#deps = deps;
+    this.#isPersistent = options.expirySeconds > 0;
+    this.#onClosed = options.onClosed;
+    this.inbox = new Inbox(this, deps);
+    this.#store = new SessionStore(this, deps);
+    this.#publisher = new Publisher(caller, this.#isPersistent ? this.#store : undefined, progress?.received ?? [], deps);
+    this.#subscriptions = new Subscriptions(this, deps);
+    this.#deliveries = new Deliveries(this, progress, deps);
+  }
+
+  get clientId(): string {
+    return this.id.clientId;
+  }
+
+  get isDetached(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  get progress(): Progress {
+    return { ...this.inbox.progress, ...this.#deliveries.progress, received: [...this.#publisher.received] };
+  }
+
+  get subscriptions(): readonly StoredSubscription[] {
+    return this.#subscriptions.stored;
+  }
+
+  /** Call it first. If it fails, the session holds nothing, and must not be stored. */
+  resume(state: SessionState): Promise<void> {
+    return this.#subscriptions.resume(state);
+  }
+
+  start(receiver: Receiver): void {
+    if (this.isDetached) return receiver.end('unavailable', 'the session has ended: connect again');
+    this.receiver = receiver;
+    this.wake();
+  }
+
+  publish(message: Message, packetId: number, done: Publish['done']): void {
+    this.#enqueue({ kind: 'publish', message, packetId, done, refusal: undefined });
+  }
+
+  release(packetId: number, done: Release['done']): void {
+    this.#enqueue({ kind: 'release', packetId, done });
+  }
+
+  subscribe(requests: readonly SubscribeRequest[], done: (granted: readonly (Qos | ApiError)[]) => void): void {
+    this.#changeSubscriptions(requests.map(({ filter }) => filter), () => this.#subscriptions.add(requests), done);
+  }
+
+  unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void {
+    this.#changeSubscriptions(filters, () => this.#subscriptions.remove(filters), done);
+  }
+
+  acknowledge(...acknowledgement: Parameters<DeviceSession['acknowledge']>): void {
+    if (this.isDetached) return;
+    this.#deliveries.acknowledge(...acknowledgement);
+    this.wake();
+  }
+
+  drained(): void {
+    this.wake();
+  }
+
+  wake(): void {
+    if (this.#isSendDue) return;
+    this.#isSendDue = true;
+    this.#deps.timers.soon(() => {
+      this.#isSendDue = false;
+      this.#saveMs = 0;
+      if (!this.#isSubscribing) this.#deliveries.send();
+    });
+  }
+
+  store(then?: () => void): void {
+    if (this.isDetached) return;
+    if (this.#isPersistent) this.#store.save().then(then, (error: unknown) => this.fail(error));
+    else then?.();
+  }
+
+  /** Call it every second. */
+  review(nowMs: number): void {
+    if (nowMs - this.confirmedMs > UNCONFIRMED_MAX_MS)
+      this.fail(new ApiError('COORDINATOR_NOT_AVAILABLE', 'this broker cannot reach the coordinator of the session'));
+    if (nowMs < this.#saveMs || this.inbox.subscriptions.size === 0) return;
+    this.#saveMs = nowMs + IDLE_SAVE_MS;
+    this.store();
+  }
+
+  close(farewell: Farewell): void {
+    this.receiver = undefined;
+    this.#closing ??= this.#close(farewell);
+  }
+
+  /** Ends the connection. Resolves when the session is closed. */
+  async end(cause: 'takenOver' | 'unavailable', reason: string): Promise<void> {
+    const { receiver } = this;
+    this.close({ reason, sendsWill: true });
+    receiver?.end(cause, reason);
+    await this.#closing;
+  }
+
+  /** Drops the waiting requests. The device repeats them on its next connection. */
+  fail(error: unknown): void {
+    const reason = messageOf(error);
+    if (!this.isDetached) this.#deps.logger.warn('an MQTT client must connect again', { clientId: this.clientId, reason });
+    this.#requests.length = 0;
+    void this.end('unavailable', reason);
+  }
+
+  #changeSubscriptions<Outcome>(filters: readonly string[], change: () => Promise<Outcome> | Outcome, done: (outcome: Outcome) => void): void {
+    const run = async (): Promise<void> => {
+      this.#isSubscribing = true;
+      this.#store.isSavingSubscriptions = true;
+      const outcome = await change();
+      // A share lasts while any session has stored it.
+      if (this.#isPersistent || filters.some(isShared)) await this.#store.save();
+      this.#store.isSavingSubscriptions = false;
+      this.#isSubscribing = false;
+      done(outcome);
+      this.wake();
+    };
+    this.#enqueue({ kind: 'task', run });
+  }
+
+  #enqueue(request: Request): void {
+    if (this.isDetached) return;
+    this.#requests.push(request);
+    this.#working ??= this.#work();
+  }
+
+  async #work(): Promise<void> {
+    const { clock, timers } = this.#deps;
+    // The other packets of this read join the group.
+    await Promise.resolve();
+    try {
+      for (let first; (first = this.#requests[0]) !== undefined; ) {
+        if (clock.monotonicMs() - this.confirmedMs > CONFIRMED_MS) await pause(timers, POLL_MS);
+        else if (first.kind !== 'task') await this.#publisher.write(this.#takeGroup(first));
+        else {
+          this.#requests.shift();
+          await first.run();
+        }
+      }
+    } catch (error) {
+      this.fail(error);
+    }
+    this.#working = undefined;
+  }
+
+  #takeGroup(first: Publish | Release): (Publish | Release)[] {
+    const usesOutbox = this.#publisher.usesOutbox(first);
+    const group: (Publish | Release)[] = [];
+    for (const request of this.#requests) {
+      if (request.kind === 'task' || this.#publisher.usesOutbox(request) !== usesOutbox) break;
+      if (group.push(request) === GROUP_MAX) break;
+    }
+    this.#requests.splice(0, group.length);
+    return group;
+  }
+
+  /** If the coordinator cannot be told, it learns from the next heartbeat. */
+  async #close(farewell: Farewell): Promise<void> {
+    this.#deliveries.close();
+    await this.#working;
+    this.#subscriptions.leaveShares();
+    if (this.#isPersistent) await Promise.allSettled([this.#store.save()]);
+    this.inbox.close();
+    await Promise.allSettled([callCoordinator(this.#deps, 'leave', { ...this.id, ...farewell }, this.clientId)]);
+    this.#onClosed();
+  }
+}

@@ -1,0 +1,190 @@
+/**
+ * A shared subscription is a persistent session of its own, with `$share/GROUP/filter` as its client id. So it is
+ * stored, fenced and shown like any other. The broker of its first member connects to it, and acts as its device: it
+ * hands each message to one member, on whichever broker, and acknowledges the message when that member has.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { parseSubscription } from '@relevo/base/mqtt-names';
+import { RpcError } from '@relevo/base/ports';
+import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import { CLUSTER } from '../access.ts';
+import type { Connections } from './connections.ts';
+import type { Receiver } from './deliveries.ts';
+import type { LoggedMessage } from './messages.ts';
+import type { Session, SessionDeps } from './session.ts';
+import { brokerOfShare } from './share-member.ts';
+import type { ShareHead, Tagged, Tags } from './share-member.ts';
+
+/** Messages that are not acknowledged. */
+const IN_FLIGHT_MAX = 10_000;
+const MEMBER_IN_FLIGHT_MAX = 100;
+const MEMBER_BYTES = 1024 * 1024;
+
+export interface SharesDeps extends SessionDeps {
+  readonly connections: Connections;
+  readonly expirySeconds: number;
+}
+
+interface Item {
+  readonly tag: number;
+  /** 0 with QoS 0. */
+  readonly packetId: number;
+  readonly message: LoggedMessage;
+}
+
+interface Member extends ShareHead {
+  readonly stream: MessageStream<Tagged>;
+  /** By tag. */
+  readonly held: Map<number, Item>;
+  readonly unsent: Tagged[number][];
+  bytes: number;
+}
+
+/** The shares that this broker runs. */
+export class Shares {
+  readonly #deps: SharesDeps;
+  readonly #running = new Map<string, Share>();
+
+  constructor(deps: SharesDeps) {
+    this.#deps = deps;
+  }
+
+  serve(head: ShareHead, stream: MessageStream<Tagged>): StreamEvents<Tags> {
+    const { name } = head;
+    const share = this.#running.get(name) ?? new Share(name, this.#deps, () => this.#running.delete(name));
+    this.#running.set(name, share);
+    return share.add({ ...head, stream, held: new Map(), unsent: [], bytes: 0 });
+  }
+
+  /** The streams of a frozen broker stay open. */
+  dropFenced(): void {
+    const { brokers } = this.#deps.image();
+    for (const share of this.#running.values())
+      share.drop(({ broker }) => brokers.get(broker)?.fenced !== false, 'this broker is fenced');
+  }
+}
+
+class Share implements Receiver {
+  readonly #deps: SharesDeps;
+  readonly #onEnded: () => void;
+  /** The next in turn comes first. */
+  readonly #members = new Set<Member>();
+  /** In order of tag. */
+  #waiting: Item[] = [];
+  #lastTag = 0;
+  #session: Session | undefined;
+  #state: 'opening' | 'serving' | 'ended' = 'opening';
+
+  constructor(name: string, deps: SharesDeps, onEnded: () => void) {
+    this.#deps = deps;
+    this.#onEnded = onEnded;
+    this.#open(name).catch((error: unknown) => this.end('unavailable', messageOf(error)));
+  }
+
+  get hasRoom(): boolean {
+    return this.#state === 'serving' && this.#waiting.length === 0;
+  }
+
+  add(member: Member): StreamEvents<Tags> {
+    this.#members.add(member);
+    if (this.#state === 'serving') member.stream.send([]);
+    this.#handOut();
+    return {
+      onMessage: (tags) => {
+        for (const item of tags.flatMap((tag) => member.held.get(tag) ?? [])) {
+          member.held.delete(item.tag);
+          member.bytes -= item.message.size;
+          this.#finish(item);
+        }
+        this.#handOut();
+      },
+      onEnd: () => this.#remove(member),
+    };
+  }
+
+  drop(isDropped: (member: Member) => boolean, reason: string): void {
+    for (const member of [...this.#members].filter(isDropped)) {
+      member.stream.cancel(new RpcError('UNAVAILABLE', reason));
+      this.#remove(member);
+    }
+  }
+
+  deliver({ message, packetId }: Omit<Item, 'tag'>): boolean {
+    this.#waiting.push({ message, packetId, tag: ++this.#lastTag });
+    this.#handOut();
+    return true;
+  }
+
+  /** A share has no QoS 2. */
+  release(): void {}
+
+  end(_cause: string, reason: string): void {
+    if (this.#state === 'ended') return;
+    this.#state = 'ended';
+    this.#onEnded();
+    this.#session?.close({ reason, sendsWill: false });
+    this.drop(() => true, reason);
+  }
+
+  async #open(name: string): Promise<void> {
+    const { coordinators, connections, expirySeconds, nodeId } = this.#deps;
+    // It has ended with its last subscription, and the next member gets nothing from before.
+    const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
+    const session = await connections.open(CLUSTER, {
+      clientId: name,
+      version: '5',
+      cleanStart: !subscribed.includes(true),
+      expirySeconds,
+      receiveMaximum: IN_FLIGHT_MAX,
+      mayTakeOver: (previous) => brokerOfShare(this.#deps, previous) === nodeId,
+    });
+    this.#session = session;
+    session.start(this);
+    const { filter = name } = parseSubscription(name) ?? {};
+    session.subscribe([{ filter, qos: 1, noLocal: false, retainAsPublished: false, retainHandling: 2 }], () => {
+      if (this.#state === 'ended') return;
+      this.#state = 'serving';
+      for (const { stream } of this.#members) stream.send([]);
+      this.#handOut();
+    });
+  }
+
+  #remove(member: Member): void {
+    if (!this.#members.delete(member)) return;
+    const again = [...member.held.values()].filter(({ packetId }) => packetId !== 0);
+    member.held.clear();
+    this.#waiting = [...again, ...this.#waiting].toSorted((a, b) => a.tag - b.tag);
+    this.#handOut();
+  }
+
+  #handOut(): void {
+    if (this.#state !== 'serving') return;
+    if (this.#members.size === 0) return this.end('unavailable', 'its last member left');
+    while (this.#waiting[0] !== undefined && this.#assign(this.#waiting[0])) this.#waiting.shift();
+    if (this.hasRoom) this.#session?.drained();
+  }
+
+  /** False: it must wait for room. */
+  #assign(item: Item): boolean {
+    const { rights, timers } = this.#deps;
+    const { tag, message } = item;
+    let isWanted = false;
+    for (const member of this.#members) {
+      if (!rights.mayReceive(member.caller, message.name, message.topic)) continue;
+      isWanted = true;
+      if (member.held.size >= Math.min(member.receiveMaximum, MEMBER_IN_FLIGHT_MAX) || member.bytes >= MEMBER_BYTES) continue;
+      member.held.set(tag, item);
+      member.bytes += message.size;
+      if (member.unsent.push([tag, message]) === 1) timers.soon(() => member.stream.send(member.unsent.splice(0)));
+      this.#members.delete(member);
+      this.#members.add(member);
+      return true;
+    }
+    if (!isWanted) this.#finish(item);
+    return !isWanted;
+  }
+
+  #finish({ packetId }: Item): void {
+    if (packetId !== 0) this.#session?.acknowledge('puback', packetId, false);
+  }
+}

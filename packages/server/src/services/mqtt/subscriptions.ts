@@ -1,0 +1,116 @@
+/** Admits the subscriptions of a session. Ordinary ones live in its inbox, and each shared one is a member of a share. */
+import { ApiError } from '@relevo/base/errors';
+import { parseSubscription } from '@relevo/base/mqtt-names';
+import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type { Access } from '../access.ts';
+import type { DeliveriesDeps, DeliveriesOwner } from './deliveries.ts';
+import type { Qos, SubscribeRequest } from './device.ts';
+import { ShareMember } from './share-member.ts';
+import type { ShareMemberDeps } from './share-member.ts';
+
+const SUBSCRIPTIONS_MAX = 10_000;
+const FILTERS_LENGTH_MAX = 1_000_000;
+const SHARED_MAX = 100;
+
+export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {
+  readonly access: Access;
+}
+
+export const isShared = (filter: string): boolean => filter.startsWith('$share/');
+
+export class Subscriptions {
+  readonly #owner: DeliveriesOwner;
+  readonly #deps: SubscriptionsDeps;
+  #members: readonly ShareMember[] = [];
+
+  constructor(owner: DeliveriesOwner, deps: SubscriptionsDeps) {
+    this.#owner = owner;
+    this.#deps = deps;
+  }
+
+  get stored(): StoredSubscription[] {
+    return [...this.#owner.inbox.storedSubscriptions, ...this.#members.map(({ options }) => options)];
+  }
+
+  async resume({ subscriptions: all, progress }: SessionState): Promise<void> {
+    const subscriptions = all.filter(({ filter }) => !isShared(filter));
+    const ends = await this.#deps.logs.ends(this.#topicsOf(subscriptions));
+    this.#owner.inbox.resume({ subscriptions, progress }, ends);
+    for (const options of all) if (isShared(options.filter) && !this.#refusal(options)) this.#join(options);
+  }
+
+  async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
+    const outcomes = this.#admit(requests);
+    const admitted = outcomes.flatMap((outcome) => (outcome instanceof ApiError ? [] : [outcome]));
+    const shared = admitted.filter(({ filter }) => isShared(filter));
+    await Promise.all(shared.map((request) => this.#join({ ...request, from: {} }).untilJoined()));
+    const own = admitted.filter(({ filter }) => !isShared(filter));
+    this.#owner.inbox.subscribe(own, await this.#deps.logs.ends(this.#topicsOf(own)));
+    return outcomes.map((outcome) => (outcome instanceof ApiError ? outcome : outcome.qos));
+  }
+
+  /** Returns whether each existed. */
+  remove(filters: readonly string[]): boolean[] {
+    const { inbox } = this.#owner;
+    const existed = filters.map((filter) => {
+      const member = this.#memberOf(filter);
+      if (member === undefined) return inbox.unsubscribe(filter);
+      member.leave();
+      this.#members = this.#members.filter((other) => other !== member);
+      return true;
+    });
+    inbox.follow();
+    return existed;
+  }
+
+  /** Other members get what the device has not acknowledged. The subscriptions stay. */
+  leaveShares(): void {
+    for (const member of this.#members) member.leave();
+  }
+
+  #admit(requests: readonly SubscribeRequest[]): (SubscribeRequest | ApiError)[] {
+    const filters = new Set([...this.#owner.inbox.subscriptions.keys(), ...this.#members.map(({ options }) => options.filter)]);
+    let length = [...filters].reduce((sum, filter) => sum + filter.length, 0);
+    let shared = this.#members.length;
+    return requests.map((request) => {
+      const { filter, qos } = request;
+      const refusal = this.#refusal(request);
+      if (refusal !== undefined) return refusal;
+      if (!filters.has(filter)) {
+        const isFull = filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
+        if (isFull || (isShared(filter) && ++shared > SHARED_MAX)) {
+          const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
+          return new ApiError('POLICY_VIOLATION', message);
+        }
+        filters.add(filter);
+        length += filter.length;
+      }
+      // A half-finished exchange of QoS 2 cannot move to another member.
+      return isShared(filter) && qos === 2 ? { ...request, qos: 1 } : request;
+    });
+  }
+
+  #refusal(request: { readonly filter: string }): ApiError | undefined {
+    const { access, rights, mapping } = this.#deps;
+    const { caller } = this.#owner;
+    const { group, filter = request.filter } = parseSubscription(request.filter) ?? {};
+    const ofGroup = group === undefined ? undefined : access.refusal(caller, 'takeJobs', 'group', group);
+    return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.topicsOf(filter));
+  }
+
+  #join(options: StoredSubscription): ShareMember {
+    const known = this.#memberOf(options.filter);
+    const member = known ?? new ShareMember(options, this.#owner, this.#deps);
+    member.options = options;
+    if (known === undefined) this.#members = [...this.#members, member];
+    return member;
+  }
+
+  #memberOf(filter: string): ShareMember | undefined {
+    return this.#members.find(({ options }) => options.filter === filter);
+  }
+
+  #topicsOf(subscriptions: readonly { readonly filter: string }[]): Set<string> {
+    return new Set(subscriptions.flatMap(({ filter }) => this.#deps.mapping.topicsOf(filter)));
+  }
+}
