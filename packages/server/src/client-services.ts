@@ -6,6 +6,7 @@ import type { Component } from './component.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import type { NodeSettings } from './config/node-settings.ts';
 import { overHttp } from './doors/http/http-door.ts';
+import { MqttDoor } from './doors/mqtt/mqtt-door.ts';
 import type { ControllerAdminClient } from './lifecycle/admin-client.ts';
 import type { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
@@ -31,6 +32,7 @@ import { LogOffsets } from './services/groups/log-offsets.ts';
 import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/log-dirs.ts';
 import type { Moves } from './services/moves.ts';
+import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
 import { ShareSessions } from './services/queues/share-sessions.ts';
@@ -114,6 +116,10 @@ export function clientServices(
   const forDoors = { ...deps, ...transactionServices, ...groupServices, groupConsumers, routing };
   const forHttp = { ...queueDeps, ...forDoors, offsets, queues, sharesOfLeaders, lagHistory };
   const { component: statelessComponent, ...stateless } = createStateless(config, forHttp);
+  const { component: mqttComponent, mqtt } = createMqtt(config, {
+    ...forHttp,
+    logger: limitedLogger(deps),
+  });
   const inspection = createInspection({ ...forHttp, ...stateless });
   const http = overHttp({
     ...forHttp,
@@ -138,6 +144,8 @@ export function clientServices(
     groupConsumers,
     overKafka(config, { ...forDoors, logger: limitedLogger(deps), queues, shareSessions }),
     statelessComponent,
+    mqttComponent,
+    new MqttDoor(config, { ...deps, mqtt, logger: limitedLogger(deps) }),
     ...(config['http.api'] ? [inspection.activity, http] : []),
   ];
 }

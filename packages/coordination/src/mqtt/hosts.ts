@@ -37,7 +37,9 @@ export class Hosts {
     host.heardMs = nowMs;
     const open = new Set(serials);
     return {
-      lost: [...host.clients.values()].filter(({ connection: { serial } }) => serial <= lastSerial && !open.has(serial)),
+      lost: [...host.clients.values()].filter(
+        ({ connection: { serial } }) => serial <= lastSerial && !open.has(serial),
+      ),
       unknown: serials.filter((serial) => !host.clients.has(serial)),
     };
   }

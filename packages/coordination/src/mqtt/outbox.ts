@@ -86,7 +86,10 @@ export class Outbox {
   }
 
   expire(now: Now): Reply<never>[] {
-    return this.#flushes.expire(now, 'the log has not yet accepted a will or a QoS 2 message of this client');
+    return this.#flushes.expire(
+      now,
+      'the log has not yet accepted a will or a QoS 2 message of this client',
+    );
   }
 
   forget(call: CallId): void {
@@ -104,7 +107,11 @@ export class Outbox {
     if (entry === undefined) return;
     const { topic, partition, clientId } = entry;
     const name = partitionName(topic, partition);
-    const lane = this.#lanes.get(name) ?? { topic, partition, entries: new Map<string, OutboxEntry>() };
+    const lane = this.#lanes.get(name) ?? {
+      topic,
+      partition,
+      entries: new Map<string, OutboxEntry>(),
+    };
     if (added === undefined) lane.entries.delete(id);
     else lane.entries.set(id, added);
     if (lane.entries.size === 0) this.#lanes.delete(name);

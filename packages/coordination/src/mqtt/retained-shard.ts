@@ -7,7 +7,15 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { covers } from '@relevo/base/mqtt-names';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, ResponseOf, Shard } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  Decision,
+  Now,
+  RequestOf,
+  ResponseOf,
+  Shard,
+} from '../shard.ts';
 import type { Offsets, RetainedQuery } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
@@ -29,8 +37,8 @@ export interface RetainedMessage {
 }
 
 export interface RetainedCalls {
-  /** Comes before the first use of a topic. Returns the `ends` of the first call: earlier records are not MQTT's. */
-  follow: [{ readonly topicId: string; readonly ends: Offsets }, Offsets];
+  /** Comes before the first use of a topic. Returns the first `ends` that it got: earlier records are not MQTT's. */
+  follow: [{ readonly topicId: string; readonly ends: Offsets | undefined }, Offsets | null];
   /** For a deleted topic. It takes several calls if there are many messages. */
   unfollow: [{ readonly topicId: string }, null];
   /** Only within one broker. `changes`: by name; undefined deletes. Returns the names that found no room. */
@@ -55,8 +63,14 @@ export interface Followed {
 
 type RetainedDecision = Decision<ResponseOf<RetainedCalls>, Followed>;
 
-export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf<RetainedCalls>, Followed> {
-  readonly #messages = new Table<RetainedMessage>('message', (name, message) => this.#changed(name, message));
+export class RetainedShard implements Shard<
+  RequestOf<RetainedCalls>,
+  ResponseOf<RetainedCalls>,
+  Followed
+> {
+  readonly #messages = new Table<RetainedMessage>('message', (name, message) =>
+    this.#changed(name, message),
+  );
   readonly #topics = new Table<{ ends: Offsets }>('topic');
   readonly #stored = new Table<{ offset: number }>('position', (partition, row) => {
     if (row === undefined) this.#positions.delete(partition);
@@ -84,7 +98,8 @@ export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf
       case 'index':
         return this.#index(request, to);
       case 'find':
-        if (this.#hasReached(request.before)) return { ...NOTHING, replies: reply(to, this.#page(request)) };
+        if (this.#hasReached(request.before))
+          return { ...NOTHING, replies: reply(to, this.#page(request)) };
         this.#finds.add(to, request, now);
         return NOTHING;
     }
@@ -92,7 +107,9 @@ export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf
 
   tick(now: Now): RetainedDecision {
     const records = [...this.#positions].flatMap(([partition, offset]) =>
-      this.#stored.rows.get(partition)?.offset === offset ? [] : this.#stored.write(partition, { offset }),
+      this.#stored.rows.get(partition)?.offset === offset
+        ? []
+        : this.#stored.write(partition, { offset }),
     );
     for (let count = 0; count < DELETIONS_MAX; count++) {
       const name = this.#expiries.take(now.wallMs);
@@ -105,7 +122,9 @@ export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf
     return {
       records,
       replies: this.#finds.expire(now, 'the retained messages are behind the log'),
-      notices: [{ topicIds: [...this.#topics.rows.keys()], positions: Object.fromEntries(this.#positions) }],
+      notices: [
+        { topicIds: [...this.#topics.rows.keys()], positions: Object.fromEntries(this.#positions) },
+      ],
     };
   }
 
@@ -133,8 +152,11 @@ export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf
 
   #follow({ topicId, ends }: RetainedCalls['follow'][0], to: CallId): RetainedDecision {
     const known = this.#topics.rows.get(topicId);
-    if (known !== undefined) return { ...NOTHING, replies: reply(to, known.ends) };
-    const positions = Object.entries(ends).flatMap(([partition, offset]) => this.#stored.write(partition, { offset }));
+    if (known !== undefined || ends === undefined)
+      return { ...NOTHING, replies: reply(to, known?.ends ?? null) };
+    const positions = Object.entries(ends).flatMap(([partition, offset]) =>
+      this.#stored.write(partition, { offset }),
+    );
     return {
       records: [...this.#topics.write(topicId, { ends }), ...positions],
       replies: reply(to, ends),
@@ -154,7 +176,10 @@ export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf
     return [...records, ...this.#topics.write(topicId, undefined)];
   }
 
-  #index({ partition, from, to: offset, changes }: RetainedCalls['index'][0], to: CallId): RetainedDecision {
+  #index(
+    { partition, from, to: offset, changes }: RetainedCalls['index'][0],
+    to: CallId,
+  ): RetainedDecision {
     if (from !== (this.#positions.get(partition) ?? 0)) {
       const refusal = { code: 'NOT_COORDINATOR', message: 'the position has changed' } as const;
       return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
@@ -216,7 +241,7 @@ export class RetainedShard implements Shard<RequestOf<RetainedCalls>, ResponseOf
 /** The index of the first name that is not less than `name`. */
 function lowerBound(sorted: readonly string[], name: string): number {
   let low = 0;
-  for (let high = sorted.length; low < high; ) {
+  for (let high = sorted.length; low < high;) {
     const middle = (low + high) >>> 1;
     if ((sorted[middle] ?? '') < name) low = middle + 1;
     else high = middle;

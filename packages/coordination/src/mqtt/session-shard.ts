@@ -11,10 +11,29 @@ import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients'
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
-import type { CallId, CallRefusal, CoordinatorRecord, Decision, Now, RequestOf, ResponseOf, Shard } from '../shard.ts';
+import type {
+  CallId,
+  CallRefusal,
+  CoordinatorRecord,
+  Decision,
+  Now,
+  RequestOf,
+  ResponseOf,
+  Shard,
+} from '../shard.ts';
 import { Hosts } from './hosts.ts';
 import { Outbox } from './outbox.ts';
-import type { ConnectionId, Lane, OfConnection, OutboxEntry, Progress, SessionCalls, SessionState, StoredClient, Will } from './session-calls.ts';
+import type {
+  ConnectionId,
+  Lane,
+  OfConnection,
+  OutboxEntry,
+  Progress,
+  SessionCalls,
+  SessionState,
+  StoredClient,
+  Will,
+} from './session-calls.ts';
 import { Table } from './table.ts';
 import { reply } from './waiters.ts';
 
@@ -28,7 +47,10 @@ const ENDED_MAX = 10_000;
 const SHARD_BYTES_MAX = 256 * 1024 * 1024;
 
 export const TAKEN_OVER = 'another connection took over its client id';
-const BROKER_LOST = { reason: 'its broker failed, or lost contact with the cluster', sendsWill: true };
+const BROKER_LOST = {
+  reason: 'its broker failed, or lost contact with the cluster',
+  sendsWill: true,
+};
 
 type Request<Kind extends keyof SessionCalls> = SessionCalls[Kind][0];
 type SessionDecision = Decision<ResponseOf<SessionCalls>, Lane>;
@@ -42,16 +64,28 @@ interface Change {
 export type PlaceWill = (will: Will, client: StoredClient) => number | undefined;
 
 /** A notice names a lane of the outbox that has work. */
-export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<SessionCalls>, Lane> {
+export class SessionShard implements Shard<
+  RequestOf<SessionCalls>,
+  ResponseOf<SessionCalls>,
+  Lane
+> {
   readonly #clients = new Table<StoredClient>('client', (id, client, before) => {
     this.#hosts.changed(client, before);
     this.#schedule(id);
   });
   readonly #wills = new Table<Will>('will', (id) => this.#schedule(id));
   readonly #subscriptions = new Table<Pick<SessionState, 'subscriptions'>>('subscriptions');
-  readonly #progress = new Table<{ progress: Progress; connection: ConnectionId; number: number }>('progress');
+  readonly #progress = new Table<{ progress: Progress; connection: ConnectionId; number: number }>(
+    'progress',
+  );
   readonly #outbox = new Outbox();
-  readonly #tables = [this.#clients, this.#wills, this.#subscriptions, this.#progress, this.#outbox];
+  readonly #tables = [
+    this.#clients,
+    this.#wills,
+    this.#subscriptions,
+    this.#progress,
+    this.#outbox,
+  ];
   readonly #hosts = new Hosts();
   /** Both by the wall clock, because they outlast a coordinator. */
   readonly #offline = new DeadlineQueue<string>();
@@ -84,7 +118,9 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
       case 'read': {
         const client = this.#clients.rows.get(request.clientId);
         const will = this.#wills.rows.get(request.clientId)?.name;
-        return this.#decision(reply(to, client ? { client, will, ...this.#stateOf(client) } : null));
+        return this.#decision(
+          reply(to, client ? { client, will, ...this.#stateOf(client) } : null),
+        );
       }
       case 'list':
         return this.#decision(reply(to, pageOf([...this.#clients.rows.values()], request)));
@@ -149,7 +185,13 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
       return this.#decision(reply(to, { previous }));
     const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
     const isResumed = !request.cleanStart && left?.state === 'offline' && !isExpired(left, now);
-    const client: StoredClient = { ...request.client, state: 'connected', connectedMs: now.wallMs, lastLeft: left?.lastLeft, isResumed };
+    const client: StoredClient = {
+      ...request.client,
+      state: 'connected',
+      connectedMs: now.wallMs,
+      lastLeft: left?.lastLeft,
+      isResumed,
+    };
     return accept(client, {
       records: [
         ...this.#clients.write(clientId, client),
@@ -182,7 +224,11 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
     return this.#decision(reply(to, true), [{ records, outbox }]);
   }
 
-  #leave(client: StoredClient, farewell: Omit<Request<'leave'>, keyof OfConnection>, now: Now): Change {
+  #leave(
+    client: StoredClient,
+    farewell: Omit<Request<'leave'>, keyof OfConnection>,
+    now: Now,
+  ): Change {
     const { reason, sendsWill, expirySeconds = client.expirySeconds } = farewell;
     return this.#age({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
   }
@@ -208,12 +254,15 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
 
   *#dueChanges(now: Now): Generator<Change> {
     yield* this.#losses(this.#hosts.lost(now.monotonicMs), now);
-    for (let id; (id = this.#offline.take(now.wallMs)) !== undefined; ) {
+    for (let id; (id = this.#offline.take(now.wallMs)) !== undefined;) {
       const client = this.#clients.rows.get(id);
       if (client !== undefined) yield this.#age(client, now);
     }
     const ended = this.#ended;
-    for (let id; (id = ended.take(ended.size > ENDED_MAX ? Number.MAX_VALUE : now.wallMs)) !== undefined; )
+    for (
+      let id;
+      (id = ended.take(ended.size > ENDED_MAX ? Number.MAX_VALUE : now.wallMs)) !== undefined;
+    )
       yield { records: this.#clients.write(id, undefined) };
   }
 
@@ -221,7 +270,8 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
     const client = this.#clients.rows.get(id);
     this.#offline.delete(id);
     this.#ended.delete(id);
-    if (client?.state === 'ended') this.#ended.set(id, after(client, client.expirySeconds) + ENDED_MS);
+    if (client?.state === 'ended')
+      this.#ended.set(id, after(client, client.expirySeconds) + ENDED_MS);
     if (client?.state !== 'offline') return;
     const { delaySeconds = Infinity } = this.#wills.rows.get(id) ?? {};
     this.#offline.set(id, after(client, Math.min(client.expirySeconds, delaySeconds)));
@@ -234,7 +284,9 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
   #will(client: StoredClient, { wallMs: timestampMs }: Now): OutboxEntry[] {
     const will = this.#wills.rows.get(client.clientId);
     const partition = will && this.#placeWill(will, client);
-    return will === undefined || partition === undefined ? [] : [{ ...will, partition, timestampMs }];
+    return will === undefined || partition === undefined
+      ? []
+      : [{ ...will, partition, timestampMs }];
   }
 
   #discard(id: string): CoordinatorRecord[] {
@@ -243,7 +295,9 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
 
   #heldBy({ clientId, connection }: OfConnection): StoredClient | undefined {
     const client = this.#clients.rows.get(clientId);
-    return client?.state === 'connected' && isSame(client.connection, connection) ? client : undefined;
+    return client?.state === 'connected' && isSame(client.connection, connection)
+      ? client
+      : undefined;
   }
 
   #stateOf({ clientId }: StoredClient): SessionState {
@@ -256,7 +310,11 @@ export class SessionShard implements Shard<RequestOf<SessionCalls>, ResponseOf<S
   #decision(replies: SessionDecision['replies'], changes: readonly Change[] = []): SessionDecision {
     const entries = changes.flatMap(({ outbox = [] }) => outbox);
     const added = entries.flatMap((entry) => this.#outbox.add(entry));
-    return { records: [...changes.flatMap(({ records }) => records), ...added], replies, notices: entries };
+    return {
+      records: [...changes.flatMap(({ records }) => records), ...added],
+      replies,
+      notices: entries,
+    };
   }
 }
 
@@ -272,7 +330,9 @@ function some(changes: Iterable<Change>): Change[] {
 }
 
 function pageOf(all: readonly StoredClient[], query: MqttClientQuery): MqttClientList {
-  const found = all.filter(({ clientId, user }) => clientId.includes(query.search) || user.includes(query.search));
+  const found = all.filter(
+    ({ clientId, user }) => clientId.includes(query.search) || user.includes(query.search),
+  );
   return {
     clients: found
       .filter(({ clientId }) => clientId > query.after)
@@ -290,9 +350,11 @@ const offline = (client: StoredClient, reason: string, { wallMs }: Now): StoredC
 });
 
 /** The time at which the client has been away for this long. */
-const after = ({ lastLeft }: StoredClient, seconds: number): number => (lastLeft?.atMs ?? 0) + 1000 * seconds;
+const after = ({ lastLeft }: StoredClient, seconds: number): number =>
+  (lastLeft?.atMs ?? 0) + 1000 * seconds;
 
-const isExpired = (client: StoredClient, { wallMs }: Now): boolean => after(client, client.expirySeconds) <= wallMs;
+const isExpired = (client: StoredClient, { wallMs }: Now): boolean =>
+  after(client, client.expirySeconds) <= wallMs;
 
 const isSame = (one: ConnectionId, other: ConnectionId | undefined): boolean =>
   one.host === other?.host && one.serial === other.serial;

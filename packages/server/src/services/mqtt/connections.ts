@@ -6,7 +6,13 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
-import type { ConnectionId, OfConnection, SessionState, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  ConnectionId,
+  OfConnection,
+  SessionState,
+  StoredClient,
+  Will,
+} from '@relevo/coordination/mqtt/session-calls';
 import { TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
@@ -65,10 +71,14 @@ export class Connections {
     this.#deps = deps;
     const find = ({ host, serial }: ConnectionId): Session | undefined =>
       host === this.#host ? this.#slots.get(serial)?.session : undefined;
-    this.#evict = deps.brokerCalls.define('mqtt.evict', async (id) => find(id)?.end('takenOver', TAKEN_OVER));
+    this.#evict = deps.brokerCalls.define('mqtt.evict', async (id) =>
+      find(id)?.end('takenOver', TAKEN_OVER),
+    );
     this.inspect = deps.brokerCalls.define('mqtt.inspect', async (id) => {
       const session = find(id);
-      return session?.isDetached === false ? { progress: session.progress, subscriptions: session.subscriptions } : undefined;
+      return session?.isDetached === false
+        ? { progress: session.progress, subscriptions: session.subscriptions }
+        : undefined;
     });
   }
 
@@ -82,7 +92,11 @@ export class Connections {
       const message = `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    return this.open(caller, { ...request, clientId, receiveMaximum: Math.min(request.receiveMaximum, IN_FLIGHT_MAX) });
+    return this.open(caller, {
+      ...request,
+      clientId,
+      receiveMaximum: Math.min(request.receiveMaximum, IN_FLIGHT_MAX),
+    });
   }
 
   async open(caller: Caller, request: OpenRequest): Promise<Session> {
@@ -113,14 +127,20 @@ export class Connections {
 
   async stop(isAbrupt: boolean): Promise<void> {
     const sessions = [...this.#slots.values()].flatMap(({ session }) => session ?? []);
-    const closed = Promise.all(sessions.map((session) => session.end('unavailable', 'its broker was stopped')));
+    const closed = Promise.all(
+      sessions.map((session) => session.end('unavailable', 'its broker was stopped')),
+    );
     this.#isStopped = true;
     this.#timer?.cancel();
     if (!isAbrupt && sessions.length > 0) await this.#atMost(STOP_MS, closed);
     for (const session of sessions) session.fail(sessionLost());
   }
 
-  async #take(caller: Caller, request: OpenRequest, id: OfConnection): Promise<SessionState & { isResumed: boolean; confirmedMs: number }> {
+  async #take(
+    caller: Caller,
+    request: OpenRequest,
+    id: OfConnection,
+  ): Promise<SessionState & { isResumed: boolean; confirmedMs: number }> {
     const { clock, nodeId: broker, image, standing } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
     const user = caller === CLUSTER ? '' : userOf(caller.principal);
@@ -129,7 +149,12 @@ export class Connections {
     let replaces: ConnectionId | undefined;
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const confirmedMs = clock.monotonicMs();
-      const answer = await callCoordinator(this.#deps, 'connect', { client, replaces, cleanStart, will }, clientId);
+      const answer = await callCoordinator(
+        this.#deps,
+        'connect',
+        { client, replaces, cleanStart, will },
+        clientId,
+      );
       if (!('previous' in answer)) {
         // The will of the last connection must not follow the messages of this one.
         if (answer.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
@@ -149,12 +174,20 @@ export class Connections {
     throw new ApiError('COORDINATOR_NOT_AVAILABLE', 'other connections are using this client id');
   }
 
-  async #willOf(caller: Caller, { message, delaySeconds }: NonNullable<ConnectRequest['will']>): Promise<Will> {
+  async #willOf(
+    caller: Caller,
+    { message, delaySeconds }: NonNullable<ConnectRequest['will']>,
+  ): Promise<Will> {
     const { mapping, rights, logs } = this.#deps;
     const { name } = message;
     const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
     if (refusal !== undefined) throw refusal;
-    const entry = outboxEntry(this.#deps, message, caller.clientId, await logs.open(mapping.topicOf(name)));
+    const entry = outboxEntry(
+      this.#deps,
+      message,
+      caller.clientId,
+      await logs.open(mapping.topicOf(name)),
+    );
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }
 
@@ -168,10 +201,16 @@ export class Connections {
       for (const [serial, slot] of this.#slots) {
         slot.session?.review(nowMs);
         slot.shard ??= coordinators.partitionOf(slot.clientId);
-        if (slot.shard !== undefined) byShard.set(slot.shard, (byShard.get(slot.shard) ?? new Map<number, Slot>()).set(serial, slot));
+        if (slot.shard !== undefined)
+          byShard.set(
+            slot.shard,
+            (byShard.get(slot.shard) ?? new Map<number, Slot>()).set(serial, slot),
+          );
       }
       for (const slots of byShard.values()) {
-        this.#beat(slots, nowMs).catch((error: unknown) => logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }));
+        this.#beat(slots, nowMs).catch((error: unknown) =>
+          logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }),
+        );
       }
       if (this.#slots.size > 0) this.#beatLater();
     });

@@ -4,7 +4,12 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/features';
 import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
 import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
-import type { Lane, SessionCalls, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  Lane,
+  SessionCalls,
+  StoredClient,
+  Will,
+} from '@relevo/coordination/mqtt/session-calls';
 import { SessionShard } from '@relevo/coordination/mqtt/session-shard';
 import { partitionForKey } from '@relevo/record/murmur2';
 import type { Component } from '../../component.ts';
@@ -40,7 +45,10 @@ type Deps = CoordinatorsDeps &
 /** Small, because a new coordinator replays all of the segment that is not compacted yet. */
 const SEGMENT_BYTES = 32 * 1024 * 1024;
 
-export function createMqtt(config: NodeConfig, node: Deps): MqttServices & { readonly component: Component } {
+export function createMqtt(
+  config: NodeConfig,
+  node: Deps,
+): MqttServices & { readonly component: Component } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const internal = {
     brokerId: node.nodeId,
@@ -78,8 +86,13 @@ export function createMqtt(config: NodeConfig, node: Deps): MqttServices & { rea
     subscriptions: new FilterTree(),
     feeds: new Map(),
     queueMemory: new QueueMemory(),
-    missedRecords: node.metrics.counter('relevo_mqtt_missed_records_total', 'Records that were deleted before an MQTT session had read them.'),
-    joinShare: node.brokerCalls.defineStream('mqtt.share', (head, stream) => shares.serve(head, stream)),
+    missedRecords: node.metrics.counter(
+      'relevo_mqtt_missed_records_total',
+      'Records that were deleted before an MQTT session had read them.',
+    ),
+    joinShare: node.brokerCalls.defineStream('mqtt.share', (head, stream) =>
+      shares.serve(head, stream),
+    ),
   };
   const outbox = new OutboxWriter(deps);
   const connections = new Connections(deps);
@@ -89,7 +102,8 @@ export function createMqtt(config: NodeConfig, node: Deps): MqttServices & { rea
     name: 'MQTT services',
     imageChanged: (delta) => {
       shares.dropFenced();
-      if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic))) connections.topicsChanged();
+      if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
+        connections.topicsChanged();
     },
     stop: async (isAbrupt) => {
       await connections.stop(isAbrupt);
@@ -99,7 +113,11 @@ export function createMqtt(config: NodeConfig, node: Deps): MqttServices & { rea
   return { mqtt: connections, mqttClients: new MqttClients({ ...deps, connections }), component };
 }
 
-function placeWill({ rights, image }: ConnectionsDeps, will: Will, { address }: StoredClient): number | undefined {
+function placeWill(
+  { rights, image }: ConnectionsDeps,
+  will: Will,
+  { address }: StoredClient,
+): number | undefined {
   const { principal, clientId, host = '', name, topic } = will;
   const caller = { principal, clientId, host, address, listener: '', protocol: 'mqtt' };
   if (rights.publishRefusal(caller, name, topic) !== undefined) return undefined;

@@ -75,7 +75,9 @@ export class Deliveries {
   /** A shared subscription keeps its own messages. */
   get progress(): Pick<Progress, 'flights' | 'lastPacketId'> {
     const own = [...this.#flights.values()].filter(({ from }) => typeof from === 'string');
-    const flights = own.map(({ message: _message, isSent: _isSent, from: _from, ...stored }) => stored);
+    const flights = own.map(
+      ({ message: _message, isSent: _isSent, from: _from, ...stored }) => stored,
+    );
     return { flights, lastPacketId: this.#lastPacketId };
   }
 
@@ -99,7 +101,10 @@ export class Deliveries {
     if (kind === 'pubrec' && !isRefusal) {
       if (flight?.qos === 2) this.#release(flight);
       else this.#owner.receiver?.release(packetId);
-    } else if (flight && kind === (flight.qos === 1 ? 'puback' : flight.isReleased ? 'pubcomp' : 'pubrec')) {
+    } else if (
+      flight &&
+      kind === (flight.qos === 1 ? 'puback' : flight.isReleased ? 'pubcomp' : 'pubrec')
+    ) {
       this.#finish(flight);
     }
   }
@@ -142,7 +147,19 @@ export class Deliveries {
     const { partition, offset } = message;
     const packetId = qos === 0 ? 0 : this.#newPacketId();
     const retainedName = from === 'retained' ? message.name : undefined;
-    return { packetId, qos, retain, identifiers, partition, offset, retainedName, isReleased: false, message, isSent: false, from };
+    return {
+      packetId,
+      qos,
+      retain,
+      identifiers,
+      partition,
+      offset,
+      retainedName,
+      isReleased: false,
+      message,
+      isSent: false,
+      from,
+    };
   }
 
   #newPacketId(): number {
@@ -170,7 +187,10 @@ export class Deliveries {
   }
 
   /** Undefined: it has expired, or is not allowed. */
-  #deliveryOf(flight: Flight, message: LoggedMessage): Parameters<Receiver['deliver']>[0] | undefined {
+  #deliveryOf(
+    flight: Flight,
+    message: LoggedMessage,
+  ): Parameters<Receiver['deliver']>[0] | undefined {
     const { rights, clock } = this.#deps;
     if (!rights.mayReceive(this.#owner.caller, message.name, message.topic)) return undefined;
     const { packetId, qos, retain, identifiers } = flight;
@@ -201,7 +221,11 @@ export class Deliveries {
     const { signal } = (this.#reading = new AbortController());
     if (flight.retainedName === undefined) await this.#readLog(flight, signal);
     else {
-      const query = { filter: flight.retainedName, before: { [flight.partition]: flight.offset + 1 }, after: '' };
+      const query = {
+        filter: flight.retainedName,
+        before: { [flight.partition]: flight.offset + 1 },
+        after: '',
+      };
       let page;
       do page = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
@@ -223,9 +247,11 @@ export class Deliveries {
     if (chunk?.isGap) this.#owner.inbox.missed(partition, 1);
     const records = new Map(chunk?.records.map((record) => [record.offset, record]));
     for (const flight of this.#unsent) {
-      const record = flight.partition === key && !flight.isReleased ? records.get(flight.offset) : undefined;
+      const record =
+        flight.partition === key && !flight.isReleased ? records.get(flight.offset) : undefined;
       const name = record && mapping.nameOf(topic, record);
-      if (record && name) flight.message = messageIn(record, name, { ...record, topic, partition: key });
+      if (record && name)
+        flight.message = messageIn(record, name, { ...record, topic, partition: key });
     }
   }
 }

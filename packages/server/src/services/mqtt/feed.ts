@@ -79,14 +79,19 @@ export class Feed {
 
   /** It may want more again. */
   wake(subscriber: Subscriber): void {
-    if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting') void this.#catchUp();
+    if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting')
+      void this.#catchUp();
   }
 
   async #follow(): Promise<void> {
     const { logs, timers, subscriptions } = this.#deps;
-    for (let chunk; (chunk = await logs.read(this.partition, this.#next, this.#stop.signal)); ) {
+    for (let chunk; (chunk = await logs.read(this.partition, this.#next, this.#stop.signal));) {
       if (chunk.next < this.#next) this.#truncate(chunk.next);
-      if (chunk.isGap) this.#reportGap([...this.#cursors.values()].filter(({ reader }) => reader === 'live'), chunk);
+      if (chunk.isGap)
+        this.#reportGap(
+          [...this.#cursors.values()].filter(({ reader }) => reader === 'live'),
+          chunk,
+        );
       for (let { records } = chunk; ; await pause(timers, 0)) {
         records = this.#offer(records, subscriptions, 'live');
         this.#next = records[0]?.offset ?? chunk.next;
@@ -132,7 +137,11 @@ export class Feed {
   }
 
   /** Returns the records that are left for the next turn. */
-  #offer(records: readonly ConsumedRecord[], tree: FilterTree<Subscription>, reader: Cursor['reader']): readonly ConsumedRecord[] {
+  #offer(
+    records: readonly ConsumedRecord[],
+    tree: FilterTree<Subscription>,
+    reader: Cursor['reader'],
+  ): readonly ConsumedRecord[] {
     const { topic, key: partition } = this.partition;
     let matches = 0;
     for (const [at, record] of records.entries()) {
@@ -156,7 +165,9 @@ export class Feed {
   }
 
   #wanting(): Cursor[] {
-    return [...this.#behind].filter(({ subscriber, next }) => subscriber.wants(this.partition.key, next));
+    return [...this.#behind].filter(({ subscriber, next }) =>
+      subscriber.wants(this.partition.key, next),
+    );
   }
 
   #place(cursor: Cursor, next: number): void {

@@ -6,7 +6,13 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Counter, Logger } from '@relevo/base/ports';
-import type { Offsets, Progress, RetainedQuery, SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  Offsets,
+  Progress,
+  RetainedQuery,
+  SessionState,
+  StoredSubscription,
+} from '@relevo/coordination/mqtt/session-calls';
 import { pause } from '../patience.ts';
 import type { SubscribeRequest } from './device.ts';
 import { Feed } from './feed.ts';
@@ -59,16 +65,23 @@ export class Inbox implements Subscriber {
   get progress(): Pick<Progress, 'positions' | 'retained' | 'missedRecords'> {
     const positions: Record<string, number> = {};
     for (const { message, from } of this.#queue.items) {
-      if (from === 'log' && this.#feeds.has(message.partition)) positions[message.partition] ??= message.offset;
+      if (from === 'log' && this.#feeds.has(message.partition))
+        positions[message.partition] ??= message.offset;
     }
     for (const [key, feed] of this.#feeds) positions[key] ??= feed.positionOf(this);
-    return { positions, retained: this.#retained.map((query) => ({ ...query })), missedRecords: this.#missedRecords };
+    return {
+      positions,
+      retained: this.#retained.map((query) => ({ ...query })),
+      missedRecords: this.#missedRecords,
+    };
   }
 
   get storedSubscriptions(): StoredSubscription[] {
     const { positions } = this.progress;
     return [...this.subscriptions.values()].map(({ options }) => {
-      const ahead = Object.entries(options.from).filter(([key, offset]) => offset > (positions[key] ?? offset));
+      const ahead = Object.entries(options.from).filter(
+        ([key, offset]) => offset > (positions[key] ?? offset),
+      );
       return { ...options, from: Object.fromEntries(ahead) };
     });
   }
@@ -79,14 +92,18 @@ export class Inbox implements Subscriber {
     this.#missedRecords = progress?.missedRecords ?? 0;
     for (const options of subscriptions) this.#add(options);
     this.#retained = progress?.retained.map((query) => ({ ...query })) ?? [];
-    this.follow(ends, ({ partition }) => progress?.positions[partition.key] ?? this.#deps.logs.origin(partition));
+    this.follow(
+      ends,
+      ({ partition }) => progress?.positions[partition.key] ?? this.#deps.logs.origin(partition),
+    );
     if (this.#retained.length > 0) void this.#sendRetained();
   }
 
   /** `ends`: those of the requests' topics. */
   subscribe(requests: readonly SubscribeRequest[], ends: Offsets): void {
     const from: Record<string, number> = {};
-    for (const [key, end] of Object.entries(ends)) from[key] = Math.max(end, this.#deps.feeds.get(key)?.positionOf(this) ?? 0);
+    for (const [key, end] of Object.entries(ends))
+      from[key] = Math.max(end, this.#deps.feeds.get(key)?.positionOf(this) ?? 0);
     const wasIdle = this.#retained.length === 0;
     for (const { retainHandling, ...options } of requests) {
       const { filter } = options;
@@ -95,7 +112,10 @@ export class Inbox implements Subscriber {
       else known.options = { ...options, from: known.options.from };
       if (retainHandling === 2 || (retainHandling === 1 && known !== undefined)) continue;
       // A device that repeats its request and reads nothing must not fill the memory.
-      if (known === undefined || this.#retained.findLastIndex((query) => query.filter === filter) < 1)
+      if (
+        known === undefined ||
+        this.#retained.findLastIndex((query) => query.filter === filter) < 1
+      )
         this.#retained.push({ filter, before: from, after: '' });
     }
     this.follow(from, ({ partition }) => from[partition.key] ?? 0);
@@ -140,7 +160,8 @@ export class Inbox implements Subscriber {
   offer(message: LoggedMessage, subscription: Subscription): boolean {
     const { partition, offset } = message;
     const { from, noLocal, qos } = subscription.options;
-    if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId)) return true;
+    if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId))
+      return true;
     // QoS 0 is at most once, and an earlier connection may have got it.
     if ((qos === 0 || message.qos === 0) && offset < (this.#resumedAt[partition] ?? 0)) return true;
     const last = this.#queue.items.at(-1);
@@ -163,7 +184,8 @@ export class Inbox implements Subscriber {
   }
 
   refill(): void {
-    if (this.#queue.load < WANTS_BELOW_LOAD) for (const feed of this.#feeds.values()) feed.wake(this);
+    if (this.#queue.load < WANTS_BELOW_LOAD)
+      for (const feed of this.#feeds.values()) feed.wake(this);
   }
 
   wants(partition: string, offset: number): boolean {
@@ -183,15 +205,22 @@ export class Inbox implements Subscriber {
   }
 
   truncated(partition: string, end: number): void {
-    const cut = (offsets: Offsets): Offsets => ((offsets[partition] ?? 0) > end ? { ...offsets, [partition]: end } : offsets);
+    const cut = (offsets: Offsets): Offsets =>
+      (offsets[partition] ?? 0) > end ? { ...offsets, [partition]: end } : offsets;
     this.#resumedAt = cut(this.#resumedAt);
     for (const query of this.#retained) query.before = cut(query.before);
-    for (const one of this.subscriptions.values()) one.options = { ...one.options, from: cut(one.options.from) };
+    for (const one of this.subscriptions.values())
+      one.options = { ...one.options, from: cut(one.options.from) };
   }
 
   #add(options: StoredSubscription): void {
     const { filter } = options;
-    const subscription = { filter, options, subscriber: this, topics: this.#deps.mapping.topicsOf(filter) };
+    const subscription = {
+      filter,
+      options,
+      subscriber: this,
+      topics: this.#deps.mapping.topicsOf(filter),
+    };
     this.subscriptions.set(filter, subscription);
     this.#deps.subscriptions.add(subscription);
   }
@@ -201,13 +230,18 @@ export class Inbox implements Subscriber {
   }
 
   async #sendRetained(): Promise<void> {
-    for (let query; (query = this.#retained[0]) !== undefined && !this.#owner.isDetached; ) {
+    for (let query; (query = this.#retained[0]) !== undefined && !this.#owner.isDetached;) {
       const subscription = this.subscriptions.get(query.filter);
       const { messages, after } = await this.#deps.retainedMessages.find(query);
       if (messages.length > 0 && subscription !== undefined) {
-        await this.#until(() => [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (this.#retained[0]?.before[key] ?? 0)));
+        await this.#until(() =>
+          [...this.#feeds].every(
+            ([key, feed]) => feed.positionOf(this) >= (this.#retained[0]?.before[key] ?? 0),
+          ),
+        );
         if (this.#owner.isDetached) return;
-        for (const message of messages) this.push({ message, subscriptions: [subscription], from: 'retained' });
+        for (const message of messages)
+          this.push({ message, subscriptions: [subscription], from: 'retained' });
         await this.#until(() => this.#queue.items.every(({ from }) => from !== 'retained'));
         if (this.#owner.isDetached) return;
       }
@@ -219,7 +253,11 @@ export class Inbox implements Subscriber {
 
   /** It polls, because the live reader does not tell a session that its position has moved. */
   async #until(condition: () => boolean): Promise<void> {
-    for (let ms = 0; !condition() && !this.#owner.isDetached; ms = Math.min(2 * ms + 1, POLL_MAX_MS))
+    for (
+      let ms = 0;
+      !condition() && !this.#owner.isDetached;
+      ms = Math.min(2 * ms + 1, POLL_MAX_MS)
+    )
       await pause(this.#deps.timers, ms);
   }
 }

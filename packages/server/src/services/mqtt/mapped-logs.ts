@@ -1,8 +1,9 @@
 /** The topics that store MQTT messages: creates and reads them, in the cluster's name. Callers authorize each message. */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
@@ -41,7 +42,19 @@ export interface MappedLogsDeps extends PatienceDeps, AutoTopicsDeps {
 }
 
 export const partitionsOf = (topic: TopicImage | undefined): Partition[] =>
-  topic?.partitions.map((_, number) => ({ key: `${topic.id}/${number}`, topic: topic.name, number })) ?? [];
+  topic?.partitions.map((_, number) => ({
+    key: `${topic.id}/${number}`,
+    topic: topic.name,
+    number,
+  })) ?? [];
+
+/** Undefined: its topic is deleted. */
+export function partitionAt(image: ClusterImage, key: string): Partition | undefined {
+  const slash = key.lastIndexOf('/');
+  const topic = image.topicsById.get(key.slice(0, slash) as Uuid);
+  const number = Number(key.slice(slash + 1));
+  return topic?.partitions[number] && { key, topic: topic.name, number };
+}
 
 export class MappedLogs {
   readonly #deps: MappedLogsDeps;
@@ -64,7 +77,9 @@ export class MappedLogs {
   async open(name: string): Promise<TopicImage> {
     const known = this.opened(name) ?? this.#opening.get(name);
     if (known !== undefined) return known;
-    const opening = patiently(this.#deps, () => this.#open(name)).finally(() => this.#opening.delete(name));
+    const opening = patiently(this.#deps, () => this.#open(name)).finally(() =>
+      this.#opening.delete(name),
+    );
     this.#opening.set(name, opening);
     return opening;
   }
@@ -90,12 +105,17 @@ export class MappedLogs {
     while (!signal.aborted && this.#exists(partition)) {
       try {
         return await this.#fetch(partition, from, signal).catch((error: unknown) => {
-          if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE') return this.#intoRange(partition, from);
+          if (error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE')
+            return this.#intoRange(partition, from);
           throw error;
         });
       } catch (error) {
-        const facts = { partition: partitionName(partition.topic, partition.number), reason: messageOf(error) };
-        if (this.#exists(partition)) logger.warn('MQTT messages cannot be read, still trying', facts);
+        const facts = {
+          partition: partitionName(partition.topic, partition.number),
+          reason: messageOf(error),
+        };
+        if (this.#exists(partition))
+          logger.warn('MQTT messages cannot be read, still trying', facts);
         await pause(timers, RETRY_MS);
       }
     }
@@ -106,7 +126,8 @@ export class MappedLogs {
     const { relay, retained } = this.#deps;
     await this.#creator.ensure(CLUSTER, name);
     const topic = await relay.producer.topic(name);
-    const follow = (ends?: Offsets): Promise<Offsets | null> => retained.call(name, 'follow', { topicId: topic.id, ends });
+    const follow = (ends?: Offsets): Promise<Offsets | null> =>
+      retained.call(name, 'follow', { topicId: topic.id, ends });
     // Only the first use needs a leader for every partition.
     const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
@@ -115,16 +136,21 @@ export class MappedLogs {
 
   async #endsOf(partitions: readonly Partition[]): Promise<Offsets> {
     const ends = partitions.map(
-      async ({ key, topic, number }) => [key, await this.#deps.offsets.find(topic, number, LATEST, 'stable')] as const,
+      async ({ key, topic, number }) =>
+        [key, await this.#deps.offsets.find(topic, number, LATEST, 'stable')] as const,
     );
     return Object.fromEntries(await Promise.all(ends));
   }
 
-  #exists({ topic, key, number }: Partition): boolean {
-    return key === `${this.#deps.image().topicsByName.get(topic)?.id}/${number}`;
+  #exists({ key }: Partition): boolean {
+    return partitionAt(this.#deps.image(), key) !== undefined;
   }
 
-  #fetch({ topic, number }: Partition, offset: number, signal: AbortSignal): Promise<Chunk | undefined> {
+  #fetch(
+    { topic, number }: Partition,
+    offset: number,
+    signal: AbortSignal,
+  ): Promise<Chunk | undefined> {
     return new Promise((resolve, reject) => {
       let records: readonly ConsumedRecord[] = [];
       const finish = (chunk?: Chunk): void => {

@@ -38,14 +38,16 @@ export class Mapping {
     const key = keyOf(record) ?? '';
     if (this.#carries(topic, key)) return key;
     const below = `${topic}/${key}`;
-    if (key !== '' && this.#carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX) return below;
+    if (key !== '' && this.#carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
+      return below;
     return this.#carries(topic, topic) ? topic : undefined;
   }
 
   #carries(topic: string, name: string): boolean {
     return (
       isMqttName(name) &&
-      (topic === DEFAULT_TOPIC || this.#rules.some((rule) => rule.topic === topic && covers(rule.filter, name)))
+      (topic === DEFAULT_TOPIC ||
+        this.#rules.some((rule) => rule.topic === topic && covers(rule.filter, name)))
     );
   }
 }

@@ -34,7 +34,8 @@ export interface LoggedMessage extends Message, Source {
 export function recordOf(message: Message, clientId: string): PlainRecord {
   const headers: RecordHeader[] = [];
   const add = (key: string, value: string | Uint8Array | undefined): void => {
-    if (value !== undefined) headers.push({ key, value: typeof value === 'string' ? Buffer.from(value) : value });
+    if (value !== undefined)
+      headers.push({ key, value: typeof value === 'string' ? Buffer.from(value) : value });
   };
   add('mqtt-qos', String(message.qos));
   add('mqtt-client-id', clientId);
@@ -44,7 +45,8 @@ export function recordOf(message: Message, clientId: string): PlainRecord {
   add('mqtt-content-type', message.contentType);
   add('mqtt-response-topic', message.responseTopic);
   add('mqtt-correlation-data', message.correlationData);
-  for (const [name, value] of message.userProperties ?? []) add(RESERVED.test(name) ? ESCAPE + name : name, value);
+  for (const [name, value] of message.userProperties ?? [])
+    add(RESERVED.test(name) ? ESCAPE + name : name, value);
   return { key: Buffer.from(message.name), value: message.payload, headers };
 }
 
@@ -59,7 +61,10 @@ export function messageIn(record: PlainRecord, name: string, source: Source): Lo
     size += value?.length ?? 0;
     const isEscaped = key.startsWith(ESCAPE);
     if (key.startsWith('mqtt-') && !isEscaped) continue;
-    const [property, told] = [text(Buffer.from(key.slice(isEscaped ? ESCAPE.length : 0))), text(value)];
+    const [property, told] = [
+      text(Buffer.from(key.slice(isEscaped ? ESCAPE.length : 0))),
+      text(value),
+    ];
     if (property !== undefined && told !== undefined) userProperties.push([property, told]);
     size += PROPERTY_BYTES + key.length;
   }
@@ -77,7 +82,10 @@ export function messageIn(record: PlainRecord, name: string, source: Source): Lo
     expirySeconds: /^\d+$/.test(expiry) ? Math.min(Number(expiry), EXPIRY_SECONDS_MAX) : undefined,
     contentType: text(header(record, 'mqtt-content-type')),
     responseTopic: /^[^+#]+$/.test(responseTopic ?? '') ? responseTopic : undefined,
-    correlationData: correlation && correlation.length <= FIELD_BYTES_MAX ? new Uint8Array(correlation) : undefined,
+    correlationData:
+      correlation && correlation.length <= FIELD_BYTES_MAX
+        ? new Uint8Array(correlation)
+        : undefined,
     userProperties,
     clientId,
     size,
@@ -88,7 +96,8 @@ export function messageIn(record: PlainRecord, name: string, source: Source): Lo
   };
 }
 
-export const isRetained = (record: PlainRecord): boolean => textOf(header(record, 'mqtt-retain')) === 'true';
+export const isRetained = (record: PlainRecord): boolean =>
+  textOf(header(record, 'mqtt-retain')) === 'true';
 
 export const expiresMsOf = ({ timestampMs, expirySeconds }: LoggedMessage): number | undefined =>
   expirySeconds === undefined ? undefined : timestampMs + 1000 * expirySeconds;
@@ -107,7 +116,9 @@ interface PackedRecord {
 export function packRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {
   const packed: PackedRecord = {
     name,
-    headers: headers.flatMap((one) => (one.value ? [[one.key, bufferOf(one.value).toString('base64')] as const] : [])),
+    headers: headers.flatMap((one) =>
+      one.value ? [[one.key, bufferOf(one.value).toString('base64')] as const] : [],
+    ),
     ...(value && { bytes: value }),
   };
   return packRow(packed);
@@ -138,4 +149,5 @@ function plainTextOf(bytes: Uint8Array | undefined): string | undefined {
   return text === undefined || DISALLOWED.test(text) ? undefined : text;
 }
 
-const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+const bufferOf = (bytes: Uint8Array): Buffer =>
+  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -45,34 +45,69 @@ export class OutboxWriter {
     writer.isBusy = true;
     this.#run(writer, { topic, partition }, shard).catch((error: unknown) => {
       writer.isBusy = false;
-      this.#deps.logger.warn('wills and QoS 2 messages wait for the log', { partition: name, reason: messageOf(error) });
+      this.#deps.logger.warn('wills and QoS 2 messages wait for the log', {
+        partition: name,
+        reason: messageOf(error),
+      });
     });
   }
 
   async #run(writer: Writer, lane: Lane, shard: number): Promise<void> {
     const { coordinators, producerIds, logs, relay } = this.#deps;
-    for (let written: BatchProducer | undefined; writer.hasMore || written !== undefined; ) {
+    for (let written: BatchProducer | undefined; writer.hasMore || written !== undefined;) {
       const last = writer.producer;
-      const producer = last && last.epoch < PRODUCER_EPOCH_MAX ? { id: last.id, epoch: last.epoch + 1 } : await producerIds.take();
+      const producer =
+        last && last.epoch < PRODUCER_EPOCH_MAX
+          ? { id: last.id, epoch: last.epoch + 1 }
+          : await producerIds.take();
       const topic = await logs.open(lane.topic);
-      const bytesMax = Math.min(BATCH_BYTES, relay.producer.layoutOf(topic).batchBytes) - BATCH_OVERHEAD;
+      const bytesMax =
+        Math.min(BATCH_BYTES, relay.producer.layoutOf(topic).batchBytes) - BATCH_OVERHEAD;
       writer.producer = producer;
       writer.hasMore = false;
-      const batch = await coordinators.callShard(shard, 'nextBatch', { lane, written, producer, bytesMax });
-      if (batch !== null) await this.#write(await relay.producer.topic(lane.topic, [lane]), lane, batch.producer, batch.entries);
+      const batch = await coordinators.callShard(shard, 'nextBatch', {
+        lane,
+        written,
+        producer,
+        bytesMax,
+      });
+      if (batch !== null)
+        await this.#write(
+          await relay.producer.topic(lane.topic, [lane]),
+          lane,
+          batch.producer,
+          batch.entries,
+        );
       written = batch?.producer;
     }
     writer.isBusy = false;
   }
 
-  async #write(topic: TopicImage, lane: Lane, { id, epoch }: BatchProducer, entries: readonly OutboxEntry[]): Promise<void> {
+  async #write(
+    topic: TopicImage,
+    lane: Lane,
+    { id, epoch }: BatchProducer,
+    entries: readonly OutboxEntry[],
+  ): Promise<void> {
     const { relay, clock } = this.#deps;
     // The topic may have been created again, with fewer partitions.
     const partition = lane.partition % topic.partitions.length;
-    const records = entries.map(({ bytes, timestampMs }) => ({ ...unpackRecord(bytes), timestampMs, partition }));
-    const [portion] = portionsOf(topic.name, records, { ...relay.producer.layoutOf(topic), batchBytes: Infinity });
+    const records = entries.map(({ bytes, timestampMs }) => ({
+      ...unpackRecord(bytes),
+      timestampMs,
+      partition,
+    }));
+    const [portion] = portionsOf(topic.name, records, {
+      ...relay.producer.layoutOf(topic),
+      batchBytes: Infinity,
+    });
     const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
-    const numbers = { partition, producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
+    const numbers = {
+      partition,
+      producerId: producerId(id),
+      producerEpoch: producerEpoch(epoch),
+      baseSequence: 0,
+    };
     if (portion !== undefined) await relay.producer.writeNumbered(topic, call, portion, numbers);
   }
 }

@@ -53,7 +53,12 @@ export class Publisher {
   readonly #deps: PublisherDeps;
 
   /** Without a store, the session ends with the connection. */
-  constructor(caller: Caller, store: SessionStore | undefined, received: readonly number[], deps: PublisherDeps) {
+  constructor(
+    caller: Caller,
+    store: SessionStore | undefined,
+    received: readonly number[],
+    deps: PublisherDeps,
+  ) {
     this.#caller = caller;
     this.#store = store;
     this.received = new Set(received);
@@ -94,7 +99,9 @@ export class Publisher {
 
   #addToOutbox(request: Publish, topic: TopicImage): void {
     try {
-      this.#store?.outbox.push(outboxEntry(this.#deps, request.message, this.#caller.clientId, topic));
+      this.#store?.outbox.push(
+        outboxEntry(this.#deps, request.message, this.#caller.clientId, topic),
+      );
     } catch (error) {
       this.#refuse(request, error);
     }
@@ -103,14 +110,16 @@ export class Publisher {
   async #flush(group: readonly (Publish | Release)[]): Promise<void> {
     const { clientId } = this.#caller;
     await this.#store?.save();
-    if (group.some(({ kind }) => kind === 'publish')) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+    if (group.some(({ kind }) => kind === 'publish'))
+      await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
   }
 
   async #send(topic: string, requests: readonly Publish[]): Promise<void> {
     const { relay, clock } = this.#deps;
     const records = requests.map(({ message }) => recordOf(message, this.#caller.clientId));
     const endMs = clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
-    const isWaitingForRoom = ({ code }: ApiError): boolean => code === 'THROTTLED' && clock.monotonicMs() < endMs;
+    const isWaitingForRoom = ({ code }: ApiError): boolean =>
+      code === 'THROTTLED' && clock.monotonicMs() < endMs;
     try {
       await retrying(this.#deps, isWaitingForRoom, () => relay.producer.send({ topic, records }));
     } catch (error) {
@@ -124,14 +133,23 @@ export class Publisher {
 
   /** Throws the error unless it is the fault of the message: a device does not repeat what was refused. */
   #refuse(request: Publish, error: unknown): void {
-    if (!(error instanceof ApiError) || !['MESSAGE_TOO_LARGE', 'INVALID_RECORD'].includes(error.code)) throw error;
+    if (
+      !(error instanceof ApiError) ||
+      !['MESSAGE_TOO_LARGE', 'INVALID_RECORD'].includes(error.code)
+    )
+      throw error;
     request.refusal = error;
     if (request.message.qos === 2) this.received.delete(request.packetId);
   }
 }
 
 /** Throws an ApiError if the topic would refuse the message: from the outbox, there is no way back. */
-export function outboxEntry({ relay }: PublisherDeps, message: Message, clientId: string, topic: TopicImage): OutboxEntry {
+export function outboxEntry(
+  { relay }: PublisherDeps,
+  message: Message,
+  clientId: string,
+  topic: TopicImage,
+): OutboxEntry {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
   const record = recordOf(message, clientId);
   const limit = { topic: topic.name, bytes: batchBytes, advice: 'see its max.message.bytes' };

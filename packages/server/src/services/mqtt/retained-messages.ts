@@ -4,7 +4,11 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Followed, RetainedCalls, RetainedMessage } from '@relevo/coordination/mqtt/retained-shard';
+import type {
+  Followed,
+  RetainedCalls,
+  RetainedMessage,
+} from '@relevo/coordination/mqtt/retained-shard';
 import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
@@ -42,11 +46,16 @@ export class RetainedMessages {
   }
 
   /** One page. Ask again with `after`, until it is undefined. An error gives an empty page. */
-  async find(query: RetainedQuery): Promise<{ messages: LoggedMessage[]; after: string | undefined }> {
+  async find(
+    query: RetainedQuery,
+  ): Promise<{ messages: LoggedMessage[]; after: string | undefined }> {
     const { retained, image, timers, logger } = this.#deps;
     const existing = Object.entries(query.before).filter(([key]) => partitionAt(image(), key));
     try {
-      const page = await retained.call('', 'find', { ...query, before: Object.fromEntries(existing) });
+      const page = await retained.call('', 'find', {
+        ...query,
+        before: Object.fromEntries(existing),
+      });
       const messages = page.messages.flatMap((stored) => {
         const topic = partitionAt(image(), stored.partition)?.topic;
         const record = unpackRecord(stored.bytes);
@@ -54,7 +63,9 @@ export class RetainedMessages {
       });
       return { messages, after: page.after };
     } catch (error) {
-      logger.warn('MQTT subscriptions wait for their retained messages', { reason: messageOf(error) });
+      logger.warn('MQTT subscriptions wait for their retained messages', {
+        reason: messageOf(error),
+      });
       await pause(timers, RETRY_MS);
       return { messages: [], after: query.after };
     }
@@ -63,7 +74,8 @@ export class RetainedMessages {
   /** The coordinator repeats this every second, so a reader that fails just ends. */
   follow({ topicIds, positions }: Followed): void {
     const { image, logger } = this.#deps;
-    const failed = (error: unknown): void => logger.debug('retained messages were not stored', { reason: messageOf(error) });
+    const failed = (error: unknown): void =>
+      logger.debug('retained messages were not stored', { reason: messageOf(error) });
     for (const topicId of topicIds) {
       const topic = image().topicsById.get(topicId as Uuid);
       if (topic === undefined) this.#unfollow(topicId as Uuid).catch(failed);
@@ -87,18 +99,25 @@ export class RetainedMessages {
   async #read(partition: Partition, start: number, signal: AbortSignal): Promise<void> {
     const { logs, logger, retained } = this.#deps;
     const facts = { partition: partitionName(partition.topic, partition.number) };
-    for (let from = start, chunk; (chunk = await logs.read(partition, from, signal)); ) {
-      if (chunk.isGap) logger.warn('records were deleted before their retained MQTT messages were stored', facts);
+    for (let from = start, chunk; (chunk = await logs.read(partition, from, signal));) {
+      if (chunk.isGap)
+        logger.warn('records were deleted before their retained MQTT messages were stored', facts);
       const step = { partition: partition.key, from, ...this.#changesIn(chunk, partition) };
       const dropped = await retained.callShard(0, 'index', step);
       from = step.to;
       if (dropped.length === 0) continue;
       this.#dropped.add(dropped.length);
-      logger.warn('retained MQTT messages are not kept', { name: dropped[0], do: 'raise mqtt.retained.max.bytes' });
+      logger.warn('retained MQTT messages are not kept', {
+        name: dropped[0],
+        do: 'raise mqtt.retained.max.bytes',
+      });
     }
   }
 
-  #changesIn({ records, next }: Chunk, { topic, key: partition }: Partition): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
+  #changesIn(
+    { records, next }: Chunk,
+    { topic, key: partition }: Partition,
+  ): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
     const changes = new Map<string, RetainedMessage | undefined>();
     let size = 0;
     for (const record of records.filter(isRetained)) {
@@ -107,7 +126,13 @@ export class RetainedMessages {
       const name = this.#deps.mapping.nameOf(topic, record);
       if (name === undefined) continue;
       const message = messageIn(record, name, { topic, partition, offset, timestampMs });
-      const kept = { partition, offset, timestampMs, expiresMs: expiresMsOf(message), bytes: packRecord(name, record) };
+      const kept = {
+        partition,
+        offset,
+        timestampMs,
+        expiresMs: expiresMsOf(message),
+        bytes: packRecord(name, record),
+      };
       changes.set(name, message.payload.length === 0 ? undefined : kept);
       size += message.size + kept.bytes.length;
     }

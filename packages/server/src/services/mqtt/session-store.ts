@@ -1,6 +1,13 @@
 /** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
 import { ApiError } from '@relevo/base/errors';
-import type { Lane, OfConnection, OutboxEntry, Progress, SessionCalls, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  Lane,
+  OfConnection,
+  OutboxEntry,
+  Progress,
+  SessionCalls,
+  StoredSubscription,
+} from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
 import { retrying } from '../../shares/retries.ts';
 import { pause } from '../patience.ts';
@@ -31,7 +38,11 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 ): Promise<SessionCalls[Kind][1]> {
   const { clock, coordinators } = deps;
   const endMs = clock.monotonicMs() + PATIENCE_MS;
-  return retrying(deps, () => clock.monotonicMs() < endMs, () => coordinators.call(clientId, kind, request));
+  return retrying(
+    deps,
+    () => clock.monotonicMs() < endMs,
+    () => coordinators.call(clientId, kind, request),
+  );
 }
 
 export class SessionStore {
@@ -62,7 +73,13 @@ export class SessionStore {
     this.#isLastWaiting = false;
     const { id, progress } = this.#session;
     const subscriptions = this.isSavingSubscriptions ? this.#session.subscriptions : undefined;
-    const request = { ...id, number: ++this.#number, progress, subscriptions, outbox: this.outbox.splice(0) };
+    const request = {
+      ...id,
+      number: ++this.#number,
+      progress,
+      subscriptions,
+      outbox: this.outbox.splice(0),
+    };
     if (!(await callCoordinator(this.#deps, 'save', request, id.clientId))) throw sessionLost();
   }
 }

@@ -6,12 +6,24 @@
  * Requests run one after the other, so a device can subscribe to an answer and publish its question at once.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import type { OfConnection, Progress, SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
+import type {
+  OfConnection,
+  Progress,
+  SessionState,
+  StoredSubscription,
+} from '@relevo/coordination/mqtt/session-calls';
 import type { Caller } from '../caller.ts';
 import { pause } from '../patience.ts';
 import { Deliveries } from './deliveries.ts';
 import type { Receiver } from './deliveries.ts';
-import type { ConnectRequest, DeviceSession, Farewell, Message, Qos, SubscribeRequest } from './device.ts';
+import type {
+  ConnectRequest,
+  DeviceSession,
+  Farewell,
+  Message,
+  Qos,
+  SubscribeRequest,
+} from './device.ts';
 import { Inbox } from './inbox.ts';
 import { Publisher } from './publisher.ts';
 import type { Publish, PublisherDeps, Release } from './publisher.ts';
@@ -75,7 +87,12 @@ export class Session implements DeviceSession {
     this.#onClosed = options.onClosed;
     this.inbox = new Inbox(this, deps);
     this.#store = new SessionStore(this, deps);
-    this.#publisher = new Publisher(caller, this.#isPersistent ? this.#store : undefined, progress?.received ?? [], deps);
+    this.#publisher = new Publisher(
+      caller,
+      this.#isPersistent ? this.#store : undefined,
+      progress?.received ?? [],
+      deps,
+    );
     this.#subscriptions = new Subscriptions(this, deps);
     this.#deliveries = new Deliveries(this, progress, deps);
   }
@@ -89,7 +106,11 @@ export class Session implements DeviceSession {
   }
 
   get progress(): Progress {
-    return { ...this.inbox.progress, ...this.#deliveries.progress, received: [...this.#publisher.received] };
+    return {
+      ...this.inbox.progress,
+      ...this.#deliveries.progress,
+      received: [...this.#publisher.received],
+    };
   }
 
   get subscriptions(): readonly StoredSubscription[] {
@@ -115,8 +136,15 @@ export class Session implements DeviceSession {
     this.#enqueue({ kind: 'release', packetId, done });
   }
 
-  subscribe(requests: readonly SubscribeRequest[], done: (granted: readonly (Qos | ApiError)[]) => void): void {
-    this.#changeSubscriptions(requests.map(({ filter }) => filter), () => this.#subscriptions.add(requests), done);
+  subscribe(
+    requests: readonly SubscribeRequest[],
+    done: (granted: readonly (Qos | ApiError)[]) => void,
+  ): void {
+    this.#changeSubscriptions(
+      requests.map(({ filter }) => filter),
+      () => this.#subscriptions.add(requests),
+      done,
+    );
   }
 
   unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void {
@@ -152,7 +180,12 @@ export class Session implements DeviceSession {
   /** Call it every second. */
   review(nowMs: number): void {
     if (nowMs - this.confirmedMs > UNCONFIRMED_MAX_MS)
-      this.fail(new ApiError('COORDINATOR_NOT_AVAILABLE', 'this broker cannot reach the coordinator of the session'));
+      this.fail(
+        new ApiError(
+          'COORDINATOR_NOT_AVAILABLE',
+          'this broker cannot reach the coordinator of the session',
+        ),
+      );
     if (nowMs < this.#saveMs || this.inbox.subscriptions.size === 0) return;
     this.#saveMs = nowMs + IDLE_SAVE_MS;
     this.store();
@@ -174,12 +207,20 @@ export class Session implements DeviceSession {
   /** Drops the waiting requests. The device repeats them on its next connection. */
   fail(error: unknown): void {
     const reason = messageOf(error);
-    if (!this.isDetached) this.#deps.logger.warn('an MQTT client must connect again', { clientId: this.clientId, reason });
+    if (!this.isDetached)
+      this.#deps.logger.warn('an MQTT client must connect again', {
+        clientId: this.clientId,
+        reason,
+      });
     this.#requests.length = 0;
     void this.end('unavailable', reason);
   }
 
-  #changeSubscriptions<Outcome>(filters: readonly string[], change: () => Promise<Outcome> | Outcome, done: (outcome: Outcome) => void): void {
+  #changeSubscriptions<Outcome>(
+    filters: readonly string[],
+    change: () => Promise<Outcome> | Outcome,
+    done: (outcome: Outcome) => void,
+  ): void {
     const run = async (): Promise<void> => {
       this.#isSubscribing = true;
       this.#store.isSavingSubscriptions = true;
@@ -205,7 +246,7 @@ export class Session implements DeviceSession {
     // The other packets of this read join the group.
     await Promise.resolve();
     try {
-      for (let first; (first = this.#requests[0]) !== undefined; ) {
+      for (let first; (first = this.#requests[0]) !== undefined;) {
         if (clock.monotonicMs() - this.confirmedMs > CONFIRMED_MS) await pause(timers, POLL_MS);
         else if (first.kind !== 'task') await this.#publisher.write(this.#takeGroup(first));
         else {
@@ -237,7 +278,9 @@ export class Session implements DeviceSession {
     this.#subscriptions.leaveShares();
     if (this.#isPersistent) await Promise.allSettled([this.#store.save()]);
     this.inbox.close();
-    await Promise.allSettled([callCoordinator(this.#deps, 'leave', { ...this.id, ...farewell }, this.clientId)]);
+    await Promise.allSettled([
+      callCoordinator(this.#deps, 'leave', { ...this.id, ...farewell }, this.clientId),
+    ]);
     this.#onClosed();
   }
 }

@@ -32,8 +32,12 @@ export interface ShareMemberDeps extends SessionStoreDeps {
 }
 
 /** The broker that runs the share with this session. If none does, it is this one. */
-export function brokerOfShare({ image, nodeId }: ShareMemberDeps, client: StoredClient | undefined): BrokerId {
-  const broker = client?.state === 'connected' ? image().brokers.get(brokerId(client.broker)) : undefined;
+export function brokerOfShare(
+  { image, nodeId }: ShareMemberDeps,
+  client: StoredClient | undefined,
+): BrokerId {
+  const broker =
+    client?.state === 'connected' ? image().brokers.get(brokerId(client.broker)) : undefined;
   return broker?.fenced === false ? broker.id : nodeId;
 }
 
@@ -56,7 +60,11 @@ export class ShareMember {
 
   untilJoined(): Promise<void> {
     return patiently(this.#deps, async () => {
-      if (!this.#isJoined) throw new ApiError('COORDINATOR_NOT_AVAILABLE', `the shared subscription is not available: ${this.#trouble}`);
+      if (!this.#isJoined)
+        throw new ApiError(
+          'COORDINATOR_NOT_AVAILABLE',
+          `the shared subscription is not available: ${this.#trouble}`,
+        );
     });
   }
 
@@ -91,7 +99,8 @@ export class ShareMember {
     const { caller, receiveMaximum, inbox } = this.#owner;
     const { joinShare, nodeId, timers } = this.#deps;
     const finish = (stream: MessageStream<Tags>, tag: number): void => {
-      if (this.#stream === stream && this.#finished.push(tag) === 1) timers.soon(() => this.#report());
+      if (this.#stream === stream && this.#finished.push(tag) === 1)
+        timers.soon(() => this.#report());
     };
     return new Promise((resolve, reject) => {
       const head = { name: this.options.filter, caller, receiveMaximum, broker: nodeId };
@@ -100,7 +109,11 @@ export class ShareMember {
           this.#isJoined = true;
           if (this.#hasLeft) return;
           for (const [tag, message] of messages)
-            inbox.push({ message, subscriptions: [this], from: { done: () => finish(stream, tag) } });
+            inbox.push({
+              message,
+              subscriptions: [this],
+              from: { done: () => finish(stream, tag) },
+            });
         },
         onEnd: (error) => (error === undefined ? resolve() : reject(error)),
       });

@@ -51,7 +51,8 @@ export class Shares {
 
   serve(head: ShareHead, stream: MessageStream<Tagged>): StreamEvents<Tags> {
     const { name } = head;
-    const share = this.#running.get(name) ?? new Share(name, this.#deps, () => this.#running.delete(name));
+    const share =
+      this.#running.get(name) ?? new Share(name, this.#deps, () => this.#running.delete(name));
     this.#running.set(name, share);
     return share.add({ ...head, stream, held: new Map(), unsent: [], bytes: 0 });
   }
@@ -141,12 +142,15 @@ class Share implements Receiver {
     this.#session = session;
     session.start(this);
     const { filter = name } = parseSubscription(name) ?? {};
-    session.subscribe([{ filter, qos: 1, noLocal: false, retainAsPublished: false, retainHandling: 2 }], () => {
-      if (this.#state === 'ended') return;
-      this.#state = 'serving';
-      for (const { stream } of this.#members) stream.send([]);
-      this.#handOut();
-    });
+    session.subscribe(
+      [{ filter, qos: 1, noLocal: false, retainAsPublished: false, retainHandling: 2 }],
+      () => {
+        if (this.#state === 'ended') return;
+        this.#state = 'serving';
+        for (const { stream } of this.#members) stream.send([]);
+        this.#handOut();
+      },
+    );
   }
 
   #remove(member: Member): void {
@@ -172,10 +176,15 @@ class Share implements Receiver {
     for (const member of this.#members) {
       if (!rights.mayReceive(member.caller, message.name, message.topic)) continue;
       isWanted = true;
-      if (member.held.size >= Math.min(member.receiveMaximum, MEMBER_IN_FLIGHT_MAX) || member.bytes >= MEMBER_BYTES) continue;
+      if (
+        member.held.size >= Math.min(member.receiveMaximum, MEMBER_IN_FLIGHT_MAX) ||
+        member.bytes >= MEMBER_BYTES
+      )
+        continue;
       member.held.set(tag, item);
       member.bytes += message.size;
-      if (member.unsent.push([tag, message]) === 1) timers.soon(() => member.stream.send(member.unsent.splice(0)));
+      if (member.unsent.push([tag, message]) === 1)
+        timers.soon(() => member.stream.send(member.unsent.splice(0)));
       this.#members.delete(member);
       this.#members.add(member);
       return true;

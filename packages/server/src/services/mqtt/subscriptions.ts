@@ -29,14 +29,18 @@ export class Subscriptions {
   }
 
   get stored(): StoredSubscription[] {
-    return [...this.#owner.inbox.storedSubscriptions, ...this.#members.map(({ options }) => options)];
+    return [
+      ...this.#owner.inbox.storedSubscriptions,
+      ...this.#members.map(({ options }) => options),
+    ];
   }
 
   async resume({ subscriptions: all, progress }: SessionState): Promise<void> {
     const subscriptions = all.filter(({ filter }) => !isShared(filter));
     const ends = await this.#deps.logs.ends(this.#topicsOf(subscriptions));
     this.#owner.inbox.resume({ subscriptions, progress }, ends);
-    for (const options of all) if (isShared(options.filter) && !this.#refusal(options)) this.#join(options);
+    for (const options of all)
+      if (isShared(options.filter) && !this.#refusal(options)) this.#join(options);
   }
 
   async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
@@ -69,7 +73,10 @@ export class Subscriptions {
   }
 
   #admit(requests: readonly SubscribeRequest[]): (SubscribeRequest | ApiError)[] {
-    const filters = new Set([...this.#owner.inbox.subscriptions.keys(), ...this.#members.map(({ options }) => options.filter)]);
+    const filters = new Set([
+      ...this.#owner.inbox.subscriptions.keys(),
+      ...this.#members.map(({ options }) => options.filter),
+    ]);
     let length = [...filters].reduce((sum, filter) => sum + filter.length, 0);
     let shared = this.#members.length;
     return requests.map((request) => {
@@ -77,7 +84,8 @@ export class Subscriptions {
       const refusal = this.#refusal(request);
       if (refusal !== undefined) return refusal;
       if (!filters.has(filter)) {
-        const isFull = filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
+        const isFull =
+          filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
         if (isFull || (isShared(filter) && ++shared > SHARED_MAX)) {
           const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
           return new ApiError('POLICY_VIOLATION', message);
@@ -94,7 +102,8 @@ export class Subscriptions {
     const { access, rights, mapping } = this.#deps;
     const { caller } = this.#owner;
     const { group, filter = request.filter } = parseSubscription(request.filter) ?? {};
-    const ofGroup = group === undefined ? undefined : access.refusal(caller, 'takeJobs', 'group', group);
+    const ofGroup =
+      group === undefined ? undefined : access.refusal(caller, 'takeJobs', 'group', group);
     return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.topicsOf(filter));
   }
 
