@@ -50,11 +50,14 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const profile = PROFILES[name];
   // A workload with a stream of its own leaves the rest of each plan as it is.
   const drawn = WORKLOADS.filter((each) =>
-    (['receipts', 'lossy', 'security'].includes(each) ? prng.split(each) : prng).chance(
+    (['receipts', 'lossy', 'security', 'mqtt'].includes(each) ? prng.split(each) : prng).chance(
       profile.workloads[each] ?? 0,
     ),
   );
-  const workloads = drawn.filter((each) => each !== 'queues' || !drawn.includes('transactions'));
+  const rivals: WorkloadName[] = drawn.filter((each) =>
+    ['transactions', 'queues', 'mqtt'].includes(each),
+  );
+  const workloads = drawn.filter((each) => rivals.indexOf(each) < 1);
   // Their checkers measure locks and timeouts to a few milliseconds.
   const isTimed = workloads.includes('transactions') || workloads.includes('queues');
   const kinds = profile.kinds.filter((kind) => {
@@ -164,7 +167,8 @@ function drawSteps(
   const timed = Array.from({ length: prng.integer(2, 7) }, () => draw(prng.pick(enabled)));
   const triggers = COMMON_TRIGGERS.filter(() => prng.chance(0.2));
   if (workloads.includes('compaction')) triggers.push('swap');
-  if (kinds.includes('clientFault')) triggers.push('coordinatorWrite');
+  if (kinds.includes('clientFault') || workloads.includes('mqtt'))
+    triggers.push('coordinatorWrite');
   if (timed.some(({ kind }) => kind === 'wipedDisk')) triggers.push('voterChange');
   const faults = enabled.filter(
     (kind) => categoryOf(kind) === 'fault' && kind !== 'permanentOneWay',

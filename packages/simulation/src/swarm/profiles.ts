@@ -27,6 +27,7 @@ export type ProfileName =
   | 'receipts'
   | 'lossy'
   | 'security'
+  | 'mqtt'
   | 'hostile'
   | 'idle';
 
@@ -70,6 +71,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       queues: 0.1,
       receipts: 0.1,
       lossy: 0.2,
+      mqtt: 0.08,
     },
     voterChanges: 0.05,
     moves: 0.25,
@@ -171,6 +173,12 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     ],
     workloads: { security: 1, sdk: 0.2 },
     layouts: LAYOUTS.slice(0, 3),
+  },
+  mqtt: {
+    description: 'MQTT devices under all faults',
+    kinds: [...ALL, ...OUTAGES],
+    workloads: { mqtt: 1 },
+    moves: 0.15,
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

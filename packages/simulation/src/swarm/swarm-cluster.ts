@@ -4,6 +4,7 @@ import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controlle
 import { StartError } from '@relevo/server/start-error';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { secureSettings } from '../workloads/security/secure-listeners.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
@@ -64,6 +65,7 @@ export class SwarmCluster extends CheckedCluster {
     this.#settings = {
       ...drawShortSettings(world),
       ...QUEUE_SETTINGS,
+      ...(plan.workloads.includes('mqtt') && MQTT_SETTINGS),
       'balancer.mode': 'suggest',
       'deleted.topic.directory.retention.ms': '200',
       ...(plan.recording !== undefined && RECORDED_SETTINGS),

@@ -93,6 +93,7 @@ export const WORKLOADS = [
   'receipts',
   'lossy',
   'security',
+  'mqtt',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
@@ -149,7 +150,7 @@ export interface SwarmPlan extends Layout {
   /** What the workloads `sdk` and `kafka` write to `topics`. */
   readonly load: LoadPlan;
   readonly topics: readonly TopicPlan[];
-  /** At most one of `transactions` and `queues`: the checkers of each expect only their own transactions. */
+  /** At most one of `transactions`, `queues` and `mqtt`: the checkers of the first two expect only their own records. */
   readonly workloads: readonly WorkloadName[];
   readonly steps: readonly Step[];
   /** How many nodes the faults may damage. Default: 1. */

@@ -2,6 +2,7 @@
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { COMPACTED_PARTITION, CompactedKeys } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
+import { startMqtt } from '../workloads/mqtt/mqtt-workload.ts';
 import { startOutsider } from '../workloads/outsider.ts';
 import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { repeat } from '../workloads/rig.ts';
@@ -37,6 +38,8 @@ export const STARTERS: Readonly<
   lossy: startLossy,
 
   security: startSecurity,
+
+  mqtt: startMqtt,
 
   compaction: async (swarm) => {
     const { world, plan, cluster, client } = swarm;

@@ -69,5 +69,6 @@ export class Transcript {
 
 const isRoutine = ({ kind, text }: Line): boolean =>
   kind === 'append' ||
+  kind === 'mqtt' ||
   kind === 'debug' ||
   (kind === 'info' && !TRANSITIONS.some((event) => text.startsWith(event)));

@@ -1,0 +1,53 @@
+/** What the MQTT devices did and saw. Times are those of the world, in ms; Infinity means "not yet". */
+import type { QoS } from 'mqtt-packet';
+import type { Stage } from '../stage.ts';
+
+export interface Message {
+  readonly name: string;
+  /** Unique, or empty to delete a retained message. */
+  readonly payload: string;
+  readonly qos: QoS;
+  readonly retain: boolean;
+}
+
+export interface Sent extends Message {
+  readonly sentMs: number;
+  /** By PUBACK or PUBREC. */
+  acknowledgedMs: number;
+}
+
+export interface Subscription {
+  readonly filter: string;
+  readonly qos: QoS;
+  readonly askedMs: number;
+  grantedMs: number;
+  /** By UNSUBACK. */
+  endedMs: number;
+}
+
+export interface Session {
+  readonly device: string;
+  /** Its filters do not overlap. */
+  readonly subscriptions: Subscription[];
+  /** What the application got: without the repeats that QoS 2 lets a client recognise. */
+  readonly received: Message[];
+  isOver: boolean;
+}
+
+export interface Will {
+  readonly payload: string;
+  /** `possible`: the device cannot know whether its CONNECT or DISCONNECT took effect. */
+  fate: 'possible' | 'due' | 'forbidden';
+}
+
+export interface MqttHistory {
+  readonly sent: Sent[];
+  readonly sessions: Session[];
+  readonly wills: Will[];
+  /** The payloads of each MQTT name, as a consumer of the SDK reads them. */
+  readonly log: Map<string, string[]>;
+}
+
+export interface MqttStage extends Stage {
+  readonly history: MqttHistory;
+}

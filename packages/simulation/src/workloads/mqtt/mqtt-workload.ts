@@ -1,0 +1,109 @@
+/** MQTT devices, and a producer and a consumer of the SDK on the same topics. */
+import { partitionName } from '@relevo/base/ids';
+import { report } from '../../cluster/run.ts';
+import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import { repeat } from '../rig.ts';
+import type { Rig } from '../rig.ts';
+import { bootActor, stageOf, untilDone } from '../stage.ts';
+import { anomalies, isAcknowledged, outstanding } from './check-mqtt.ts';
+import type { MqttHistory, MqttStage, Sent } from './mqtt-history.ts';
+import { beacon, dashboard, sensor, subscriber, worker } from './roles.ts';
+
+const PORT = 1883;
+const TOPICS = ['mqtt', 'plant'];
+export const MQTT_SETTINGS: Readonly<Record<string, string>> = {
+  'listener.mqtt': `0.0.0.0:${PORT}`,
+  'mqtt.topics': '+/sensor-b/#=plant',
+  // A repeat from an outbox is recognised by its producer id.
+  'producer.id.expiration.ms': '86400000',
+};
+const LOOK_MS = 200;
+
+/** The returned function waits for all that is due, and rejects if there is an anomaly. */
+export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
+  const { world, cluster, client } = rig;
+  const prng = world.prng.split('mqtt');
+  const history: MqttHistory = { sent: [], sessions: [], wills: [], log: new Map() };
+  const brokers = cluster.hosts.map((host) => `${host}:${PORT}`);
+  const stage: MqttStage = { ...stageOf(world, brokers), history };
+  // A clock jump must not make the leader refuse a record.
+  const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
+  for (const topic of TOPICS)
+    await client.admin.createTopic({ topic, partitions: prng.integer(1, 2), config });
+
+  const roles = { sensor, subscriber, dashboard, beacon, ...(prng.chance(0.4) && { worker }) };
+  const busy = new Set<string>();
+  for (const [kind, role] of Object.entries(roles)) {
+    for (const name of [`${kind}-a`, `${kind}-b`]) {
+      busy.add(name);
+      bootActor({ stage, name, prng }, (actor) => role(actor, () => busy.delete(name)));
+    }
+  }
+  const devices = [...busy];
+  const stopProducer = produce(rig, history);
+  // Without a wait, the faults hit the creation of the internal topics.
+  await world.sleep(prng.pick([0, 500, 500]));
+
+  return async () => {
+    stage.phase = 'ending';
+    const unread = TOPICS.map((topic) => follow(rig, topic, history));
+    await stopProducer();
+    const missing = (): string[] => [
+      ...[...busy].map((name) => `${name} is not served`),
+      ...unread.flatMap((partitions) => partitions()),
+      ...outstanding(history),
+    ];
+    await untilDone(stage, LOOK_MS, missing, () => anomalies(history));
+    report(anomalies(history));
+    for (const name of devices) await world.process(name).kill({ unsynced: 'keep' });
+    world.tally.acknowledged += history.sent.filter(isAcknowledged).length;
+    for (const { fate } of history.wills) world.count(`checked: MQTT wills, ${fate}`);
+    for (const { qos, retain } of history.sessions.flatMap(({ received }) => received))
+      world.count(`checked: MQTT deliveries, ${retain ? 'retained' : `QoS ${qos}`}`);
+  };
+}
+
+function produce({ world, client }: Rig, { sent }: MqttHistory): () => Promise<void> {
+  const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS });
+  return repeat(async () => {
+    const [name, payload] = [`data/sdk/${sent.length % 2}`, `m${sent.length}`];
+    const message: Sent = {
+      name,
+      payload,
+      qos: 1,
+      retain: false,
+      sentMs: world.nowMs,
+      acknowledgedMs: Infinity,
+    };
+    sent.push(message);
+    await producer.send({ topic: 'mqtt', key: name, value: payload });
+    message.acknowledgedMs = world.nowMs;
+    await world.sleep(400);
+  });
+}
+
+/** Reads a topic into the history. The returned function names the partitions that have more. */
+function follow(
+  { world, cluster, client }: Rig,
+  topic: string,
+  { log }: MqttHistory,
+): () => string[] {
+  const ends = cluster.partitions(topic).map(() => 0);
+  const read = async (): Promise<void> => {
+    for await (const { key, value, partition, offset } of client.consumer({
+      topics: [topic],
+      from: 'earliest',
+    })) {
+      log.set(String(key), [...(log.get(String(key)) ?? []), String(value ?? '')]);
+      ends[partition] = offset + 1;
+    }
+  };
+  read().catch((error: unknown) => world.fail(error));
+  return () =>
+    ends.flatMap((end, partition) => {
+      const name = partitionName(topic, partition);
+      return cluster.leaderOf(name)?.logEndOffset === end
+        ? []
+        : `${name} is read only up to ${end}`;
+    });
+}

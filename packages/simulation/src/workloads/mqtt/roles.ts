@@ -1,0 +1,124 @@
+/**
+ * What the devices do. The MQTT names are `data/SENSOR/0` and `data/SENSOR/1`, `state/SENSOR` whose messages are all
+ * retained, and `wills`. Each role calls `rest` when the faults are over, and it has all its answers.
+ */
+import type { QoS } from 'mqtt-packet';
+import { pause } from '../stage.ts';
+import type { Actor } from '../stage.ts';
+import { MqttDevice } from './mqtt-device.ts';
+import type { MqttStage } from './mqtt-history.ts';
+
+export type Role = (actor: Actor<MqttStage>, rest: () => void) => Promise<void>;
+
+const UNANSWERED_MAX = 5;
+const STEP_MS = 100;
+/** Devices slow down in long runs, which would otherwise cost much and find little. */
+const BUSY_MESSAGES = 150;
+
+export const sensor: Role = async (actor, rest) => {
+  const { name, prng, stage } = actor;
+  const device = new MqttDevice(actor, prng.chance(0.8));
+  const levels = prng.pick<QoS[]>([[1], [2], [0, 1, 2], [1, 2]]);
+  const publish = (): void => {
+    for (
+      let left = prng.pick([0, 1, 1, 3]);
+      left > 0 && device.unanswered < UNANSWERED_MAX;
+      left--
+    ) {
+      const retain = prng.chance(0.3);
+      device.publish({
+        name: retain ? `state/${name}` : `data/${name}/${prng.integer(0, 1)}`,
+        payload: retain && prng.chance(0.15) ? '' : `m${stage.history.sent.length}`,
+        qos: prng.pick(levels),
+        retain,
+      });
+    }
+  };
+  await roam(device, { hasWill: true, onStep: publish });
+  device.leave(prng.pick(['politely', 'abruptly']));
+  rest();
+};
+
+/** Keeps one subscription. Another one comes and goes. */
+export const subscriber: Role = async (actor, rest) => {
+  const { prng } = actor;
+  const device = new MqttDevice(actor, true);
+  const [first, second] = [prng.pick<QoS>([1, 2, 2]), prng.pick<QoS>([0, 1, 2])];
+  await device.connect({ hasWill: false });
+  device.subscribe('data/+/0', first);
+  const change = (): void => {
+    if (device.unanswered > 0) return;
+    if (prng.chance(0.1)) device.subscribe('+/+/1/#', second);
+    else if (prng.chance(0.03)) device.unsubscribe('+/+/1/#');
+    else if (prng.chance(0.03)) device.subscribe('data/+/0', first);
+  };
+  await roam(device, { onStep: change });
+  await stay(device, rest);
+};
+
+export const worker: Role = async (actor, rest) => {
+  const device = new MqttDevice(actor, true);
+  await device.connect({ hasWill: false });
+  device.subscribe('$share/workers/data/+/1', 1);
+  await roam(device, {});
+  await stay(device, rest);
+};
+
+/** Asks for the retained messages in ever new sessions, the last time after the faults. */
+export const dashboard: Role = async (actor, rest) => {
+  const device = new MqttDevice(actor, false);
+  const onConnect = (): void => device.subscribe('state/#', actor.prng.pick([1, 2]));
+  await roam(device, { onConnect });
+  device.leave('politely');
+  await stay(device, rest, onConnect);
+};
+
+/** Connects once. So if its broker dies, no new connection makes the cluster send its will. */
+export const beacon: Role = async (actor, rest) => {
+  const device = new MqttDevice(actor, actor.prng.chance(0.5));
+  await device.connect({ hasWill: true });
+  while (actor.stage.phase !== 'ending') await pause(actor, STEP_MS);
+  device.leave('abruptly');
+  rest();
+};
+
+interface Habits {
+  readonly hasWill?: boolean;
+  readonly onConnect?: () => void;
+  readonly onStep?: () => void;
+}
+
+/** Comes and goes until the faults are over, and all requests are answered. */
+async function roam(
+  device: MqttDevice,
+  { hasWill = false, onConnect, onStep }: Habits,
+): Promise<void> {
+  const { actor } = device;
+  const { prng, stage } = actor;
+  const leaveChance = prng.pick([0.02, 0.1, 0.2]);
+  while (stage.phase !== 'ending' || device.unanswered > 0) {
+    if (!device.isConnected) await device.connect({ hasWill }).then(onConnect);
+    else if (stage.phase !== 'ending') {
+      onStep?.();
+      if (prng.chance(leaveChance)) {
+        await pause(actor, prng.exponential(10));
+        device.leave(prng.pick(['politely', 'abruptly', 'silently']));
+        await pause(actor, prng.pick([0, 0, 100, 1_000]));
+        continue;
+      }
+    }
+    await pause(
+      actor,
+      prng.between(0, 2 * STEP_MS) * (stage.history.sent.length < BUSY_MESSAGES ? 1 : 4),
+    );
+  }
+}
+
+/** Stays connected until the process is killed. */
+async function stay(device: MqttDevice, rest: () => void, onConnect?: () => void): Promise<never> {
+  for (;;) {
+    if (!device.isConnected) await device.connect({ hasWill: false }).then(onConnect);
+    if (device.unanswered === 0) rest();
+    await pause(device.actor, STEP_MS);
+  }
+}
