@@ -71,6 +71,14 @@ export type Mutation =
   | 'member-epoch-ignored'
   | 'missing-segment-passes'
   | 'moved-logs-stay'
+  | 'mqtt-delivery-unstored'
+  | 'mqtt-live-before-retained'
+  | 'mqtt-outbox-renumbered'
+  | 'mqtt-packet-ids-forgotten'
+  | 'mqtt-queued-is-sent'
+  | 'mqtt-repeats-unlimited'
+  | 'mqtt-share-forgets-held'
+  | 'mqtt-will-dies-with-broker'
   | 'needed-markers-compacted'
   | 'new-replica-unheard'
   | 'no-check-quorum'
@@ -388,6 +396,21 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a follower raises its high watermark over records that it must truncate',
   'watermark-read-twice':
     'a read_committed fetch checks the last stable offset, but then reads up to the high watermark',
+  'mqtt-delivery-unstored': 'a message with QoS 2 is sent before its packet id is stored',
+  'mqtt-live-before-retained':
+    'live messages do not wait for the retained ones of their subscription',
+  'mqtt-outbox-renumbered':
+    'a batch of the outbox is written again with a new producer id or epoch',
+  'mqtt-packet-ids-forgotten':
+    'a resumed session forgets which messages with QoS 2 wait for PUBREL',
+  'mqtt-queued-is-sent':
+    'the stored position of a session passes messages that are read but not sent',
+  'mqtt-repeats-unlimited':
+    'deliveries that are repeated after a reconnect ignore the Receive Maximum',
+  'mqtt-share-forgets-held':
+    'what a member of a shared subscription has not acknowledged goes to no other',
+  'mqtt-will-dies-with-broker':
+    'the connections of a silent broker never end, so their wills are not sent',
   'journal-failure-ignored': 'records count as durable although the sync of the journal has failed',
   'journal-not-replayed': 'a start does not complete the segments from the journal',
   'journal-unsynced': 'a small append counts as durable before the journal is synced',

@@ -7,6 +7,7 @@
  * Without the first store, the next broker would send the message under another packet id. Without the second, it
  * would send it after the device has forgotten the id. Everything else may be stored later.
  */
+import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Progress, StoredFlight } from '@relevo/coordination/mqtt/session-calls';
@@ -88,7 +89,12 @@ export class Deliveries {
       const [next] = this.#unsent;
       if (next === undefined) {
         if (!this.#take()) break;
-      } else if (this.#sentCount >= owner.receiveMaximum && next.qos > 0) break;
+      } else if (
+        this.#sentCount >= owner.receiveMaximum &&
+        next.qos > 0 &&
+        !isMutated('mqtt-repeats-unlimited')
+      )
+        break;
       else if (next.message === undefined && !next.isReleased) void this.#readAgain(next);
       else this.#sendNext(next, owner.receiver);
     }
@@ -123,7 +129,7 @@ export class Deliveries {
       this.#add(this.#flightOf(item));
       bytes += item.message.size;
     }
-    if (this.#unsent.some(({ qos }) => qos === 2)) {
+    if (this.#unsent.some(({ qos }) => qos === 2) && !isMutated('mqtt-delivery-unstored')) {
       this.#isStoring = true;
       this.#owner.store(() => {
         this.#isStoring = false;

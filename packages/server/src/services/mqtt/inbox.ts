@@ -5,6 +5,7 @@
  * after all earlier records and before all later ones. So no old value follows a new one.
  */
 import { partitionName } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Logger } from '@relevo/base/ports';
 import type {
   Offsets,
@@ -65,7 +66,7 @@ export class Inbox implements Subscriber {
   get progress(): Pick<Progress, 'positions' | 'retained' | 'missedRecords'> {
     const positions: Record<string, number> = {};
     for (const { message, from } of this.#queue.items) {
-      if (from === 'log' && this.#feeds.has(message.partition))
+      if (from === 'log' && this.#feeds.has(message.partition) && !isMutated('mqtt-queued-is-sent'))
         positions[message.partition] ??= message.offset;
     }
     for (const [key, feed] of this.#feeds) positions[key] ??= feed.positionOf(this);
@@ -226,6 +227,7 @@ export class Inbox implements Subscriber {
   }
 
   #isHeldBack(partition: string, offset: number): boolean {
+    if (isMutated('mqtt-live-before-retained')) return false;
     return this.#retained.some(({ before }) => offset >= (before[partition] ?? Infinity));
   }
 

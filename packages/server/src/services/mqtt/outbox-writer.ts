@@ -1,6 +1,7 @@
 /** Writes the batches of the outboxes that this broker coordinates: see `coordination/src/mqtt/outbox.ts`. */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { TopicImage } from '@relevo/controller/image';
@@ -75,7 +76,7 @@ export class OutboxWriter {
         await this.#write(
           await relay.producer.topic(lane.topic, [lane]),
           lane,
-          batch.producer,
+          isMutated('mqtt-outbox-renumbered') ? producer : batch.producer,
           batch.entries,
         );
       written = batch?.producer;

@@ -6,6 +6,7 @@
  * also keeps out a broker that has lost the session without knowing it.
  */
 import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
 import type { TopicImage } from '@relevo/controller/image';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { partitionForKey } from '@relevo/record/murmur2';
@@ -61,7 +62,7 @@ export class Publisher {
   ) {
     this.#caller = caller;
     this.#store = store;
-    this.received = new Set(received);
+    this.received = new Set(isMutated('mqtt-packet-ids-forgotten') ? [] : received);
     this.#deps = deps;
   }
 
