@@ -24,6 +24,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['moves', () => import('./moves.ts')],
   ['security', () => import('./security.ts')],
   ['http', () => import('./http.ts')],
+  ['mqtt', () => import('./mqtt/mqtt.ts')],
   ['connectors', () => import('./connectors/connectors.ts')],
   ['testing', () => import('./testing.ts')],
 ]);

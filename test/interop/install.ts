@@ -101,6 +101,25 @@ export const fromDebian = (
   },
 });
 
+/** `binary`: its path in the environment. */
+export const fromConda = (name: string, binary: string): Installation => ({
+  needs: 'micromamba',
+  version: name,
+  install: (folder) =>
+    run(
+      folder,
+      'micromamba',
+      'create',
+      '-qy',
+      '-p',
+      join(folder, 'env'),
+      '-c',
+      'conda-forge',
+      name,
+    ),
+  command: (folder) => [join(folder, 'env', binary)],
+});
+
 /** For programs that live for seconds: a quick start counts more than speed. */
 export const QUICK_JAVA: Command = [
   'java',
@@ -159,7 +178,7 @@ export const fromGo = (program: string, modfile = 'go.mod'): Installation => ({
 });
 
 /** A published program. */
-export const fromGoProxy = (path: string, version: string): Installation => ({
+export const fromGoProxy = (path: string, version: string, flags = QUICK_GO): Installation => ({
   needs: 'go',
   version,
   install: (folder) =>
@@ -170,8 +189,8 @@ export const fromGoProxy = (path: string, version: string): Installation => ({
       `GOBIN=${folder}`,
       'go',
       'install',
-      ...QUICK_GO,
+      ...flags,
       `${path}@${version}`,
     ),
-  command: (folder) => [join(folder, basename(path))],
+  command: (folder) => [join(folder, basename(path.replace(/\/v\d+$/, '')))],
 });

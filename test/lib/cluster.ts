@@ -214,7 +214,7 @@ export class TestCluster {
     const cluster = new TestCluster(options);
     cluster.#ports.push(...(await freePorts(count * cluster.#portsEach)));
     const ids = Array.from({ length: count }, (_, index) => index + 1);
-    const voters = ids.slice(0, 3).map((id) => `${id}@${cluster.#grpc(id)}`);
+    const voters = ids.slice(0, 3).map((id) => `${id}@${cluster.addressOf(id)}`);
     for (const id of ids) {
       cluster.#configure(id, {
         'process.roles': id <= 3 ? 'broker,controller' : 'broker',
@@ -252,7 +252,7 @@ export class TestCluster {
     return `127.0.0.1:${this.#ports[(id - 1) * this.#portsEach + index]}`;
   }
 
-  readonly #grpc: AddressOf = (id, listener) =>
+  readonly addressOf: AddressOf = (id, listener) =>
     this.#address(
       id,
       listener === undefined ? 0 : 3 + (this.#options.listeners ?? []).indexOf(listener),
@@ -262,7 +262,7 @@ export class TestCluster {
     const { directory, cli } = this;
     const options = this.#options;
     const isShared = options.onePort === true;
-    const address = this.#grpc(id);
+    const address = this.addressOf(id);
     const httpAddress = this.#address(id, isShared ? 0 : 1);
     const kafkaAddress = this.#address(id, isShared ? 0 : 2);
     const settings = {
@@ -277,7 +277,7 @@ export class TestCluster {
       'log.disk.reserve.bytes': 0,
       ...(options.secret === false ? {} : { 'cluster.secret.file': this.#secretFile }),
       ...options.settings,
-      ...options.settingsOf?.(id, this.#grpc),
+      ...options.settingsOf?.(id, this.addressOf),
       ...own,
     };
     const configFile = join(directory, `broker-${id}.yaml`);

@@ -16,6 +16,7 @@ export async function startDaemon([program, ...args]: readonly string[], ready: 
       await until(program, () => isReady || hasEnded, { deadlineMs: 300_000, state: () => output });
       if (!isReady) throw new Error(`${program} has ended: ${output}`);
     },
+    pid: () => child.pid,
     signal: (signal: NodeJS.Signals) => child.signal(signal),
     kill: () => (child.signal('SIGKILL'), child.ended()),
     crash: (): Promise<void> => daemon.kill().then(() => daemon.start()),

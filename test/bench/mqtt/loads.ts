@@ -1,0 +1,152 @@
+/** What is measured. Clients are spread evenly over the servers of a system. */
+import { percentile, type Figures } from '../../lib/figures.ts';
+import { pause, until } from '../../lib/wait.ts';
+import { cpuS, rssMib, untilQuiet } from '../peers/cost.ts';
+import { LightClient } from './light-client.ts';
+import type { Servers } from './servers.ts';
+
+const CONNECTING_MAX = 50;
+/** How far the publisher is ahead of the slowest subscriber. */
+const AHEAD_MAX = 20;
+/** What has not come after this time without a message is lost. */
+const SILENCE_MS = 10_000;
+
+/** Connects the clients, and returns a function that measures one round. */
+export type Load = (servers: Servers, clients: number) => Promise<(ms: number) => Promise<Figures>>;
+
+/** `window`: the unacknowledged messages of each publisher. */
+export const publish =
+  (window: number): Load =>
+  async (servers, count) => {
+    const publishers = await openAll(servers.ports, count);
+    return async (ms) => {
+      await subscribeOffline(servers);
+      const waitsMs: number[] = [];
+      const figures = await rates(servers, async () => {
+        const endMs = performance.now() + ms;
+        let sent = 0;
+        for (const publisher of publishers) {
+          publisher.onAcknowledged = (_, sentMs) => {
+            const nowMs = performance.now();
+            waitsMs.push(nowMs - sentMs);
+            if (nowMs < endMs) publisher.publish(sent++);
+          };
+          for (let at = 0; at < window; at++) publisher.publish(sent++);
+        }
+        await untilDone(publishers, () => sent - waitsMs.length);
+        return sent;
+      });
+      (await LightClient.open(servers.ports[0], 'archive')).close();
+      await untilQuiet(servers.pids());
+      return { ...figures, p99Ms: percentile(waitsMs, 0.99) };
+    };
+  };
+
+export const deliver: Load = async (servers, count) => {
+  const subscribers = await openAll(servers.ports, count, 'devices/news');
+  const publisher = await LightClient.open(servers.ports[0], 'news');
+  let sent = 0;
+  return (ms) =>
+    rates(servers, async () => {
+      const [first, endMs] = [sent, performance.now() + ms];
+      const receivers = new Map<number, Set<LightClient>>();
+      const send = () => {
+        receivers.set(sent, new Set());
+        publisher.publish(sent++);
+      };
+      for (const subscriber of subscribers) {
+        subscriber.onMessage = (number) => {
+          if (receivers.get(number)?.add(subscriber).size !== count) return;
+          receivers.delete(number);
+          if (performance.now() < endMs) send();
+        };
+      }
+      while (receivers.size < AHEAD_MAX) send();
+      await untilDone([publisher, ...subscribers], () => receivers.size);
+      return (sent - first) * count;
+    });
+};
+
+/** All servers are killed under load. Then an offline subscriber comes for its messages. */
+export const kill: Load = async (servers, count) => {
+  await subscribeOffline(servers);
+  const publishers = await openAll(servers.ports, count);
+  return async (ms) => {
+    const missing = new Set<number>();
+    let sent = 0;
+    for (const publisher of publishers) {
+      publisher.onAcknowledged = (number) => (missing.add(number), publisher.publish(sent++));
+      publisher.publish(sent++);
+    }
+    await until('the first PUBACK', () => missing.size > 0);
+    await pause(ms);
+    await servers.kill();
+    await until('closed connections', () => publishers.every(({ isClosed }) => isClosed));
+    const acknowledged = missing.size;
+    await servers.restart();
+    let heardMs = 0;
+    await LightClient.open(servers.ports[0], 'archive', (number) => {
+      if (missing.delete(number)) heardMs = performance.now();
+    });
+    heardMs = performance.now();
+    while (missing.size > 0 && performance.now() - heardMs < SILENCE_MS) await pause(50);
+    return { acknowledged, lost: missing.size };
+  };
+};
+
+/** Ten times as many clients, all on one server. The memory is that of all servers. */
+export const idle: Load = async (servers, count) => {
+  await subscribeOffline(servers);
+  return async (ms) => {
+    await untilQuiet(servers.pids());
+    const [startMib, startMs] = [rssMib(servers.pids()), performance.now()];
+    const clients = await openAll(servers.ports.slice(0, 1), 10 * count);
+    const connectsPerS = (clients.length * 1000) / (performance.now() - startMs);
+    await pause(ms);
+    await untilDone(clients, () => 0);
+    const addedMb = ((rssMib(servers.pids()) - startMib) * 2 ** 20) / 1e6;
+    for (const client of clients) client.close();
+    return { addedMb, connectsPerS };
+  };
+};
+
+/** Mosquitto and NATS only store a message if a session waits for it. */
+async function subscribeOffline({ ports }: Servers): Promise<void> {
+  const client = await LightClient.open(ports[0], 'archive', () => undefined);
+  await client.subscribe('devices/+');
+  client.close();
+  await until('the subscriber to leave', () => client.isClosed);
+}
+
+async function openAll(ports: readonly number[], count: number, filter?: string) {
+  const clients: LightClient[] = [];
+  const open = async (first: number) => {
+    for (let at = first; at < count; at += CONNECTING_MAX) {
+      const client = await until(`client ${at}`, async () => {
+        const opened = await LightClient.open(ports[at % ports.length], `d${at}`);
+        if (filter !== undefined) await opened.subscribe(filter);
+        return opened;
+      });
+      clients.push(client);
+    }
+  };
+  await Promise.all(Array.from({ length: CONNECTING_MAX }, (_, first) => open(first)));
+  return clients;
+}
+
+async function untilDone(clients: readonly LightClient[], left: () => number): Promise<void> {
+  const isBroken = () => clients.some(({ isClosed }) => isClosed);
+  await until('the last messages', () => left() === 0 || isBroken(), { state: left });
+  if (isBroken()) throw new Error('the server has closed a connection');
+}
+
+/** `work` returns the number of its messages. CPU times are per message. */
+async function rates(servers: Servers, work: () => Promise<number>): Promise<Figures> {
+  const [startMs, serversS, loadS] = [performance.now(), cpuS(servers.pids()), cpuS([process.pid])];
+  const count = await work();
+  return {
+    perS: (count * 1000) / (performance.now() - startMs),
+    cpuUs: ((cpuS(servers.pids()) - serversS) * 1e6) / count,
+    loadCpuUs: ((cpuS([process.pid]) - loadS) * 1e6) / count,
+  };
+}
