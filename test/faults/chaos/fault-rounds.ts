@@ -11,7 +11,7 @@ import type { Context } from './figures.ts';
 import type { Fleet } from './fleet.ts';
 import { clockMs } from './group-events.ts';
 
-const ROUND_MS = 2000;
+export const ROUND_MS = 2000;
 const SEND_EVERY_MS = 10;
 const BROKER_DEAD_MS = 500;
 /** Longer than the session of a broker, so it loses its partitions without knowing. */
@@ -124,7 +124,10 @@ export const anyOf = <Item>(items: readonly Item[]): Item | undefined =>
   items[randomInt(Math.max(1, items.length))];
 
 /** Hands out the items evenly over one round. */
-async function spread<Item>(items: readonly Item[], take: (part: Item[]) => void): Promise<void> {
+export async function spread<Item>(
+  items: readonly Item[],
+  take: (part: Item[]) => void,
+): Promise<void> {
   const startMs = clockMs();
   for (let taken = 0, share = 0; share < 1;) {
     await pause(SEND_EVERY_MS);
@@ -136,9 +139,9 @@ async function spread<Item>(items: readonly Item[], take: (part: Item[]) => void
 }
 
 /** Each role is killed once and frozen once, in random order, before any fault is repeated. */
-async function* brokerFaultsOf(
+export async function* brokerFaultsOf(
   context: Context,
-  { roles }: FaultPlan,
+  { roles }: Pick<FaultPlan, 'roles'>,
 ): AsyncGenerator<Fault, never> {
   const { cluster } = context;
   for (;;) {

@@ -68,6 +68,11 @@ export const bars: Bars = {
   ...never(['stream'], ['crashes', 'stuck', 'missing', 'extra']),
   streamFaultsAtWork: { least: 1 },
   ...never(['connector'], ['crashes', 'problems']),
+  ...never(['mqtt'], ['stuck', 'violations']),
+  ...never(
+    ['mqttLog', 'mqttSubscriber', 'mqttRetained'],
+    ['lost', 'duplicated', 'reordered', 'foreign'],
+  ),
   workersSpeedup: { least: 7 },
 };
 

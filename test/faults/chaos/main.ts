@@ -1,12 +1,12 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --scale] [--client NAME]
- * [--records N] [--jobs N] [--faults N] [--seed N] [--mib N]`
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --scale] [--client NAME]
+ * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams`, `--connectors` and `--scale`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt` and `--scale`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -35,6 +35,8 @@ const { values } = parseArgs({
     queues: { type: 'boolean', default: false },
     streams: { type: 'boolean', default: false },
     connectors: { type: 'boolean', default: false },
+    mqtt: { type: 'boolean', default: false },
+    devices: { type: 'string', default: '200' },
     seed: { type: 'string', default: '1' },
     scale: { type: 'boolean', default: false },
     mib: { type: 'string', default: '2048' },
@@ -50,6 +52,7 @@ const { values } = parseArgs({
 interface Suite {
   readonly scenarios: Readonly<Record<string, (context: Context) => Promise<Figures>>>;
   readonly settings?: ClusterOptions['settings'];
+  readonly cluster?: ClusterOptions;
   readonly bars?: Bars;
 }
 
@@ -71,7 +74,7 @@ const all: Record<string, number> = {};
 let missed = 0;
 for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
   console.log(`\n${name} …`);
-  const cluster = await TestCluster.start({ settings });
+  const cluster = await TestCluster.start({ ...suite.cluster, settings });
   let failed = false;
   let relevo: Relevo | undefined;
   try {
@@ -104,7 +107,15 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
 
 /** Suites are loaded on demand, because `bench:peers` also runs this program with earlier versions of Relevo. */
 async function chosenSuite(): Promise<Suite> {
-  const suites = ['groups', 'transactions', 'queues', 'streams', 'connectors', 'scale'] as const;
+  const suites = [
+    'groups',
+    'transactions',
+    'queues',
+    'streams',
+    'connectors',
+    'mqtt',
+    'scale',
+  ] as const;
   if (suites.filter((name) => values[name]).length > 1)
     refuse(`use only one of --${suites.join(', --')}`);
   if (values.connectors) {
@@ -117,6 +128,16 @@ async function chosenSuite(): Promise<Suite> {
       scenarios: Object.fromEntries(SUBJECTS.map((name) => [name, scenarioOf(name)])),
       settings: TRANSACTION_SETTINGS,
     };
+  }
+  if (values.mqtt) {
+    const { mqtt } = await import('./mqtt.ts');
+    const { WITH_MQTT } = await import('../../lib/mqtt-ports.ts');
+    const options = {
+      devices: countOf('devices', values.devices, 5000),
+      records: countOf('records', values.records ?? '100000', COUNT_MAX),
+      faults,
+    };
+    return { scenarios: { mqtt: (context) => mqtt(context, options) }, cluster: WITH_MQTT };
   }
   if (values.scale) {
     const { scale, SCALE_BARS, scaleSettings } = await import('./scale.ts');
