@@ -509,7 +509,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     'the caller has used up a quota',
   ),
   PRODUCER_FENCED: facts(90, false, 'ABORTED', 'a newer producer uses this transactional id'),
-  RESOURCE_NOT_FOUND: facts(91, false, 'NOT_FOUND', 'the user or its password does not exist'),
+  RESOURCE_NOT_FOUND: facts(
+    91,
+    false,
+    'NOT_FOUND',
+    'the user, its password or the MQTT client does not exist',
+  ),
   DUPLICATE_RESOURCE: facts(92, false, 'ALREADY_EXISTS', 'a request names a user twice'),
   UNACCEPTABLE_CREDENTIAL: facts(
     93,

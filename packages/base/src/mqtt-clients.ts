@@ -46,3 +46,15 @@ export interface MqttClientDetails extends MqttClient {
   /** Records that retention deleted before the session had read them, whether they matched or not. */
   readonly missedRecords: number;
 }
+
+/** Clients in one page of a list. */
+export const MQTT_PAGE_DEFAULT = 100;
+export const MQTT_PAGE_MAX = 1_000;
+
+/** Undefined: that of a partition is unknown. */
+export const totalLag = ({
+  positions,
+}: Pick<MqttClientDetails, 'positions'>): number | undefined =>
+  positions.some(({ lag }) => lag === undefined)
+    ? undefined
+    : positions.reduce((sum, { lag = 0 }) => sum + lag, 0);

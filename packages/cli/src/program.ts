@@ -49,6 +49,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'show transactions and producers, abort those that block readers',
     load: async () => (await import('./commands/transaction.ts')).transactionCommand,
   },
+  mqtt: {
+    summary: 'show MQTT clients: where they are, why they left, how far behind',
+    load: async () => (await import('./commands/mqtt.ts')).mqttCommand,
+  },
   queue: {
     summary: 'show queues and their jobs, pause them, retry dead letters',
     load: async () => (await import('./commands/queue.ts')).queueCommand,

@@ -83,6 +83,7 @@ import { QueuesAdmin } from './queue/queues-admin.ts';
 import type { ReceiptCheck } from './receipts/verdict.ts';
 import { verifyReceipts } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
+import { MqttAdmin } from './mqtt-admin.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
@@ -108,6 +109,8 @@ export class Admin {
   readonly queues: QueuesAdmin;
   /** Lists, describes and aborts transactions. */
   readonly transactions: TransactionAdmin;
+  /** The MQTT clients of all brokers. */
+  readonly mqtt: MqttAdmin;
   /** Users, rights, roles, quotas and the audit log. */
   readonly security: SecurityAdmin;
   readonly #deps: AdminDeps;
@@ -131,6 +134,7 @@ export class Admin {
     });
     this.brokers = new BrokersAdmin(callsTo('move replicas'));
     this.moves = new MovesAdmin(callsTo('move replicas'));
+    this.mqtt = new MqttAdmin(callsTo('serve MQTT'));
     this.security = new SecurityAdmin(callsTo('keep users and rights'), {
       ...deps,
       listOffsets: (at) => this.listOffsets(at),

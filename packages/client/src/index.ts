@@ -166,3 +166,5 @@ export type {
 export type { AuditQuery } from './security/audit-log.ts';
 export type { Suggestions } from './security/suggestions.ts';
 export type { NeededRight, RightPattern, Tasks } from './security/tasks.ts';
+export type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/base/mqtt-clients';
+export type { MqttAdmin, MqttClientsQuery } from './mqtt-admin.ts';

@@ -14,6 +14,8 @@ import { Cluster } from './views/cluster/cluster.tsx';
 import { Group } from './views/groups/group.tsx';
 import { Groups } from './views/groups/groups.tsx';
 import { Login } from './views/login.tsx';
+import { MqttClient } from './views/mqtt/client.tsx';
+import { MqttClients } from './views/mqtt/clients.tsx';
 import { Operations } from './views/operations/operations.tsx';
 import { Pipeline } from './views/pipelines/pipeline.tsx';
 import { Pipelines } from './views/pipelines/pipelines.tsx';
@@ -116,6 +118,12 @@ function View({
           <Needs right={onTopic('read', name + STATUS_SUFFIX)}>
             <Pipeline id={name} />
           </Needs>
+        </Needs>
+      );
+    case 'mqtt':
+      return (
+        <Needs right={onCluster('describe')}>
+          {name === undefined ? <MqttClients /> : <MqttClient id={name} />}
         </Needs>
       );
     case 'operations':

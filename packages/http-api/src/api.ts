@@ -3,6 +3,7 @@ import type { z } from 'zod';
 import type { newRecord, problem, record } from './route.ts';
 import { CLUSTER_ROUTES } from './routes/cluster.ts';
 import { GROUP_ROUTES } from './routes/groups.ts';
+import { MQTT_ROUTES } from './routes/mqtt.ts';
 import { QUEUE_ROUTES } from './routes/queues.ts';
 import { RECORD_ROUTES } from './routes/records.ts';
 import { SECURITY_ROUTES } from './routes/security.ts';
@@ -12,6 +13,7 @@ export type Routes = typeof RECORD_ROUTES &
   typeof TOPIC_ROUTES &
   typeof GROUP_ROUTES &
   typeof QUEUE_ROUTES &
+  typeof MQTT_ROUTES &
   typeof CLUSTER_ROUTES &
   typeof SECURITY_ROUTES;
 
@@ -20,6 +22,7 @@ export const ROUTES: Routes = {
   ...TOPIC_ROUTES,
   ...GROUP_ROUTES,
   ...QUEUE_ROUTES,
+  ...MQTT_ROUTES,
   ...CLUSTER_ROUTES,
   ...SECURITY_ROUTES,
 };

@@ -16,6 +16,8 @@ export const ROUTES = {
   describeGroup: ['GET', '/v1/groups/{group}'],
   resetGroup: ['POST', '/v1/groups/{group}/reset'],
   deleteGroup: ['DELETE', '/v1/groups/{group}'],
+  listMqttClients: ['GET', '/v1/mqtt/clients'],
+  describeMqttClient: ['GET', '/v1/mqtt/clients/{clientId}'],
   listQueues: ['GET', '/v1/queues'],
   describeQueue: ['GET', '/v1/queues/{queue}'],
   peekJobs: ['GET', '/v1/queues/{queue}/jobs'],

@@ -6,7 +6,7 @@ import { Filter } from './fields.tsx';
 import { Empty } from './states.tsx';
 
 /** Only one page is rendered, so a long list is as fast as a short one. */
-const PAGE_ROWS = 50;
+export const PAGE_ROWS = 50;
 const COLLATOR = new Intl.Collator('en', { numeric: true });
 
 interface TableProps<Row> {

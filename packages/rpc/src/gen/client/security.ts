@@ -141,9 +141,12 @@ export interface AclRule {
    * all, read, write, create, delete, alter, describe, describeConfigs, alterConfigs, idempotentWrite or clusterAction.
    */
   readonly action: string;
-  /** topic, group, transactionalId or cluster. A queue is a group. */
+  /** topic, group, transactionalId, mqttTopic or cluster. A queue is a group. */
   readonly type: string;
-  /** stands for all. The cluster is called kafka-cluster. */
+  /**
+   * stands for all. The cluster is called kafka-cluster. For mqttTopic: an MQTT filter, whose levels may be {user}
+   * or {clientId}.
+   */
   readonly name: string;
   /** The rule is for all names that begin with `name`. */
   readonly prefixed: boolean;

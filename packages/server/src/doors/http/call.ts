@@ -7,6 +7,7 @@ import type { Caller } from '../../services/caller.ts';
 import type { ClusterServices } from '../../services/cluster-services.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { InspectionServices } from '../../services/inspection/create-inspection.ts';
+import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { Relay } from '../../services/relay/relay.ts';
 import type { SecurityServices } from '../../services/security/create-security.ts';
@@ -20,6 +21,7 @@ export interface HttpDoorDeps
     Omit<ClusterServices, 'component' | 'watches'>,
     GroupServices,
     InspectionServices,
+    Pick<MqttServices, 'mqttClients'>,
     SecurityServices,
     StatelessServices {
   readonly config: NodeConfig;

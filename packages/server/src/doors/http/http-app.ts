@@ -13,6 +13,7 @@ import type { Handlers, HttpDoorDeps } from './call.ts';
 import { consolePages } from './console-pages.ts';
 import { clusterHandlers } from './handlers/cluster.ts';
 import { groupHandlers } from './handlers/groups.ts';
+import { mqttHandlers } from './handlers/mqtt.ts';
 import { queueHandlers } from './handlers/queues.ts';
 import { recordHandlers } from './handlers/records.ts';
 import { securityHandlers } from './handlers/security.ts';
@@ -76,6 +77,7 @@ export async function createApp(
     ...topicHandlers(deps),
     ...groupHandlers(deps),
     ...queueHandlers(deps),
+    ...mqttHandlers(deps),
     ...clusterHandlers(deps),
     ...securityHandlers(deps),
   };

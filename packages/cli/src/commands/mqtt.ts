@@ -1,0 +1,123 @@
+/** `relevo mqtt`: where a device is connected, why it last left, and how far behind it is. */
+import { Command } from 'commander';
+import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX, totalLag } from '@relevo/base/mqtt-clients';
+import type { MqttClient, MqttClientDetails } from '@relevo/client';
+import {
+  action,
+  integerBetween,
+  withClusterOptions,
+  type CommandContext,
+  type Host,
+} from '../context.ts';
+import { table } from '../output.ts';
+import { shellOption } from '../shell-words.ts';
+import type { Style } from '../style.ts';
+import { count, durationText, plural } from '../units.ts';
+
+export function mqttCommand(host: Host): Command {
+  const mqtt = new Command('mqtt').description('Show the MQTT clients of all brokers.');
+  mqtt
+    .command('clients')
+    .description('list the clients that are connected, have a session, or have recently left')
+    .argument('[search]', 'a part of the client id or user')
+    .option(
+      '--limit <n>',
+      'show at most this many',
+      integerBetween(1, MQTT_PAGE_MAX),
+      MQTT_PAGE_DEFAULT,
+    )
+    .option('--after <client-id>', 'continue a list after this client')
+    .action(action(host, list));
+  mqtt
+    .command('describe <client-id>')
+    .description('show where a client is connected, why it last left, and how far behind it is')
+    .action(action(host, describe));
+  mqtt.commands.forEach(withClusterOptions);
+  return mqtt;
+}
+
+async function list(
+  { connect, out }: CommandContext,
+  search: string | undefined,
+  { limit, after }: { readonly limit: number; readonly after?: string },
+): Promise<void> {
+  const found = await (await connect()).admin.mqtt.clients({ search, limit, after });
+  const { clients, total, connected } = found;
+  out.result(found, () => {
+    if (clients.length > 0) return clientsTable(clients, out.style);
+    return (search ?? after) === undefined
+      ? 'no MQTT clients; brokers serve them with listener.mqtt, or after: relevo start --mqtt'
+      : 'no MQTT clients match';
+  });
+  const last = clients.at(-1);
+  if (out.json || last === undefined) return;
+  const more =
+    clients.length === limit && total > limit
+      ? `; continue with ${shellOption('after', last.clientId)}`
+      : '';
+  out.note(`${plural(total, 'client')}, ${count(connected)} connected${more}`);
+}
+
+async function describe({ connect, out }: CommandContext, clientId: string): Promise<void> {
+  const client = await (await connect()).admin.mqtt.describe(clientId);
+  out.result(client, (shown) => clientText(shown, out.style));
+}
+
+const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
+  table(
+    ['client id', 'state', 'user', 'broker', 'address', 'last left'],
+    clients.map((client) => [
+      client.clientId,
+      client.state,
+      client.user,
+      client.broker,
+      client.address,
+      lastLeftText(client),
+    ]),
+    style,
+  );
+
+function clientText(client: MqttClientDetails, style: Style): string {
+  const { expirySeconds, subscriptions, positions, missedRecords } = client;
+  const lag = totalLag(client);
+  const lines = [
+    client.clientId,
+    `  state      ${client.state}`,
+    `  user       ${client.user}`,
+    `  last came  ${ago(client.connectedMs)}: to broker ${client.broker}, from ${client.address}, with MQTT ${client.version}`,
+    `  last left  ${lastLeftText(client)}`,
+    `  session    ends ${expirySeconds === 0 ? 'with' : `${durationText(expirySeconds * 1000)} after`} the connection`,
+    `  will       ${client.will ?? '-'}`,
+    `  in flight  ${count(client.inFlight)}`,
+    `  lag        ${lag === undefined ? 'unknown: a leader did not answer' : `${plural(lag, 'record')}, matching its filters or not`}`,
+  ];
+  if (missedRecords > 0)
+    lines.push(
+      `  missed     up to ${plural(missedRecords, 'message')}, deleted before it had read them; raise the topic's retention`,
+    );
+  if (subscriptions.length > 0)
+    lines.push(
+      '',
+      table(
+        ['subscription', 'QoS'],
+        subscriptions.map(({ filter, qos }) => [filter, qos]),
+        style,
+      ),
+    );
+  if (positions.length > 0)
+    lines.push(
+      '',
+      table(
+        ['topic', 'partition', 'offset', 'lag'],
+        positions.map((at) => [at.topic, at.partition, at.offset, at.lag]),
+        style,
+      ),
+    );
+  return lines.join('\n');
+}
+
+const lastLeftText = ({ lastLeft }: MqttClient): string =>
+  lastLeft ? `${ago(lastLeft.atMs)}: ${lastLeft.reason}` : '-';
+
+/** The clocks of the brokers may be ahead. */
+const ago = (atMs: number): string => `${durationText(Math.max(0, Date.now() - atMs))} ago`;

@@ -1,0 +1,55 @@
+/** `admin.mqtt`: the MQTT clients of all brokers. */
+import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
+import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/base/mqtt-clients';
+import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
+import { checkCall } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import type { ControllerCalls } from './moves-admin.ts';
+import { text, wholeWithin } from './options.ts';
+
+export interface MqttClientsQuery extends AdminCallOptions {
+  /** A part of the client id or user. Default: all. */
+  readonly search?: string | undefined;
+  /** The last client id of the page before. */
+  readonly after?: string | undefined;
+  /** 1 to 1,000. Default: 100. */
+  readonly limit?: number | undefined;
+}
+
+export class MqttAdmin {
+  readonly #calls: ControllerCalls;
+
+  /** Created by `Admin`. */
+  constructor(calls: ControllerCalls) {
+    this.#calls = calls;
+  }
+
+  /** One page of clients, sorted by id. */
+  async clients(options: MqttClientsQuery = {}): Promise<MqttClientList> {
+    checkCall('call of mqtt.clients', options, { search: true, after: true, limit: true });
+    const { search = '', after = '', limit = MQTT_PAGE_DEFAULT } = options;
+    if (search !== '') text('search', search);
+    if (after !== '') text('after', after);
+    wholeWithin('limit', limit, 1, MQTT_PAGE_MAX);
+    const list = await this.#calls.read(
+      MqttAdminService.listMqttClients,
+      { search, after, limit },
+      'listing the MQTT clients',
+      options,
+    );
+    return list as MqttClientList;
+  }
+
+  /** Rejects with RESOURCE_NOT_FOUND if the cluster does not know the client, or has forgotten it. */
+  async describe(clientId: string, options: AdminCallOptions = {}): Promise<MqttClientDetails> {
+    checkCall('call of mqtt.describe', options);
+    const what = `describing the MQTT client ${JSON.stringify(text('clientId', clientId))}`;
+    const { client, ...session } = await this.#calls.read(
+      MqttAdminService.describeMqttClient,
+      { clientId },
+      what,
+      options,
+    );
+    return { ...(client as MqttClient), ...session };
+  }
+}

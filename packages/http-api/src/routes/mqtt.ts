@@ -1,0 +1,62 @@
+import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
+import { z } from 'zod';
+import { boolean, name, number, short, string } from '../route.ts';
+import type { Route } from '../route.ts';
+
+const client = {
+  clientId: string,
+  user: string,
+  state: z
+    .enum(['connected', 'offline', 'ended'])
+    .describe('offline: its session waits for it. ended: it has no session any more.'),
+  broker: number.describe('This and the next three are about its latest connection.'),
+  address: string,
+  version: string,
+  connectedMs: number.describe('Ms since 1970.'),
+  expirySeconds: number.describe('How long the session outlives a connection.'),
+  lastLeft: z.object({ atMs: number, reason: string }).optional(),
+};
+
+export const MQTT_ROUTES = {
+  listMqttClients: {
+    method: 'GET',
+    path: '/v1/mqtt/clients',
+    summary: 'The MQTT clients of all brokers, by client id',
+    input: z.strictObject({
+      search: short.default('').describe('A part of the client id or user.'),
+      after: short.default('').describe('The last client id of the page before.'),
+      limit: z.int().min(1).max(MQTT_PAGE_MAX).default(MQTT_PAGE_DEFAULT),
+    }),
+    output: z.object({
+      clients: z.array(z.object(client)),
+      total: number.describe('All that match the search, also those on other pages.'),
+      connected: number,
+      listening: boolean.describe('Whether the broker that answers serves MQTT.'),
+    }),
+  },
+  describeMqttClient: {
+    method: 'GET',
+    path: '/v1/mqtt/clients/{clientId}',
+    summary: 'Where an MQTT client is connected, why it last left, and how far behind it is',
+    input: z.strictObject({ clientId: name }),
+    output: z.object({
+      ...client,
+      subscriptions: z.array(z.object({ filter: string, qos: number })),
+      will: string.optional().describe('The MQTT topic name of its will.'),
+      inFlight: number.describe('Deliveries that it has not acknowledged.'),
+      positions: z.array(
+        z.object({
+          topic: string,
+          partition: number,
+          offset: number,
+          lag: number
+            .optional()
+            .describe('Records from there on, whether they match its filters or not.'),
+        }),
+      ),
+      missedRecords: number.describe(
+        'Records that retention deleted before the session had read them.',
+      ),
+    }),
+  },
+} as const satisfies Record<string, Route>;
