@@ -4,9 +4,11 @@ import { basename, join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
+import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from '../upgrade/delivery.ts';
 import { MOVES, finishMoves } from '../upgrade/moves.ts';
+import { MQTT, readMqtt } from '../upgrade/mqtt.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from '../upgrade/security.ts';
@@ -47,6 +49,7 @@ test('there are recorded clusters', () => {
 test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) => {
   const earlier = readRecorded(path);
   const cluster = await TestCluster.create({
+    ...(earlier.hasMqtt === true && WITH_MQTT),
     settings: { ...KEEP_FOREVER, ...(earlier.hasSecurity === true && OPTIONAL_LOGINS) },
   });
   try {
@@ -58,8 +61,9 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
       .map(({ topic }) => topic)
       .filter((topic) => !topic.startsWith('__'));
     const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
+    const mqtt = earlier.hasMqtt === true ? ['mqtt'] : [];
     const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
-    expect(topics.toSorted()).toEqual([...delivery, ...withRecords].toSorted());
+    expect(topics.toSorted()).toEqual([...delivery, ...mqtt, ...withRecords].toSorted());
     if (earlier.hasMoves === true) expect(await finishMoves(relevo)).toEqual(MOVES);
     const { length } = earlier.records;
     const found = await readAll(relevo, withRecords, length);
@@ -74,6 +78,8 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
     if (earlier.hasDelivery === true) expect(await readDelivery(relevo)).toEqual(DELIVERY);
     if (earlier.hasSecurity === true)
       expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
+    if (earlier.hasMqtt === true)
+      expect(await readMqtt(relevo, mqttPorts(cluster)[1])).toEqual(MQTT);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);

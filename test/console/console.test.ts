@@ -231,6 +231,11 @@ test('pipelines show their first copy, their lag and their last error', async ()
   errors = errors.filter((error) => !/404 .*\.connect$/.test(error));
 });
 
+test('without MQTT, its page says how to turn it on', async () => {
+  await page.goto('/mqtt');
+  await see(page, 'MQTT is off');
+});
+
 test('markup, scripts and escape codes appear as text', async () => {
   const markup = '<img src=x onerror=alert(1)><script>alert(2)</script>';
   const [nasty, shown] = [`${markup}\x1b[31m\u202e`, `${markup}‹ESC›[31m‹U+202E›`];
@@ -269,6 +274,7 @@ test('the other views are accessible in the dark, and fit a narrow window', asyn
     'sales',
     'Pipelines',
     'catalogue',
+    'MQTT',
     'Operations',
     'Moves',
     'Settings',

@@ -1,10 +1,12 @@
 import type { Browser } from 'playwright-core';
 import { nowMs } from '../lib/cluster.ts';
 import { openPage, untilLoaded } from './browser.ts';
+import { addDevices } from './devices.ts';
 import { startSite, type Site } from './site.ts';
 
 /** Each has 10 partitions with 3 replicas, and a group. */
 const TOPICS = 1_000;
+const DEVICES = 1_000;
 const AT_ONCE = 25;
 const ROUNDS = 3;
 const USABLE_MAX_MS = 2_000;
@@ -21,6 +23,8 @@ const VIEWS = [
   '/queues',
   '/queues/q0',
   '/queues/q0/dead-letters',
+  '/mqtt',
+  '/mqtt/sensor-000',
   '/operations/brokers',
   '/operations/moves',
   '/operations/settings',
@@ -30,7 +34,7 @@ const VIEWS = [
 
 /** Each view is opened with an empty cache, and is usable when all its data is painted. Returns the missed targets. */
 export async function measureScale(browser: Browser): Promise<string[]> {
-  const site = await startSite();
+  const site = await startSite({ hasMqtt: true });
   const problems: string[] = [];
   try {
     await populate(site);
@@ -84,4 +88,5 @@ async function populate(site: Site): Promise<void> {
     );
   }
   await site.reject('q0', 't0', ['failed']);
+  await addDevices(site, DEVICES);
 }

@@ -3,6 +3,7 @@ import type { Browser, Page } from 'playwright-core';
 import { ADMIN } from '../lib/secure-files.ts';
 import { pause } from '../lib/wait.ts';
 import { logIn, openPage, press, see, submit, untilLoaded } from './browser.ts';
+import { addDevices } from './devices.ts';
 import { addLogs, openShop } from './shop.ts';
 import { startSite, type Site } from './site.ts';
 
@@ -39,6 +40,8 @@ const viewsOf = (logs: string): Record<string, string[]> => ({
   pipelines: ['/pipelines'],
   'pipeline-source': ['/pipelines/catalogue'],
   'pipeline-sink': ['/pipelines/archive'],
+  mqtt: ['/mqtt'],
+  'mqtt-client': ['/mqtt/gate%2F<b>'],
   ...tabs('operations', '/operations', ['brokers', 'moves', 'settings']),
   ...tabs('security', '/security', ['users', 'roles', 'rights', 'audit-log']),
   failed: ['/topics/order'],
@@ -55,6 +58,7 @@ export async function takeScreenshots(
 ): Promise<string[]> {
   const site = await startSite({
     isSecure: true,
+    hasMqtt: true,
     settings: { 'cluster.id': 'shop', 'group.stall.ms': 10_000, 'leader.handback.delay.ms': 1_000 },
   });
   const closing = new AbortController();
@@ -66,6 +70,7 @@ export async function takeScreenshots(
     await logIn(page, ADMIN);
     // This picture is published, so it is taken before there are real logs.
     if (only.test('failover')) await shootFailover(page, site, join(folder, 'failover.png'));
+    await addDevices(site, 8);
     for (const [name, [path, ...buttons]] of Object.entries(viewsOf(await addLogs(site)))) {
       if (!only.test(name)) continue;
       if (name === 'security-roles') await addRights(page);

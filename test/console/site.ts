@@ -1,21 +1,24 @@
 /** Three brokers that serve the console, and ways to fill them. */
 import { Relevo, type ProducerRecord } from '@relevo/client';
 import { PATIENT, TestCluster, type ClusterOptions } from '../lib/cluster.ts';
-import { secureFiles } from '../lib/secure-files.ts';
+import { WITH_MQTT } from '../lib/mqtt-ports.ts';
+import { ADMIN, secureFiles } from '../lib/secure-files.ts';
 import { until } from '../lib/wait.ts';
 
 export type Site = Awaited<ReturnType<typeof startSite>>;
 
 export async function startSite({
   isSecure = false,
+  hasMqtt = false,
   settings,
-}: { isSecure?: boolean; settings?: ClusterOptions['settings'] } = {}) {
+}: { isSecure?: boolean; hasMqtt?: boolean; settings?: ClusterOptions['settings'] } = {}) {
   const files = isSecure ? await secureFiles() : undefined;
   const security = files && {
     ...files.settings,
     'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
   };
   const cluster = await TestCluster.create({
+    ...(hasMqtt && WITH_MQTT),
     settings: { ...PATIENT, 'http.api': true, ...security, ...settings },
   });
   for (const broker of cluster.brokers) broker.start();
@@ -32,6 +35,7 @@ export async function startSite({
     cluster,
     relevo,
     producer,
+    mqttLogin: files && { ...files.tls, ...ADMIN },
     url: (id = 1) => `${isSecure ? 'https' : 'http'}://${cluster.broker(id).httpAddress}`,
 
     async fill(topic: string, records: readonly Omit<ProducerRecord, 'topic'>[], partitions = 1) {

@@ -35,6 +35,8 @@ export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
     ...{ batch, tokens: receipt, value: utf8Encode('intruder'), execute: true, earliest: true },
     ...named({ 'retention.ms': '1000' }, 'AlterTopicConfigRequest.set'),
     ...named(-1, 'lastEpoch'),
+    'DescribeMqttClientRequest.clientId': 'pump',
+    'ListMqttClientsRequest.limit': 100,
     ...named(null, 'assignment', 'headers', 'acknowledgements', 'current', 'owned'),
     ...named(null, 'ProduceRequest.transactionalId', 'DeleteTopicRequest.topicId'),
     ...named(2, 'CreateTopicRequest.partitions', 'CreatePartitionsRequest.partitions'),

@@ -13,8 +13,10 @@ import { readJournal } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordMoves } from './moves.ts';
+import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
@@ -27,7 +29,8 @@ const LARGE_BYTES = 8 * 1024 * 1024 + 1;
 
 // The records are dated 2023.
 const cluster = await TestCluster.start({
-  settings: { ...PATIENT, ...OPTIONAL_LOGINS, 'log.retention.ms': -1 },
+  ...WITH_MQTT,
+  settings: { ...PATIENT, ...LONG_SESSIONS, ...OPTIONAL_LOGINS, 'log.retention.ms': -1 },
 });
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
 try {
@@ -78,6 +81,7 @@ try {
   }));
   await recordDelivery(relevo);
   await recordSecurity(relevo);
+  await recordMqtt(relevo, mqttPorts(cluster)[0]);
   records.push(...(await recordMoves(relevo)));
   const { features } = await admin.describeCluster();
   await relevo.close();
@@ -102,6 +106,7 @@ try {
     hasDelivery: true,
     hasMoves: true,
     hasSecurity: true,
+    hasMqtt: true,
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

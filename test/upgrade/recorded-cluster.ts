@@ -36,6 +36,8 @@ export interface RecordedCluster {
   readonly hasMoves?: boolean;
   /** Whether it has what `recordSecurity` writes. Missing in versions without users. */
   readonly hasSecurity?: boolean;
+  /** Whether it has what `recordMqtt` writes. Missing in versions without MQTT. */
+  readonly hasMqtt?: boolean;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }

@@ -40,10 +40,12 @@ export async function readSecurity(relevo: Relevo, bootstrap: readonly string[])
   const ann = await Relevo.connect({ bootstrap, sasl: { username: 'ann', password } });
   const topics = await ann.admin.listTopics();
   await ann.close();
-  const rules = (await security.acls()).map(
-    ({ principal, deny, action, type, name, prefixed }) =>
-      `${principal} ${deny ? 'may not' : 'may'} ${action} ${type} ${name}${prefixed ? '*' : ''}`,
-  );
+  const rules = (await security.acls())
+    .filter(({ type }) => type !== 'mqttTopic')
+    .map(
+      ({ principal, deny, action, type, name, prefixed }) =>
+        `${principal} ${deny ? 'may not' : 'may'} ${action} ${type} ${name}${prefixed ? '*' : ''}`,
+    );
   return {
     users: await security.users(),
     rules: rules.toSorted(),

@@ -76,6 +76,7 @@ function sample(
       name: 'new',
       group: 'billing',
       queue: 'mailer',
+      clientId: 'pump',
       user: 'reader',
       password: 'other',
       token,
