@@ -22,7 +22,7 @@ export async function addDevices(
   );
   for (let n = 0; n < 5; n++)
     await producer.send({ topic: 'mqtt', key: 'commands/gate', value: 'open' });
-  await admin.deleteRecords({ topic: 'mqtt', partition: 0, before: 3 });
+  await admin.deleteRecords({ topic: 'mqtt', before: 3 });
   const waiting = Array.from({ length: sensors }, (_, n) => `sensor-${String(n).padStart(3, '0')}`);
   while (waiting.length > 0)
     await Promise.all(

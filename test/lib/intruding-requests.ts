@@ -13,7 +13,8 @@ export const OPEN = new Set([
 ]);
 /** These leave out what the caller may not see. */
 export const LISTINGS = /List(Groups|Queues|Transactions)$/;
-export const REFUSAL = /_AUTHORIZATION_FAILED|(?:[eE]rror|[cC]ode): (?:29|30|31|53)\b/;
+export const REFUSAL =
+  /_AUTHORIZATION_FAILED|(?:[eE]rror|[cC]ode): (?:29|30|31|53|135)\b|granted: \[ 135 /;
 
 export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
   const builder = new BatchBuilder(128);

@@ -1,5 +1,5 @@
 /**
- * Every RPC and every Kafka API asks Access. Only the broker that the client is connected to refuses,
+ * Every RPC, Kafka API and MQTT request asks Access. Only the broker that the client is connected to refuses,
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
 import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
@@ -7,6 +7,7 @@ import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
+import { generate, parser } from 'mqtt-packet';
 import { expect, test } from 'vitest';
 import {
   LISTINGS,
@@ -20,6 +21,18 @@ import { grpcSamples, kafkaSamples } from '../lib/sample-requests.ts';
 
 const GRPC = await grpcSamples();
 const KAFKA = await kafkaSamples();
+const MESSAGE = { topic: 'doors/1', payload: 'intruder', retain: true };
+/** By name: fields of the CONNECT, and the packets that follow it. */
+const MQTT = [0, 1, 2].flatMap((qos) => [
+  [`MQTT will ${qos}`, { will: { ...MESSAGE, qos } }],
+  // A refusal of QoS 0 has no answer, so another publish follows.
+  [`MQTT publish ${qos}`, {}, ...[qos, 1].map((qos) => ({ cmd: 'publish', ...MESSAGE, qos }))],
+  ...['#', 'safe', '$share/billing/#'].map((topic) => [
+    `MQTT subscribe ${topic} ${qos}`,
+    {},
+    { cmd: 'subscribe', subscriptions: [{ topic, qos }] },
+  ]),
+]);
 
 /** Runs `check` on a cluster with data. */
 function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<void> {
@@ -30,6 +43,7 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
     secrets: () => [CLUSTER_SECRET],
     settings: (id) => ({
       ...(isProxy ? proxySettings(id) : KAFKA_SETTINGS),
+      'listener.mqtt': '0.0.0.0:1883',
       'offsets.topic.num.partitions': '1',
       'transaction.state.log.num.partitions': '1',
     }),
@@ -74,6 +88,35 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
       link.close();
       return textOf(response);
     };
+    const overMqtt = async (broker: number, connect, ...packets) => {
+      const version = { protocolVersion: 5 };
+      const seen = [];
+      const reader = parser(version).on('packet', (packet) => seen.push(packet));
+      let socket;
+      await ports.sockets.connect(`${cluster.hosts[broker]}:1883`, 5_000, (opened) => {
+        socket = opened;
+        return { onBytes: (bytes) => reader.parse(Buffer.from(bytes)), onEnd: () => {} };
+      });
+      const all = [{ cmd: 'connect', clientId: 'test', ...version, ...connect }, ...packets];
+      socket.send(all.map((packet, messageId) => generate({ ...packet, messageId }, version)));
+      await world.until('CONNACK', () => seen.length > 0, 20_000);
+      await world.sleep(500);
+      socket.destroy();
+      await world.sleep(500);
+      return textOf(seen);
+    };
+    const kept = { properties: { sessionExpiryInterval: 86_400 } };
+    await overMqtt(
+      0,
+      { ...kept, clientId: 'secret-device' },
+      { cmd: 'publish', ...MESSAGE, topic: 'safe', payload: 'secret', qos: 1 },
+    );
+    await overMqtt(
+      0,
+      { ...kept, clientId: 'pump' },
+      { cmd: 'subscribe', subscriptions: [{ topic: 'secret/#', qos: 1 }] },
+    );
+    await world.sleep(10_000);
     const versions = await overKafka(
       0,
       KAFKA.find(({ name }) => name === 'ApiVersions'),
@@ -84,11 +127,19 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
     const routes = [
       ...(isProxy ? [] : GRPC).map((rpc) => [rpc.name, (id) => overGrpc(id, rpc)]),
       ...served.map((api) => [api.name, (id) => overKafka(id, api)]),
+      ...(isProxy ? [] : MQTT).map(([name, ...packets]) => [
+        name,
+        (id) => overMqtt(id, ...packets),
+      ]),
     ];
     /** The position in the metadata log, and the start and end of every partition. */
     const state = () => {
       const { index, topicsById } = parts.get(0).image();
-      const logs = [...topicsById.values()].flatMap(({ id, name, partitions }) =>
+      // A connection needs no right, and is noted there.
+      const topics = [...topicsById.values()].filter(
+        ({ name }) => name !== '__relevo_mqtt_sessions',
+      );
+      const logs = topics.flatMap(({ id, name, partitions }) =>
         partitions.map(({ leader }, partition) => {
           const log = parts.get(leader).partitions.led({ topicId: id, partition });
           return `${name} ${log?.logStartOffset} ${log?.logEndOffset}`;
@@ -104,7 +155,7 @@ test.each([false, true])(
   'a broker that refuses everything reveals and changes nothing (kafka.proxy: %s)',
   (isProxy) =>
     withData(isProxy, async ({ routes, rules, state, brokers }) => {
-      expect(routes.length).toBeGreaterThanOrEqual(isProxy ? 50 : 101);
+      expect(routes.length).toBeGreaterThanOrEqual(isProxy ? 50 : 118);
       const faults = [];
       for (const [name, send] of routes) {
         for (const broker of brokers) {
@@ -138,7 +189,16 @@ test('the same requests read and change data when they are allowed', () =>
         if (state() !== before) changing.add(name);
       }
     }
-    const readers = ['Fetch', 'Fetch.Stream', 'Fetch.Consume', 'GroupAdmin.Consume', 'ListGroups'];
+    const readers = [
+      'Fetch',
+      'Fetch.Stream',
+      'Fetch.Consume',
+      'GroupAdmin.Consume',
+      'ListGroups',
+      'MQTT subscribe # 1',
+      'MqttAdmin.ListMqttClients',
+      'MqttAdmin.DescribeMqttClient',
+    ];
     expect([...revealing]).toEqual(expect.arrayContaining(readers));
     const writers = [
       'Produce',
@@ -146,6 +206,8 @@ test('the same requests read and change data when they are allowed', () =>
       'Produce.Send',
       'OffsetCommit',
       'Admin.CreateTopic',
+      'MQTT publish 2',
+      'MQTT will 1',
     ];
     expect([...changing]).toEqual(expect.arrayContaining(writers));
   }));
