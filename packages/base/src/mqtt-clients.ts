@@ -51,6 +51,10 @@ export interface MqttClientDetails extends MqttClient {
 export const MQTT_PAGE_DEFAULT = 100;
 export const MQTT_PAGE_MAX = 1_000;
 
+/** A shared subscription is listed as a client without a user or an address. */
+export const originText = ({ address, version }: MqttClient): string =>
+  address === '' ? 'as a shared subscription' : `from ${address}, with MQTT ${version}`;
+
 /** Undefined: that of a partition is unknown. */
 export const totalLag = ({
   positions,

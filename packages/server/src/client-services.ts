@@ -12,6 +12,7 @@ import type { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
+import { mqttClientsOverGrpc } from './doors/grpc/mqtt-admin-door.ts';
 import { queuesOverGrpc } from './doors/grpc/queue-door.ts';
 import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
@@ -116,7 +117,11 @@ export function clientServices(
   const forDoors = { ...deps, ...transactionServices, ...groupServices, groupConsumers, routing };
   const forHttp = { ...queueDeps, ...forDoors, offsets, queues, sharesOfLeaders, lagHistory };
   const { component: statelessComponent, ...stateless } = createStateless(config, forHttp);
-  const { component: mqttComponent, mqtt } = createMqtt(config, {
+  const {
+    component: mqttComponent,
+    mqtt,
+    mqttClients,
+  } = createMqtt(config, {
     ...forHttp,
     logger: limitedLogger(deps),
   });
@@ -125,6 +130,7 @@ export function clientServices(
     ...forHttp,
     ...stateless,
     ...inspection,
+    mqttClients,
     config,
     logger: limitedLogger(deps),
   });
@@ -145,6 +151,7 @@ export function clientServices(
     overKafka(config, { ...forDoors, logger: limitedLogger(deps), queues, shareSessions }),
     statelessComponent,
     mqttComponent,
+    mqttClientsOverGrpc({ mqttClients }),
     new MqttDoor(config, { ...deps, mqtt, logger: limitedLogger(deps) }),
     ...(config['http.api'] ? [inspection.activity, http] : []),
   ];

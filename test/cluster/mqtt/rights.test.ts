@@ -148,7 +148,8 @@ test('a will needs its right at the connect, and when it is sent', async () => {
 
 test('a shared subscription needs its group, and a member neither gets nor swallows what it may not read', async () => {
   await createUser('emil', '--mqtt-subscribe jobs/open');
-  const [emil, admin] = [await deviceOf('emil'), await deviceOf('admin')];
+  const session = { ...PERSISTENT, clientId: 'worker' };
+  const [emil, admin] = [await deviceOf('emil', session), await deviceOf('admin')];
   await expect(emil.subscribe('$share/crew/jobs/#')).rejects.toThrow(REFUSED);
   await run('acl allow emil --group crew');
   for (const member of [emil, admin]) await member.subscribe('$share/crew/jobs/#');
@@ -163,6 +164,8 @@ test('a shared subscription needs its group, and a member neither gets nor swall
 
   await run('acl revoke emil --group crew');
   await until('the end of the connection', () => !emil.client.connected);
+  await deviceOf('emil', session);
+  expect((await relevo.admin.mqtt.describe('worker')).subscriptions).toEqual([]);
 });
 
 test('a session belongs to its user, and a connection ends with the user', async () => {
@@ -196,10 +199,9 @@ test('relevo mqtt lists and describes clients, and escapes their ids', async () 
     clients: [{ clientId: 'meter-2', state: 'connected', version: '5' }],
   });
   const described = await run(`mqtt describe ${clientId}`);
-  console.log(first, described, await run('mqtt clients'));
   expect(described).toMatch(/last left .* ago: .*lag +1 record.*vault\/\+ +1/s);
   expect(first + described).not.toContain('\u202e');
-  expect(await run('mqtt describe nobody', 1)).toContain('RESOURCE_NOT_FOUND');
+  expect(await run('mqtt describe nobody', 1)).toContain('there is no MQTT client');
 });
 
 test('acl suggest grants what a fleet has used while acl.mode was learn', async () => {

@@ -1,6 +1,6 @@
 /** `relevo mqtt`: where a device is connected, why it last left, and how far behind it is. */
 import { Command } from 'commander';
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX, totalLag } from '@relevo/base/mqtt-clients';
+import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX, originText, totalLag } from '@relevo/base/mqtt-clients';
 import type { MqttClient, MqttClientDetails } from '@relevo/client';
 import {
   action,
@@ -69,9 +69,9 @@ const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
     clients.map((client) => [
       client.clientId,
       client.state,
-      client.user,
+      client.user || '-',
       client.broker,
-      client.address,
+      client.address || '-',
       lastLeftText(client),
     ]),
     style,
@@ -83,8 +83,8 @@ function clientText(client: MqttClientDetails, style: Style): string {
   const lines = [
     client.clientId,
     `  state      ${client.state}`,
-    `  user       ${client.user}`,
-    `  last came  ${ago(client.connectedMs)}: to broker ${client.broker}, from ${client.address}, with MQTT ${client.version}`,
+    `  user       ${client.user || '-'}`,
+    `  last came  ${ago(client.connectedMs)}: to broker ${client.broker}, ${originText(client)}`,
     `  last left  ${lastLeftText(client)}`,
     `  session    ends ${expirySeconds === 0 ? 'with' : `${durationText(expirySeconds * 1000)} after`} the connection`,
     `  will       ${client.will ?? '-'}`,

@@ -1,4 +1,4 @@
-import { totalLag, type MqttClientDetails } from '@relevo/base/mqtt-clients';
+import { originText, totalLag, type MqttClientDetails } from '@relevo/base/mqtt-clients';
 import type { VNode } from 'preact';
 import { isMissing, useQuery } from '../../api/use-query.ts';
 import { Card, Page, State, Stats } from '../../components/layout.tsx';
@@ -53,10 +53,10 @@ function Summary(client: MqttClientDetails): VNode {
       <Card title="Connection">
         <dl class="facts">
           <dt>User</dt>
-          <dd>{client.user}</dd>
+          <dd>{client.user || 'none'}</dd>
           <dt>Last came</dt>
           <dd>
-            {time(client.connectedMs)} · from {client.address}, with MQTT {client.version}
+            {time(client.connectedMs)} · {originText(client)}
           </dd>
           <dt>Last left</dt>
           <dd>{lastLeft ? `${time(lastLeft.atMs)} · ${lastLeft.reason}` : 'not yet'}</dd>

@@ -1,12 +1,11 @@
 /** The service `MqttAdmin`. */
-import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
+import { MQTT_PAGE_DEFAULT } from '@relevo/base/mqtt-clients';
 import type { MqttClient } from '@relevo/base/mqtt-clients';
 import { route } from '@relevo/base/ports';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
 import type { MqttClientSummary } from '@relevo/rpc/gen/client/mqtt';
 import type { Component } from '../../component.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
-import { checkCount } from '../../services/request-limits.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
 export const mqttClientsOverGrpc = ({
@@ -16,7 +15,6 @@ export const mqttClientsOverGrpc = ({
   routes: () => [
     route(MqttAdminService.listMqttClients, async (query, context) => {
       const limit = query.limit || MQTT_PAGE_DEFAULT;
-      checkCount('clients', limit, MQTT_PAGE_MAX);
       const list = await mqttClients.list(grpcCaller(context), { ...query, limit });
       return { ...list, clients: list.clients.map(summaryOf) };
     }),

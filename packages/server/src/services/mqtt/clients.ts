@@ -1,6 +1,7 @@
 /** What operators see of MQTT clients, through any broker. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
+import { MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
 import type {
   MqttClient,
   MqttClientDetails,
@@ -17,7 +18,6 @@ import { partitionAt } from './mapped-logs.ts';
 import type { Partition } from './mapped-logs.ts';
 import { callCoordinator } from './session-store.ts';
 
-const PAGE_MAX = 1_000;
 const INSPECT_MS = 3_000;
 
 export interface MqttClientsDeps extends ConnectionsDeps {
@@ -34,8 +34,11 @@ export class MqttClients {
 
   async list(caller: Caller, { search, after, limit }: MqttClientQuery): Promise<MqttClientList> {
     await this.#admit(caller);
-    if (limit < 1 || limit > PAGE_MAX)
-      throw new ApiError('INVALID_REQUEST', `the limit must be 1 to ${PAGE_MAX}, not ${limit}`);
+    if (limit < 1 || limit > MQTT_PAGE_MAX)
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `the limit must be 1 to ${MQTT_PAGE_MAX}, not ${limit}`,
+      );
     const pages = await patiently(this.#deps, () =>
       Promise.all(this.#deps.coordinators.callEach('list', { search, after, limit })),
     );

@@ -20,6 +20,16 @@ export class Mapping {
     return this.#rules.find(({ filter }) => covers(filter, name))?.topic ?? DEFAULT_TOPIC;
   }
 
+  /** Where the messages that match a filter are written. */
+  targetsOf(filter: string): string[] {
+    const topics = new Set<string>();
+    for (const rule of this.#rules) {
+      if (overlap(rule.filter, filter)) topics.add(rule.topic);
+      if (covers(rule.filter, filter)) return [...topics];
+    }
+    return [...topics.add(DEFAULT_TOPIC)];
+  }
+
   /** Where a subscription reads. That is more than where messages are written today, so a new rule hides no older ones. */
   topicsOf(filter: string): string[] {
     const rules = this.#rules.filter((rule) => overlap(rule.filter, filter));

@@ -104,7 +104,7 @@ export class Subscriptions {
     const { group, filter = request.filter } = parseSubscription(request.filter) ?? {};
     const ofGroup =
       group === undefined ? undefined : access.refusal(caller, 'takeJobs', 'group', group);
-    return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.topicsOf(filter));
+    return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.targetsOf(filter));
   }
 
   #join(options: StoredSubscription): ShareMember {

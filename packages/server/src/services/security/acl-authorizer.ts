@@ -37,7 +37,7 @@ export class AclAuthorizer implements Authorizer {
   constructor(
     config: SecurityConfig,
     image: () => Rules,
-    topicsOf: (filter: string) => readonly string[] = () => ['mqtt'],
+    topicsOf: (filter: string) => readonly string[],
   ) {
     this.#topicsOf = topicsOf;
     this.#superUsers = new Set(namesIn(config['super.users']));

@@ -8,6 +8,7 @@ import {
   httpListenerName,
   securityOf,
 } from '../../config/listener-security.ts';
+import { mqttRules } from '../../config/mqtt-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
@@ -16,6 +17,7 @@ import type { Node, NodeDeps } from '../../node-types.ts';
 import { Access } from '../access.ts';
 import type { Authorizer } from '../access.ts';
 import { canonicalHost } from '../caller.ts';
+import { Mapping } from '../mqtt/mapping.ts';
 import { AclAuthorizer } from './acl-authorizer.ts';
 import { AuditWriter } from './audit-writer.ts';
 import type { AuditWriterDeps } from './audit-writer.ts';
@@ -71,7 +73,8 @@ export function createSecurity(
     write: (event) => writer.write(event),
   });
   const quotas = new Quotas(deps);
-  const authorizer = new AclAuthorizer(config, image);
+  const mapping = new Mapping(mqttRules(config));
+  const authorizer = new AclAuthorizer(config, image, (filter) => mapping.targetsOf(filter));
   const denials = metrics.counter(
     'relevo_access_denied_total',
     'Operations that were refused for lack of a right.',
