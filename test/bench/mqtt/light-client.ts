@@ -1,4 +1,4 @@
-/** MQTT 3.1.1 with QoS 1, and as little work per message as possible: the load shares the CPU with the servers. */
+/** MQTT 3.1.1 with as little work per message as possible: the load shares the CPU with the servers. */
 import { connect, type Socket } from 'node:net';
 import { generate, type Packet } from 'mqtt-packet';
 import { DEADLINE_MS, until } from '../../lib/wait.ts';
@@ -20,6 +20,7 @@ export class LightClient {
   #output: Buffer[] = [];
   #rest = NOTHING;
   #packetId = 0;
+  #qos = 1;
 
   /** It publishes to `devices/CLIENT-ID`. With `onQueued`, its session is persistent. */
   static open(
@@ -52,8 +53,9 @@ export class LightClient {
     return this.#socket.destroyed;
   }
 
-  subscribe(topic: string): Promise<void> {
-    return this.#ask({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] }, 1);
+  subscribe(topic: string, qos: 0 | 1): Promise<void> {
+    this.#qos = qos;
+    return this.#ask({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] }, qos);
   }
 
   publish(number: number): void {
@@ -95,9 +97,9 @@ export class LightClient {
     for (let end; (end = at + 2 + (bytes[at + 1] ?? 0)) <= bytes.length; at = end) {
       const type = bytes[at] >> 4;
       if (type === PUBLISH) {
-        if ((bytes[at] & 6) !== 2) throw new Error('a delivery does not have QoS 1');
+        if ((bytes[at] & 6) !== 2 * this.#qos) throw new Error('a delivery has the wrong QoS');
         const id = end - PAYLOAD_BYTES - 2;
-        this.#send(Buffer.from([PUBACK << 4, 2, bytes[id], bytes[id + 1]]));
+        if (this.#qos > 0) this.#send(Buffer.from([PUBACK << 4, 2, bytes[id], bytes[id + 1]]));
         this.onMessage?.(bytes.readUInt32BE(end - 4));
       } else if (type === PUBACK) {
         const id = bytes.readUInt16BE(at + 2);

@@ -42,30 +42,40 @@ export const publish =
     };
   };
 
-export const deliver: Load = async (servers, count) => {
-  const subscribers = await openAll(servers.ports, count, 'devices/news');
-  const publisher = await LightClient.open(servers.ports[0], 'news');
-  let sent = 0;
-  return (ms) =>
-    rates(servers, async () => {
-      const [first, endMs] = [sent, performance.now() + ms];
-      const receivers = new Map<number, Set<LightClient>>();
-      const send = () => {
-        receivers.set(sent, new Set());
-        publisher.publish(sent++);
+/** The publisher has QoS 1, and does not pause between rounds. `qos` is that of the subscribers. */
+export const deliver =
+  (qos: 0 | 1): Load =>
+  async (servers, count) => {
+    const subscribers = await openAll(servers.ports, count, qos);
+    const publisher = await LightClient.open(servers.ports[0], 'news');
+    const receivers = new Map<number, Set<LightClient>>();
+    let [sent, delivered] = [0, 0];
+    const send = () => {
+      receivers.set(sent, new Set());
+      publisher.publish(sent++);
+    };
+    for (const subscriber of subscribers) {
+      subscriber.onMessage = (number) => {
+        const served = receivers.get(number);
+        if (served === undefined || served.has(subscriber)) return;
+        delivered++;
+        if (served.add(subscriber).size < count) return;
+        receivers.delete(number);
+        send();
       };
-      for (const subscriber of subscribers) {
-        subscriber.onMessage = (number) => {
-          if (receivers.get(number)?.add(subscriber).size !== count) return;
-          receivers.delete(number);
-          if (performance.now() < endMs) send();
-        };
-      }
-      while (receivers.size < AHEAD_MAX) send();
-      await untilDone([publisher, ...subscribers], () => receivers.size);
-      return (sent - first) * count;
-    });
-};
+    }
+    await untilQuiet(servers.pids());
+    send();
+    await until('a message at each subscriber', () => sent > 1);
+    while (receivers.size < AHEAD_MAX) send();
+    return (ms) =>
+      rates(servers, async () => {
+        const before = delivered;
+        await pause(ms);
+        await untilDone([publisher, ...subscribers], () => 0);
+        return delivered - before;
+      });
+  };
 
 /** All servers are killed under load. Then an offline subscriber comes for its messages. */
 export const kill: Load = async (servers, count) => {
@@ -113,18 +123,19 @@ export const idle: Load = async (servers, count) => {
 /** Mosquitto and NATS only store a message if a session waits for it. */
 async function subscribeOffline({ ports }: Servers): Promise<void> {
   const client = await LightClient.open(ports[0], 'archive', () => undefined);
-  await client.subscribe('devices/+');
+  await client.subscribe('devices/+', 1);
   client.close();
   await until('the subscriber to leave', () => client.isClosed);
 }
 
-async function openAll(ports: readonly number[], count: number, filter?: string) {
+/** With `qos`, they subscribe. */
+async function openAll(ports: readonly number[], count: number, qos?: 0 | 1) {
   const clients: LightClient[] = [];
   const open = async (first: number) => {
     for (let at = first; at < count; at += CONNECTING_MAX) {
       const client = await until(`client ${at}`, async () => {
         const opened = await LightClient.open(ports[at % ports.length], `d${at}`);
-        if (filter !== undefined) await opened.subscribe(filter);
+        if (qos !== undefined) await opened.subscribe('devices/news', qos);
         return opened;
       });
       clients.push(client);

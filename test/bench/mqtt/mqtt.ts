@@ -1,5 +1,5 @@
 /**
- * `npm run bench:mqtt -- [--only ROW,…] [--systems relevo,mosquitto,nats] [--rounds 3] [--seconds 3] [--quick]
+ * `npm run bench:mqtt -- [--only ROW,…] [--systems relevo,mosquitto,nats] [--rounds 3] [--seconds 2] [--quick]
  * [--profile DIR] [--json FILE]`
  *
  * Compares MQTT with Mosquitto and NATS; docs/performance.md describes the rows. Each row has new servers. `--quick`
@@ -27,7 +27,7 @@ const { values } = parseArgs({
 });
 const clients = values.quick ? 100 : 1000;
 const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
-const roundMs = 1000 * countOf('seconds', values.seconds ?? (values.quick ? '1' : '3'), 30);
+const roundMs = 1000 * countOf('seconds', values.seconds ?? (values.quick ? '1' : '2'), 30);
 const systems = chosen('system', values.systems, {
   relevo: (row: string) => startRelevo(values.profile && resolve(values.profile, row)),
   mosquitto: startPersistentMosquitto,
@@ -37,7 +37,8 @@ const rows = chosen<{ load: Load; turns: number; isAlone: boolean }>('row', valu
   publish: { load: publish(1), turns: rounds + 1, isAlone: false },
   pipelined: { load: publish(10), turns: rounds + 1, isAlone: false },
   // NATS has a Raft group for each subscriber. They would take CPU time from the other systems.
-  deliver: { load: deliver, turns: rounds + 1, isAlone: true },
+  deliver: { load: deliver(1), turns: rounds + 1, isAlone: true },
+  'deliver-qos0': { load: deliver(0), turns: rounds + 1, isAlone: true },
   kill: { load: kill, turns: 1, isAlone: true },
   idle: { load: idle, turns: 1, isAlone: true },
 });
