@@ -93,10 +93,12 @@ export class Inbox implements Subscriber {
     this.#missedRecords = progress?.missedRecords ?? 0;
     for (const options of subscriptions) this.#add(options);
     this.#retained = progress?.retained.map((query) => ({ ...query })) ?? [];
-    this.follow(
-      ends,
-      ({ partition }) => progress?.positions[partition.key] ?? this.#deps.logs.origin(partition),
-    );
+    // After an unclean election, stored offsets may be beyond the end.
+    for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
+    this.follow(ends, ({ partition }) => {
+      const stored = progress?.positions[partition.key] ?? this.#deps.logs.origin(partition);
+      return Math.min(stored, ends[partition.key] ?? stored);
+    });
     if (this.#retained.length > 0) void this.#sendRetained();
   }
 

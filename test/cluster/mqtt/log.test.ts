@@ -1,0 +1,190 @@
+/** MQTT and the topics that store its messages. Each test has a topic of its own. */
+import { Relevo } from '@relevo/client';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { MqttConnection } from '../../lib/mqtt-connection.ts';
+import { PERSISTENT, connectInbox } from '../../lib/mqtt-inbox.ts';
+import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
+import { until } from '../../lib/wait.ts';
+
+const TOPICS = ['up', 'down', 'gap', 'kept', 'full', 'grown', 'small', 'once', 'slow', 'work', 'crash'];
+let cluster: TestCluster, relevo: Relevo;
+
+beforeAll(async () => {
+  const rules = TOPICS.map((topic) => `${topic}/#=${topic}`).join();
+  const settings = { ...PATIENT, 'mqtt.topics': rules, 'mqtt.retained.max.bytes': 1_000_000 };
+  cluster = await TestCluster.start({ ...WITH_MQTT, settings });
+  relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+});
+afterAll(async () => {
+  await relevo?.close();
+  await cluster.destroy();
+});
+
+async function deviceAt(broker: number, options = {}) {
+  const device = await connectInbox(mqttPorts(cluster)[broker - 1], options);
+  onTestFinished(() => void device.client.end(true));
+  return device;
+}
+
+/** It subscribes, and acknowledges nothing. */
+async function stuckAt(broker: number, clientId: string, topic: string) {
+  const packets = [];
+  const hello = { clientId, protocolVersion: 5, clean: false, properties: { receiveMaximum: 2, sessionExpiryInterval: 600 } };
+  const connection = new MqttConnection(mqttPorts(cluster)[broker - 1], hello, (packet) => packets.push(packet));
+  onTestFinished(() => void connection.socket.destroy());
+  connection.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
+  await until('SUBACK', () => packets.length === 2);
+  return { socket: connection.socket, payloads: () => packets.slice(2).map(({ payload }) => String(payload)) };
+}
+
+async function sumOf(metric: string) {
+  const pages = await Promise.all(cluster.brokers.map(async ({ httpAddress }) => (await fetch(`http://${httpAddress}/metrics`)).text()));
+  const lines = pages.join('\n').split('\n').filter((line) => line.startsWith(metric));
+  return lines.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
+}
+
+const numbers = (length: number) => Array.from({ length }, (_, at) => String(at).padStart(4, '0'));
+
+test.for([1, 2])('a message with QoS %i is a record when it is acknowledged', async (qos) => {
+  const { client } = await deviceAt(qos, { ...PERSISTENT, clientId: `sensor-${qos}` });
+  const payload = Buffer.from([0, 10, 255]);
+  const properties = { contentType: 'x/y', userProperties: { unit: '°C', 'mqtt-client-id': 'other' } };
+  await client.publishAsync('up/é', payload, { qos, properties });
+  const [{ offset }] = await relevo.admin.listOffsets({ topic: 'up' });
+  const records = [];
+  for await (const record of relevo.consumer({ partitions: [{ topic: 'up', partition: 0, until: offset }], from: 'earliest' })) records.push(record);
+  const { key, value, headers } = records.at(-1);
+  expect([String(key), Buffer.from(value)]).toEqual(['up/é', payload]);
+  expect(headers.map((header) => header.join('='))).toEqual([
+    `mqtt-qos=${qos}`, `mqtt-client-id=sensor-${qos}`, 'mqtt-content-type=x/y', 'unit=°C', 'mqtt-user-mqtt-client-id=other',
+  ]);
+});
+
+test('committed records of the SDK reach subscribers, only under names of their own topic', async () => {
+  const device = await deviceAt(1);
+  await device.subscribe('down/#');
+  await device.subscribe('up/#');
+  const producer = relevo.producer();
+  const topic = 'down';
+  const aborted = producer.transaction(async (tx) => {
+    await tx.send({ topic, key: 'down/a', value: 'aborted' });
+    throw new Error('undo');
+  });
+  await expect(aborted).rejects.toThrow('undo');
+  const keys = ['down/a', '17', 'up/a', 'a+b', Buffer.from([255]), undefined];
+  await producer.transaction((tx) => keys.forEach((key, at) => void tx.send({ topic, key, value: String(at) })));
+  expect(await device.takeThrough('down=5')).toEqual(['down/a=0', 'down/17=1', 'down/up/a=2', 'down=3', 'down=4', 'down=5']);
+});
+
+test('retention that passes a session is reported, and the device goes on after the gap', async () => {
+  const options = { ...PERSISTENT, clientId: 'away' };
+  const away = await deviceAt(1, options);
+  await away.subscribe('gap/#');
+  await away.client.endAsync();
+  await until('it to leave', async () => (await relevo.admin.mqtt.describe('away')).state === 'offline');
+  const sensor = await deviceAt(2);
+  for (const payload of 'abcde') await sensor.publish('gap/x', payload);
+  await relevo.admin.deleteRecords({ topic: 'gap', before: 3 });
+  expect(await relevo.admin.mqtt.describe('away')).toMatchObject({ missedRecords: 3, positions: [{ topic: 'gap', lag: 2 }, {}] });
+  expect(await (await deviceAt(3, options)).takeThrough('gap/x=e')).toEqual(['gap/x=d', 'gap/x=e']);
+  expect(await relevo.admin.mqtt.describe('away')).toMatchObject({ missedRecords: 3 });
+  expect(await sumOf('relevo_mqtt_missed_records_total')).toBe(3);
+  await until('the warning', () => cluster.broker(3).logText().includes('deleted before an MQTT session'));
+});
+
+test('retained messages outlive their records, come before newer ones, and end with their topic', async () => {
+  const sensor = await deviceAt(1);
+  const names = numbers(1200).map((number) => `kept/${number}`);
+  await Promise.all(names.map((name) => sensor.publish(name, 'old', true)));
+  const first = await deviceAt(2);
+  await first.subscribe('kept/1199');
+  await first.takeThrough('kept/1199=old');
+  await relevo.admin.deleteRecords({ topic: 'kept', before: 'latest' });
+  const device = await deviceAt(3, { properties: { receiveMaximum: 5 } });
+  await device.subscribe('kept/+');
+  await sensor.publish('kept/1199', 'new');
+  expect(await device.takeThrough('kept/1199=new')).toEqual([...names.map((name) => `${name}=old`), 'kept/1199=new']);
+
+  await relevo.admin.deleteTopic('kept');
+  await relevo.admin.createTopic({ topic: 'kept' });
+  await relevo.producer().send({ topic: 'kept', key: 'x', value: 'again' });
+  await device.takeThrough('kept/x=again');
+  await device.subscribe('kept/+');
+  await device.publish('kept/x', 'last');
+  expect(await device.takeThrough('kept/x=last')).toEqual(['kept/x=last']);
+});
+
+test('a retained message without room is counted, and leaves no outdated value', async () => {
+  const device = await deviceAt(1);
+  await device.publish('full/a', 'old', true);
+  await device.publish('full/a', 'x'.repeat(1_000_001), true);
+  await device.subscribe('full/#');
+  await device.publish('full/b', 'last');
+  expect(await device.takeThrough('full/b=last')).toEqual(['full/b=last']);
+  expect(await sumOf('relevo_mqtt_retained_dropped_total')).toBe(1);
+});
+
+test('connected and offline sessions get the records of new partitions', async () => {
+  const options = { ...PERSISTENT, clientId: 'sleeper' };
+  const [awake, sleeper] = [await deviceAt(1), await deviceAt(2, options)];
+  for (const device of [awake, sleeper]) await device.subscribe('grown/#');
+  await sleeper.client.endAsync();
+  await relevo.admin.createPartitions('grown', 3);
+  await relevo.producer().send({ topic: 'grown', partition: 2, value: 'new' });
+  for (const device of [awake, await deviceAt(3, options)]) expect(await device.takeThrough('grown=new')).toHaveLength(1);
+});
+
+test.for([1, 2])('a message with QoS %i that its topic refuses does not affect its neighbours', async (qos) => {
+  await relevo.admin.createTopic({ topic: 'small', config: { 'max.message.bytes': '2000' }, ifNotExists: true });
+  const device = await deviceAt(1, { ...PERSISTENT, clientId: `large-${qos}` });
+  await device.subscribe('small/#');
+  const sent = ['a', 'x'.repeat(3000), 'b'].map((payload) => device.client.publishAsync('small', payload, { qos }));
+  expect((await Promise.allSettled(sent)).map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
+  expect(await device.takeThrough('small=b')).toEqual(['small=a', 'small=b']);
+});
+
+test('a broker reads a record once for all its subscribers', async () => {
+  const devices = await Promise.all(numbers(20).map(() => deviceAt(2)));
+  for (const device of devices) await device.subscribe('once/#');
+  const payload = 'x'.repeat(100_000);
+  await devices[0].publish('once', payload);
+  for (const device of devices) await device.takeThrough(`once=${payload}`);
+  // The second read is that for retained messages.
+  await expect.poll(async () => Math.round((await sumOf('relevo_topic_fetch_bytes_total{topic="once"')) / payload.length), { timeout: 30_000 }).toBe(2);
+});
+
+test('a device that acknowledges nothing delays nobody, and later gets everything in order', async () => {
+  const stuck = await stuckAt(1, 'stuck', 'slow/#');
+  const quick = await deviceAt(1);
+  await quick.subscribe('slow/#');
+  const payloads = numbers(600).map((number) => number.padEnd(10_000));
+  await Promise.all(payloads.map((payload) => quick.publish('slow', payload)));
+  const received = async (device) => (await device.takeThrough(`slow=${payloads.at(-1)}`)).map((text) => text.slice(5, 9));
+  expect(await received(quick)).toEqual(numbers(600));
+  expect(stuck.payloads()).toHaveLength(2);
+  expect(await received(await deviceAt(1, { ...PERSISTENT, clientId: 'stuck' }))).toEqual(numbers(600));
+});
+
+test('what a member of a share has not acknowledged goes to another', async () => {
+  const stuck = await stuckAt(1, 'idler', '$share/g/work/#');
+  const worker = await deviceAt(2);
+  await worker.subscribe('$share/g/work/#');
+  for (const payload of 'abcdef') await worker.publish('work', payload);
+  expect(await worker.takeThrough('work=f')).toEqual(['work=b', 'work=d', 'work=e', 'work=f']);
+  stuck.socket.destroy();
+  expect(await worker.takeThrough('work=c')).toEqual(['work=a', 'work=c']);
+});
+
+test('when a broker dies, the will of its device is sent, and the session goes on elsewhere', async () => {
+  const options = { ...PERSISTENT, clientId: 'pump' };
+  const pump = await deviceAt(3, { ...options, will: { topic: 'crash/pump', payload: 'gone', qos: 1 } });
+  await pump.subscribe('crash/orders');
+  const watcher = await deviceAt(1);
+  await watcher.subscribe('crash/pump');
+  await cluster.broker(3).kill();
+  await watcher.publish('crash/orders', 'stop');
+  await watcher.takeThrough('crash/pump=gone');
+  expect(await (await deviceAt(2, options)).takeThrough('crash/orders=stop')).toHaveLength(1);
+  expect((await relevo.admin.mqtt.describe('pump')).lastLeft.reason).toMatch(/its broker failed/);
+});
