@@ -119,9 +119,9 @@ test.for([
       expect(sessions.batch(1)).toBeNull();
     }
     sessions.pass(1);
-    expect(sessions.state()).toBe(state);
+    expect([sessions.state(), sessions.batch(1).bytes]).toEqual([state, [2]]);
     for (const seconds of [60, 7 * 86_400]) sessions.pass(seconds);
-    expect([sessions.state(), sessions.batch(1).bytes]).toEqual([undefined, [2]]);
+    expect([sessions.state(), sessions.batch(2, 1)]).toEqual([undefined, null]);
   },
 );
 

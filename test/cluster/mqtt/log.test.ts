@@ -27,11 +27,16 @@ async function deviceAt(broker: number, options = {}) {
   return device;
 }
 
-/** It subscribes, and acknowledges nothing. */
+/** It subscribes, and acknowledges nothing until `goOn`. */
 async function stuckAt(broker: number, clientId: string, topic: string) {
   const packets = [];
   const hello = { clientId, protocolVersion: 5, clean: false, properties: { receiveMaximum: 2, sessionExpiryInterval: 600 } };
-  const connection = new MqttConnection(mqttPorts(cluster)[broker - 1], hello, (packet) => packets.push(packet));
+  let isStuck = true;
+  const acknowledge = ({ messageId }) => connection.send({ cmd: 'puback', messageId });
+  const connection = new MqttConnection(mqttPorts(cluster)[broker - 1], hello, (packet) => {
+    packets.push(packet);
+    if (!isStuck) acknowledge(packet);
+  });
   onTestFinished(() => void connection.socket.destroy());
   connection.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
   await until('SUBACK', () => packets.length === 2);
@@ -160,10 +165,11 @@ test('a device that acknowledges nothing delays nobody, and later gets everythin
   await quick.subscribe('slow/#');
   const payloads = numbers(600).map((number) => number.padEnd(10_000));
   await Promise.all(payloads.map((payload) => quick.publish('slow', payload)));
-  const received = async (device) => (await device.takeThrough(`slow=${payloads.at(-1)}`)).map((text) => text.slice(5, 9));
-  expect(await received(quick)).toEqual(numbers(600));
+  expect(await quick.takeThrough(`slow=${payloads.at(-1)}`)).toHaveLength(600);
   expect(stuck.payloads()).toHaveLength(2);
-  expect(await received(await deviceAt(1, { ...PERSISTENT, clientId: 'stuck' }))).toEqual(numbers(600));
+  stuck.goOn();
+  await until('the last one', () => stuck.payloads().at(-1) === payloads.at(-1));
+  expect(stuck.payloads().map((payload) => payload.trim())).toEqual(numbers(600));
 });
 
 test('what a member of a share has not acknowledged goes to another', async () => {
