@@ -41,7 +41,9 @@ export async function checkPipeline(
   const isReached = await check.step(async (signal) => {
     const found = await pipeline.connector.check?.(signal);
     if (found === undefined) check.note('warning', `${pipeline.kind} has no check of its own`);
-    for (const text of found ?? []) check.note('ok', text);
+    for (const each of found ?? [])
+      if (typeof each === 'string') check.note('ok', each);
+      else check.note('warning', each.warning);
     return true;
   });
   if (count > 0 && isReached)

@@ -13,15 +13,18 @@ export type ConnectorFactory<Made extends Source | Sink> = (
 export interface ConnectorContext {
   /** The pipeline's name. */
   readonly name: string;
-  /** That of the pipeline file. Relative paths begin here. */
+  /** The folder of the pipeline file. Relative paths begin here. */
   readonly directory: string;
   /** Removes secrets. Warnings also appear in `relevo connect status`. */
   readonly logger: ClientLogger;
 }
 
+/** Plain text says what works. A warning is for what may be a mistake, but lets the pipeline start. */
+export type Finding = string | { readonly warning: string };
+
 export interface Connector {
   /** Tests the connection and the rights, and leaves nothing behind. Returns what it has found, or throws what is wrong. */
-  check?(signal: AbortSignal): Promise<readonly string[]>;
+  check?(signal: AbortSignal): Promise<readonly Finding[]>;
   /** Releases connections. */
   close?(): Promise<void>;
 }
@@ -69,7 +72,7 @@ export interface SourceBatch<Position = unknown> {
   /** For people: "orders.log, byte 1200". */
   readonly position?: string;
   readonly lag?: { readonly amount: number; readonly unit: 'records' | 'bytes' | 'ms' };
-  /** Of a first copy, in rows. The total may be an estimate. */
+  /** How far a first copy is, in rows. The total may be an estimate. */
   readonly progress?: { readonly done: number; readonly total: number };
 }
 

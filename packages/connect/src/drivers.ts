@@ -22,16 +22,19 @@ export function driver<Name extends keyof Drivers>(
   name: Name,
   { directory }: ConnectorContext,
 ): Drivers[Name] {
-  for (const from of [resolve(directory, '_'), resolve('_'), import.meta.url]) {
-    const load = createRequire(from);
-    try {
-      load.resolve(name);
-    } catch {
-      continue;
-    }
-    return load(name) as Drivers[Name];
-  }
+  // In a checkout, the command's bundle is outside this package, which can have its own node_modules.
+  const own = located('@relevo/connect', import.meta.url) ?? import.meta.url;
+  for (const from of [resolve(directory, '_'), resolve('_'), import.meta.url, own])
+    if (located(name, from) !== undefined) return createRequire(from)(name) as Drivers[Name];
   throw new FatalError(
     `the driver "${name}" is not installed; run: npm install ${name}@${VERSIONS[name]}`,
   );
+}
+
+function located(name: string, from: string): string | undefined {
+  try {
+    return createRequire(from).resolve(name);
+  } catch {
+    return undefined;
+  }
 }

@@ -6,6 +6,7 @@ export type {
   ConnectorContext,
   ConnectorFactory,
   DeliveredRange,
+  Finding,
   Headers,
   Sink,
   SinkPartition,

@@ -22,7 +22,7 @@ import { connectWorker, relevoWorker } from './workers.ts';
 
 interface Run {
   readonly relevo: Relevo;
-  /** Of the pipeline, and of its topic. */
+  /** Names both the pipeline and its topic. */
   readonly name: string;
   readonly records: number;
   /** Starts the one of the two that this run measures. */
@@ -167,7 +167,7 @@ const linesFrom = (first: number): string[] =>
     return `2026-01-01 12:00:00,${n % 1000} INFO [worker-${n % 16}] request ${n} for /api/orders/${n * 7} was answered with status 200 in ${n % 97} ms, ${n % 4096} bytes`;
   });
 
-/** Of the committed records. Markers of transactions count too: fewer than one in a thousand. */
+/** The offset after the committed records. Markers of transactions count too: fewer than one in a thousand. */
 const endOf = async ({ admin }: Relevo, topic: string): Promise<number> =>
   (await admin.listOffsets({ topic, isolation: 'read_committed' }))[0]?.offset ?? 0;
 

@@ -1,4 +1,5 @@
 /** Cassandra out, with a real node. */
+import { checkPipeline } from '@relevo/connect';
 import { UNAVAILABLE } from '@relevo/connect/changes';
 import { afterAll, beforeAll, test as anyTest, expect, onTestFinished } from 'vitest';
 import { CASSANDRA, startCassandra } from '../../lib/servers/cassandra.ts';
@@ -40,6 +41,12 @@ test('check says what is missing, and the statements that it names are enough', 
   await until('the rights', () => check(ann), { everyMs: 500 });
   await (await writerOf(stage, sink('rights', ann))).write(['a', {}]);
   expect(await cql('SELECT * FROM shop.rights')).toEqual([{ id: 'a' }]);
+  await stage.write('rights', [{ key: 'a', value: '{"typo":1}' }]);
+  const { findings } = await checkPipeline(stage.relevo, await stage.pipeline(sink('rights')));
+  expect(findings).toContainEqual({
+    level: 'failed',
+    text: expect.stringContaining('no column "typo"'),
+  });
 });
 
 test('values keep their precision, and what does not fit is refused', async () => {

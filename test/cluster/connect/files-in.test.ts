@@ -2,6 +2,7 @@
 import * as fs from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
+import { checkPipeline } from '@relevo/connect';
 import { expect, onTestFinished, test } from 'vitest';
 import { until } from '../../lib/wait.ts';
 import { connectStage } from './stage.ts';
@@ -277,4 +278,41 @@ test('a file that was rotated and compressed while no worker ran is named', asyn
   append('3\n');
   expect(await once()).toEqual(['3']);
   expect(warnings().match(/app\.log\.\d\.gz/g)).toEqual(['app.log.1.gz']);
+});
+
+test('check warns if there is no file to follow yet', async () => {
+  const pipeline = await stage.pipeline({ name: 'empty', source: folder().source });
+  const { ok, findings } = await checkPipeline(stage.relevo, pipeline);
+  expect([ok, findings[0]]).toEqual([
+    true,
+    { level: 'warning', text: expect.stringContaining('no file matches') },
+  ]);
+});
+
+// A link to itself cannot be read even by root.
+test.each(['loop', 'l*', 'loop/*.log', 'loop/app.log'])(
+  'what cannot be listed for %s is an error, unless it is excluded',
+  async (paths) => {
+    const [plain, excluding] = [folder({ paths }), folder({ paths, exclude: 'loop**' })];
+    for (const { at } of [plain, excluding]) fs.symlinkSync('loop', at('loop'));
+    await expect(plain.once()).rejects.toThrow(/cannot read .*loop.*ELOOP/);
+    await expect(excluding.once()).rejects.toThrow('no file matches');
+  },
+);
+
+test('a folder that cannot be read for a while gets one warning, and keeps its positions', async () => {
+  const { at, append, once, follow, warnings } = folder({ paths: 'logs/*.log' });
+  fs.mkdirSync(at('logs'));
+  fs.symlinkSync('unrelated', at('logs/unrelated'));
+  append('1\n', 'logs/app.log');
+  await once();
+  append('2\n', 'logs/app.log');
+  fs.renameSync(at('logs'), at('away'));
+  fs.symlinkSync('logs', at('logs'));
+  const next = await follow();
+  expect([await next(), await next()]).toEqual([[], []]);
+  fs.unlinkSync(at('logs'));
+  fs.renameSync(at('away'), at('logs'));
+  expect(await next(1)).toEqual(['2']);
+  expect(warnings()).toMatch(/^cannot read .*logs \(ELOOP.*$/);
 });

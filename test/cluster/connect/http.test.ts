@@ -5,7 +5,7 @@ import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { BROKER, secureFiles } from '../../lib/secure-files.ts';
 import { startReceiver } from '../../lib/servers/http.ts';
 import { until } from '../../lib/wait.ts';
-import { checkOf } from './by-hand.ts';
+import { checkOf, connectorOf } from './by-hand.ts';
 import { connectStage } from './stage.ts';
 
 const stage = connectStage();
@@ -116,4 +116,13 @@ test('check verifies the certificate, and the settings', async () => {
   await expect(check({ headers: { 'Content-Length': '1' } })).rejects.toThrow(
     'without Content-Length',
   );
+});
+
+test.each([
+  ['404', { warning: expect.stringMatching(/404.*check "url"/) }],
+  ['503', { warning: expect.stringContaining('503') }],
+  ['405', expect.stringContaining('405')],
+])('check warns of an error, unless it only rejects HEAD: %s', async (status, finding) => {
+  const sink = await connectorOf(stage, pipeline(status));
+  expect(await sink.check(AbortSignal.timeout(60_000))).toEqual([finding]);
 });

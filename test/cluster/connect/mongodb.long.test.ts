@@ -283,6 +283,7 @@ test('check says what is missing, and the roles that it names are enough', async
   const check = (settings) => expect(checkOf(stage, source('rights', settings))).rejects;
   await check({ url: server.url.replace('hunter2', 'wrong') }).toThrow('refuses the login');
   await check({ collections: 'typo' }).toThrow('no collection "typo"');
+  await check({ collections: ['订单', '用户'] }).toThrow('the same topic');
   await check({ images: true }).toThrow('collMod');
   await check({ tls: {}, timeout: '2s' }).toThrow('certificate');
 });
@@ -307,4 +308,10 @@ test('calls to a frozen server end, and the pipelines go on afterwards', async (
     state: () => stage.lines,
   });
   expect(await stage.read('ice.shop.ice')).toHaveLength(2);
+});
+
+test.each([16, 18])('a document of %i MiB is refused, not tried for ever', async (mib) => {
+  const { write } = await writerOf(stage, sink('huge'));
+  const outcome = await write(['a', { text: 'x'.repeat(mib << 20), n: 1 }]).catch(String);
+  expect(outcome).toMatch(/^RefusedError/);
 });

@@ -1,6 +1,6 @@
 /**
  * Appends each request to a file, and answers 204. If a body has `answers`, its repeats get these in turn: a status with
- * headers, or `null` for no answer.
+ * headers, or `null` for no answer. A path such as `/404` gets that status.
  */
 import { appendFileSync, openSync } from 'node:fs';
 import * as http from 'node:http';
@@ -25,7 +25,7 @@ const scripts = new Map();
       if (body.startsWith('{"answers"') && !scripts.has(body))
         scripts.set(body, JSON.parse(body).answers);
       const answer = scripts.get(body)?.shift();
-      if (answer === undefined) response.writeHead(204).end();
+      if (answer === undefined) response.writeHead(Number(url.slice(1)) || 204).end();
       else if (answer !== null) response.writeHead(...answer).end(`no, ${headers['x-signature']}`);
     });
   })

@@ -1,8 +1,7 @@
 /** A MongoDB replica set of one member, from conda-forge. It asks for a login, and takes TLS as well as plain TCP. */
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, symlinkSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { dirname, join } from 'node:path';
+import { mkdtempSync } from 'node:fs';
+import { join } from 'node:path';
 import { driver } from '@relevo/connect/drivers';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { installed } from '../../interop/install.ts';
@@ -13,13 +12,6 @@ import { until } from '../wait.ts';
 import { startDaemon } from './daemon.ts';
 
 export const mongodb = driver('mongodb', { name: 'test', directory: ROOT, logger: console });
-
-/** For the command line, which looks beside a pipeline file in `directory`. */
-export function linkDriver(directory: string): void {
-  const manifest = createRequire(join(ROOT, 'packages/connect/_')).resolve('mongodb/package.json');
-  mkdirSync(join(directory, 'node_modules'));
-  symlinkSync(dirname(manifest), join(directory, 'node_modules/mongodb'));
-}
 
 export const MONGOD = installed('mongodb', {
   needs: 'micromamba',

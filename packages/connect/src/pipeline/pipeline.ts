@@ -30,7 +30,7 @@ export interface SourcePipeline extends Common {
   readonly direction: 'source';
   readonly connector: Source;
   readonly topic: string | undefined;
-  /** Of the topics that it creates. Undefined: the cluster's default. */
+  /** How many partitions the topics get that it creates. Undefined: the cluster's default. */
   readonly partitions: number | undefined;
 }
 

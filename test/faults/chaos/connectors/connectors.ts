@@ -20,10 +20,14 @@ import type { StartSubject, Subject } from './subject.ts';
 
 const NAME = 'chaos';
 const PARTITIONS = 4;
-/** Of half a round. */
+/** Half a round is fed in this many steps. */
 const STEPS = 10;
 const STEP_MS = 60;
 const STALLED_MS = 120_000;
+/** The first worker stalls after this many rows of a first copy: more than one batch, so some are committed. */
+const COPIED_ROWS = 12_000;
+const STALLING = `let rows = 0;
+export default (record) => (++rows > ${COPIED_ROWS} ? new Promise(() => {}) : record);`;
 const WAIT = { deadlineMs: 240_000, everyMs: 100 };
 
 export const SUBJECTS: readonly string[] = readdirSync(import.meta.dirname).flatMap(
@@ -46,7 +50,10 @@ export async function connector(context: Context, options: Options): Promise<Fig
   const subject = await start({ relevo, directory, topic, records });
   const file = join(cluster.directory, 'pipeline.yaml');
   const topics = 'source' in subject.connector ? { topic } : { topics: topic };
-  writeFileSync(file, JSON.stringify({ name: NAME, ...topics, ...subject.connector }));
+  const pipeline = { name: NAME, ...topics, ...subject.connector };
+  writeFileSync(file, JSON.stringify(pipeline));
+  const killsCopy = subject.hasFirstCopy === true && records * FIRST_SHARE > 2 * COPIED_ROWS;
+  const firstFiles = killsCopy ? [stallingFile(directory, pipeline)] : [];
   const fleet = new Fleet({
     ...{ name: 'worker', size: 0, directory: cluster.directory },
     command: () => [
@@ -54,13 +61,13 @@ export async function connector(context: Context, options: Options): Promise<Fig
       CLI,
       'connect',
       'run',
-      file,
+      firstFiles.pop() ?? file,
       '--bootstrap',
       cluster.bootstrap.join(),
     ],
   });
   try {
-    await new Rounds(context, options, subject, fleet).run();
+    await new Rounds(context, options, subject, fleet).run(killsCopy);
     await untilSettled(subject);
     // What a woken worker still does must show.
     await pause(2_000);
@@ -73,6 +80,13 @@ export async function connector(context: Context, options: Options): Promise<Fig
     await fleet.stop();
     await subject.close();
   }
+}
+
+function stallingFile(directory: string, pipeline: object): string {
+  const file = join(directory, 'stalling.yaml');
+  writeFileSync(join(directory, 'stalling.ts'), STALLING);
+  writeFileSync(file, JSON.stringify({ ...pipeline, transform: './stalling.ts' }));
+  return file;
 }
 
 /** Until there are no problems, or they have stopped changing. A slow target is no wrong one. */
@@ -102,13 +116,14 @@ class Rounds {
     this.#fleet = fleet;
   }
 
-  async run(): Promise<void> {
+  async run(killsCopy: boolean): Promise<void> {
     const { cluster, relevo, topic, say } = this.#context;
     const { records, faults } = this.#options;
     const [subject, fleet] = [this.#subject, this.#fleet];
     await this.#feed(records * FIRST_SHARE, 0);
-    fleet.resize(2);
+    fleet.resize(killsCopy ? 1 : 2);
     const id = await this.#followStatus();
+    if (killsCopy) await this.#killInFirstCopy();
     const roles = Object.entries({
       'leader of the topic': () => leaderOf(relevo, topic),
       ...coordinatorRoles(relevo, `${id}.connect`),
@@ -118,12 +133,10 @@ class Rounds {
     for (let round = 0; round < faults; round++) {
       const kind = kinds[round % kinds.length];
       await this.#untilAtWork(fleet.running);
-      if (round > 0) await this.#feed(half);
+      if (round > 0 || killsCopy) await this.#feed(half);
       const victim = await this.#untilAtWork(fleet.running);
       if (kind === 'kill') {
-        say(
-          `kill ${victim.name}${this.#statuses.get('source')?.progress ? ' in the first copy' : ''}`,
-        );
+        say(`kill ${victim.name}`);
         fleet.kill(victim);
         await Promise.all([victim.process.ended(), this.#feed(half)]);
         await until('its replacement', () => fleet.running.length === 2);
@@ -149,6 +162,21 @@ class Rounds {
       }
     }
     await this.#feed(records - this.#fed);
+  }
+
+  /** Rows change before the kill, so the next worker finds other data than the first one copied. */
+  async #killInFirstCopy(): Promise<void> {
+    const progress = (): TaskStatus['progress'] => this.#statuses.get('source')?.progress;
+    await until('a part of the first copy', progress, WAIT);
+    await this.#feed(this.#options.records / 20);
+    const victim = await this.#untilAtWork(this.#fleet.running);
+    const { done = 0, total = 0 } = progress() ?? {};
+    if (done === 0) throw new Error('the first copy has ended before the kill');
+    this.#context.say(`kill ${victim.name} in the first copy, at row ${done} of about ${total}`);
+    this.#fleet.kill(victim);
+    await victim.process.ended();
+    this.#fleet.resize(2);
+    await until('two new workers', () => this.#fleet.running.length === 2);
   }
 
   async #feed(count: number, stepMs = STEP_MS): Promise<void> {

@@ -1,7 +1,6 @@
 /** Each change must be in the topic once and in order, and the topic's final state must be that of the collection. */
-import { dirname } from 'node:path';
 import { readTopic } from '@relevo/connect/verify';
-import { mongodb, linkDriver, startMongodb } from '../../../lib/servers/mongodb.ts';
+import { mongodb, startMongodb } from '../../../lib/servers/mongodb.ts';
 import { changesOf } from './keyed-changes.ts';
 import type { StartSubject } from './subject.ts';
 
@@ -10,7 +9,6 @@ const append = (histories, key, entry) =>
   histories.set(key, `${histories.get(key) ?? ''} ${entry}`);
 
 export const start: StartSubject = async ({ relevo, directory, topic, records }) => {
-  linkDriver(dirname(directory));
   const { url, client, crash, close } = await startMongodb(directory);
   const orders = client.db('shop').collection<{ _id: string; amount: bigint }>('orders');
   const first = new Set(changesOf(0, records).map(({ key }) => key));
@@ -22,6 +20,7 @@ export const start: StartSubject = async ({ relevo, directory, topic, records })
   let hasStarted = false;
   return {
     connector: { source: { kind: 'mongodb', url, database: 'shop', collections: 'orders' } },
+    hasFirstCopy: true,
     async feed(from, to) {
       hasStarted ||= (await relevo.admin.listOffsets({ topic })).some(({ offset }) => offset > 0);
       const changes = changesOf(from, to);

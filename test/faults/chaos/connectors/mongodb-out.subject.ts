@@ -1,10 +1,8 @@
-import { dirname } from 'node:path';
-import { linkDriver, startMongodb } from '../../../lib/servers/mongodb.ts';
+import { startMongodb } from '../../../lib/servers/mongodb.ts';
 import { differences, topicFeeder } from './keyed-changes.ts';
 import type { StartSubject } from './subject.ts';
 
 export const start: StartSubject = async (setting) => {
-  linkDriver(dirname(setting.directory));
   const { url, client, crash, close } = await startMongodb(setting.directory);
   const feeder = topicFeeder(setting);
   return {

@@ -25,6 +25,7 @@ export const start: StartSubject = async ({ relevo, topic }) => {
   };
   return {
     connector: { source: { kind: 'postgres', url: server.url, tables: 'items' } },
+    hasFirstCopy: true,
     async feed(from, to) {
       if (
         !isListing &&

@@ -16,6 +16,8 @@ export interface Setting {
 export interface Subject {
   /** The pipeline's `source` or `sink`. */
   readonly connector: { readonly source: object } | { readonly sink: object };
+  /** The first worker is then killed in the middle of that copy. */
+  readonly hasFirstCopy?: boolean;
   /** Writes the records with these numbers: to the other system for a source, to the topic for a sink. */
   feed(from: number, to: number): Promise<void>;
   /** Kills the other system with SIGKILL, and starts it again. A source is not fed meanwhile. */

@@ -73,6 +73,7 @@ export const create: ConnectorFactory<Sink<Change>> = (given, context) => {
     convert: (record) => ({ record, row: rowOf(record) }),
     open: (partition) => table.open(partition).catch(table.explain),
     check: () => table.check().catch(table.explain),
+    checkRow: (change) => table.checkRow(change).catch(table.explain),
     reset: () => table.reset().catch(table.explain),
     close: () => client.shutdown(),
   };

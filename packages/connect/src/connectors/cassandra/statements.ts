@@ -27,7 +27,7 @@ interface Column {
   readonly type: Type;
 }
 
-/** Of the native protocol. */
+/** The type codes of the native protocol. */
 const TYPE = {
   custom: 0,
   blob: 3,

@@ -15,7 +15,7 @@ interface Settings {
   readonly username?: string | undefined;
 }
 
-/** Of all partitions together. A connection takes 2,048. */
+/** All partitions share this limit. A connection takes 2,048. */
 const REQUESTS_MAX = 256;
 const COUNTER_TYPE: number = 5;
 const ERROR = { functionFailure: 0x1400, unauthorized: 0x2100, invalid: 0x2200 };
@@ -80,6 +80,10 @@ export class Table {
       `may write ${this.#name}, whose key is (${key})`,
       `may keep its offsets in ${this.#offsets}`,
     ];
+  }
+
+  async checkRow(change: Change): Promise<void> {
+    statementsOf(this.#name, await this.#schema(), [change], this.#settings.unknownFields);
   }
 
   async reset(): Promise<void> {

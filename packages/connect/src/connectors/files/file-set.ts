@@ -5,7 +5,7 @@
  */
 import { open, realpath } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { dirname, sep } from 'node:path';
 import type { ConnectorContext, SourceBatch } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import {
@@ -31,6 +31,8 @@ interface Listing {
   /** The known files that have left the globs, and all files in their folders. */
   readonly departed: readonly Position[];
   readonly neighbours: readonly Listed[];
+  /** By the path of the file or folder. */
+  readonly errors: ReadonlyMap<string, Error>;
 }
 
 export class FileSet {
@@ -67,6 +69,13 @@ export class FileSet {
     const inodes = new Set([...this.#unclaimed.values()].map(({ inode }) => inode));
     const names = this.#namesOf(listing);
     const skipped = new Set<string>();
+    const skip = (path: string, why: string): void => {
+      const problem = `cannot read ${path} (${why}); correct that, or name it in "exclude"`;
+      if (!this.#settings.follow) throw new FatalError(problem);
+      if (!this.#skipped.has(path)) this.#context.logger.warn(problem, {});
+      skipped.add(path);
+    };
+    for (const [path, { message }] of listing.errors) skip(path, message);
     this.#reportCompressed(listing);
     // A rotated file comes before the current one, even if it was written to later.
     const rank = (file: Listed): number => Number(names.get(file) === file.path);
@@ -78,15 +87,11 @@ export class FileSet {
       } catch (error) {
         const { code, message } = error as NodeJS.ErrnoException;
         if (code === 'ENOENT') return false;
-        if (name === undefined) continue;
-        const problem = `cannot read ${file.path} (${message}); correct that, or name it in "exclude"`;
-        if (!this.#settings.follow) throw new FatalError(problem);
-        if (!this.#skipped.has(file.path)) this.#context.logger.warn(problem, {});
-        skipped.add(file.path);
+        if (name !== undefined) skip(file.path, message);
       }
     }
     this.#skipped = skipped;
-    await this.#forget(new Set(all.map(({ id }) => id)));
+    await this.#forget(new Set(all.map(({ id }) => id)), [...skipped]);
     return true;
   }
 
@@ -127,7 +132,10 @@ export class FileSet {
   /** A listing can miss a file that is renamed meanwhile, so it counts when it equals the one before. */
   async #steadyListing(): Promise<Listing> {
     for (let attempt = 1; ; attempt++) {
-      const matches = await listMatches(this.#settings, this.#context.directory);
+      const errors = new Map<string, Error>();
+      const matches = await listMatches(this.#settings, this.#context.directory, (path, error) =>
+        errors.set(path, error),
+      );
       const ids = new Set(matches.map(({ id }) => id));
       const births = new Set(matches.map(({ inode, bornMs }) => `${inode} ${bornMs}`));
       const departed = [
@@ -139,11 +147,17 @@ export class FileSet {
         ),
       ];
       const folders = new Set(departed.map(({ realPath }) => dirname(realPath)));
-      const neighbours = (await Promise.all([...folders].map(listFolder))).flat();
+      const onError = (path: string, error: Error): void => {
+        if (folders.has(path) || departed.some(({ realPath }) => realPath === beforeRotation(path)))
+          errors.set(path, error);
+      };
+      const neighbours = (
+        await Promise.all([...folders].map((folder) => listFolder(folder, onError)))
+      ).flat();
       const before = this.#lastListing;
       this.#lastListing = [...matches, ...neighbours].map(({ path, id }) => path + id).join();
       if (before === this.#lastListing || attempt === LISTINGS_MAX)
-        return { matches, departed, neighbours };
+        return { matches, departed, neighbours, errors };
     }
   }
 
@@ -238,9 +252,13 @@ export class FileSet {
     return undefined;
   }
 
-  async #forget(listed: ReadonlySet<string>): Promise<void> {
+  async #forget(listed: ReadonlySet<string>, unreadable: readonly string[]): Promise<void> {
+    // Such a file may still be there. Without its position, it would be sent again.
+    const isHidden = ({ path, realPath }: Position): boolean =>
+      unreadable.some((each) => [path, realPath].some((own) => (own + sep).startsWith(each + sep)));
     const nowMs = Date.now();
     for (const [sequence, position] of this.#unclaimed) {
+      if (isHidden(position)) continue;
       const { path, cursor, missingSinceMs } = position;
       if (missingSinceMs === undefined) {
         this.#context.logger.warn(
@@ -262,7 +280,7 @@ export class FileSet {
           ...tail.position,
           missingSinceMs: undefined,
         };
-      if (listed.has(tail.id)) tail.aliveAtMs = nowMs;
+      if (listed.has(tail.id) || isHidden(tail.position)) tail.aliveAtMs = nowMs;
       else if (tail.isDrained && (tail.isAbandoned || nowMs - tail.aliveAtMs > FORGET_MS)) {
         // It may have grown since it was read.
         if (

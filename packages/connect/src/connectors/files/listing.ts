@@ -1,8 +1,10 @@
 /** Which files there are, and what identifies them. */
 import type { BigIntStats } from 'node:fs';
-import { readdir, stat } from 'node:fs/promises';
+import { readdir, realpath, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { glob } from 'tinyglobby';
+import { callbackify } from 'node:util';
+import { glob, isDynamicPattern } from 'tinyglobby';
+import type { FileSystemAdapter } from 'tinyglobby';
 import type { Settings } from './settings.ts';
 
 export interface Listed {
@@ -14,6 +16,9 @@ export interface Listed {
   readonly bornMs: number;
   readonly modifiedMs: number;
 }
+
+/** Gets each file or folder that cannot be looked at, unless it is simply not there. */
+type OnError = (path: string, error: Error) => void;
 
 /** As in app.log.1, app.log-20260131 and app-2026-01-31.log. */
 const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
@@ -28,24 +33,56 @@ export const oldestFirst = (a: Listed, b: Listed): number =>
   a.bornMs - b.bornMs ||
   b.path.localeCompare(a.path, 'en', { numeric: true });
 
-export async function listMatches({ paths, exclude }: Settings, cwd: string): Promise<Listed[]> {
-  const found = await glob(paths, { cwd, absolute: true, expandDirectories: false });
+export async function listMatches(
+  { paths, exclude }: Settings,
+  cwd: string,
+  onError: OnError,
+): Promise<Listed[]> {
+  const isWanted = (path: string): boolean => !exclude.some((pattern) => pattern.test(path));
+  // A plain name needs no right to list its folder.
+  const globs = paths.filter((path) => isDynamicPattern(path) || path.includes('\\'));
+  const fs = reportingFileSystem((folder, error) => {
+    if (isWanted(folder) && isWanted(`${folder}/`)) onError(folder, error);
+  });
+  const found = await glob(globs, { cwd, fs, absolute: true, expandDirectories: false });
   // "orders (1).csv" is a name, although it looks like a glob.
   const all = [...found, ...paths].map((path) => resolve(cwd, path));
-  return described(all.filter((path) => !exclude.some((pattern) => pattern.test(path))));
+  return described(all.filter(isWanted), (path, error) => {
+    if (!globs.some((each) => resolve(cwd, each) === path)) onError(path, error);
+  });
 }
 
-export async function listFolder(folder: string): Promise<Listed[]> {
-  const names = await readdir(folder).catch(() => []);
-  return described(names.map((name) => join(folder, name)));
+export async function listFolder(folder: string, onError: OnError): Promise<Listed[]> {
+  const names = (await readdir(folder).catch(reporting(folder, onError))) ?? [];
+  return described(
+    names.map((name) => join(folder, name)),
+    onError,
+  );
 }
 
-async function described(paths: readonly string[]): Promise<Listed[]> {
+const reporting =
+  (path: string, onError: OnError) =>
+  (error: NodeJS.ErrnoException): undefined => {
+    if (error.code !== 'ENOENT' && error.code !== 'ENOTDIR') onError(resolve(path), error);
+  };
+
+/** `glob` drops all errors. A link that cannot be followed passes as a file here, so `described` reports it if it matches. */
+const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
+  ({
+    readdir: callbackify(
+      async (path: string, options: { withFileTypes: true }) =>
+        (await readdir(path, options).catch(reporting(path, onError))) ?? [],
+    ),
+    realpath: callbackify((path: string) => realpath(path).catch(() => path)),
+    stat: callbackify((path: string) => stat(path).catch(() => ({ isDirectory: () => false }))),
+  }) as unknown as FileSystemAdapter;
+
+async function described(paths: readonly string[], onError: OnError): Promise<Listed[]> {
   // Where Node.js cannot ask for the time of birth, it answers with that of the last change.
   const root = await stat('/');
   const files: Listed[] = [];
   for (const path of [...new Set(paths)].sort()) {
-    const stats = await stat(path, { bigint: true }).catch(() => undefined);
+    const stats = await stat(path, { bigint: true }).catch(reporting(path, onError));
     if (!stats?.isFile()) continue;
     const hasBirth = root.birthtimeMs !== root.ctimeMs || stats.birthtimeNs !== stats.ctimeNs;
     const bornMs = hasBirth ? Number(stats.birthtimeMs) : 0;

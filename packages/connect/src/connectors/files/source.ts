@@ -48,7 +48,7 @@ export const create: ConnectorFactory<Source<Position>> = (given, context) => {
       }
       if (files.size > 0)
         return [`readable files: ${files.size}, with ${files.report().lag?.amount} bytes`];
-      if (settings.follow) return [noMatch(settings, context)];
+      if (settings.follow) return [{ warning: noMatch(settings, context) }];
       throw new FatalError(noMatch(settings, context));
     },
     async sample(count, signal) {

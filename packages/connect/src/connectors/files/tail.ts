@@ -29,7 +29,7 @@ export interface Position {
 
 interface Cursor extends Readonly<ParserState> {
   readonly offset: number;
-  /** Of the bytes before `offset`. It shows a truncation even if the file has grown again. */
+  /** A hash of the last bytes before `offset`. It shows a truncation even if the file has grown again. */
   readonly fingerprint: string;
   readonly encoding: string;
 }

@@ -2,6 +2,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Finding } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { Tls } from '../tls.ts';
 
@@ -25,6 +26,7 @@ interface Answer {
 }
 
 const REFUSED = new Set([400, 413, 422, 431]);
+const NO_HEAD = new Set([405, 501]);
 const ADVICE = new Map([
   [401, 'check the credentials in "headers"'],
   [403, 'check the credentials in "headers", and their rights'],
@@ -71,10 +73,14 @@ export class Endpoint {
   }
 
   /** Many receivers know no HEAD, so most statuses prove nothing. */
-  async check(signal: AbortSignal): Promise<string> {
+  async check(signal: AbortSignal): Promise<Finding> {
     const answer = await this.#request('HEAD', { headers: {}, body: '' }, signal);
     if ([301, 308, 401].includes(answer.status)) throw this.#errorOf(answer);
-    return `${this.#describe(answer)} to HEAD; no record was sent`;
+    const what = `${this.#describe(answer)} to HEAD`;
+    if (answer.status < 300 || NO_HEAD.has(answer.status)) return `${what}; no record was sent`;
+    return {
+      warning: `${what}; check "url" and "headers", unless the receiver answers only ${this.#settings.method}`,
+    };
   }
 
   close(): void {

@@ -50,6 +50,9 @@ export const OPS: Readonly<Record<string, string>> = {
 export const timeOf = ({ wallTime, clusterTime }: ChangeEvent): number =>
   wallTime?.getTime() ?? clusterTime.t * 1000;
 
+export const topicOf = (pipeline: string, db: string, collection: string): string =>
+  `${pipeline}.${db}.${collection}`.replace(/[^\w.-]/g, '_');
+
 /** For one collection. */
 export class Envelopes {
   readonly #read: (bytes: Buffer) => { json: string; id: string };
@@ -58,7 +61,7 @@ export class Envelopes {
 
   constructor({ mongodb, db: { databaseName: db } }: Connection, name: string, collection: string) {
     this.#read = (bytes) => new BsonReader(mongodb, bytes).document();
-    this.#topic = `${name}.${db}.${collection}`.replace(/[^\w.-]/g, '_');
+    this.#topic = topicOf(name, db, collection);
     this.#source = { connector: 'mongodb', name, db, collection };
   }
 

@@ -44,12 +44,14 @@ const REFUSALS = new Set(
     size: [10334, 17419, 17420],
   }).flat(),
 );
+/** The driver's own errors have no code. From 17 MiB on, it overruns its buffer. */
+const TOO_LARGE = /^RangeError|^MongoInvalidArgumentError: Document is larger/;
 
 interface StoredOffset {
   readonly _id: { pipeline: string; topicId: string; partition: number };
   readonly topic: string;
   readonly offset: number;
-  /** That of the last writer. */
+  /** The session of the last writer. */
   readonly session: ClientSession['id'];
 }
 
@@ -120,6 +122,8 @@ async function open(
 }
 
 function refuse(error: unknown): never {
+  if (TOO_LARGE.test(String(error)))
+    throw new RefusedError('it is larger than the 16 MiB that MongoDB takes');
   throw REFUSALS.has(codeOf(error)) ? new RefusedError(messageOf(error)) : error;
 }
 

@@ -3,10 +3,12 @@ import { onAbort } from '@relevo/client/waiting';
 import { z } from 'zod';
 import type { ConnectorFactory, Source } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
+import { FatalError } from '../../errors.ts';
 import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
 import { Capture } from './capture.ts';
 import type { Position } from './capture.ts';
 import { CONNECTION, Connection, collectionName } from './connection.ts';
+import { topicOf } from './envelope.ts';
 
 export const TEMPLATE = `# Copies MongoDB collections, and then follows their changes.
 # Each collection gets a topic: NAME.DATABASE.COLLECTION.
@@ -29,6 +31,15 @@ const SETTINGS = z.strictObject({
 
 export const create: ConnectorFactory<Source<Position>> = (given, context) => {
   const settings = { ...checked(SETTINGS, given), name: context.name };
+  const topic = (collection: string): string =>
+    topicOf(settings.name, settings.database, collection);
+  for (const name of settings.collections) {
+    const twin = settings.collections.find((each) => each !== name && topic(each) === topic(name));
+    if (twin !== undefined)
+      throw new FatalError(
+        `"${name}" and "${twin}" would have the same topic; remove one, or give it its own pipeline`,
+      );
+  }
   const mongodb = driver('mongodb', context);
   async function* connected<Item>(
     signal: AbortSignal,

@@ -7,13 +7,14 @@ import { posix } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
+import { messageOf } from '@relevo/base/errors';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { checked, duration, oneOrMore } from '../../pipeline/settings.ts';
 import { decode } from '../../values.ts';
 import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
-import { timed } from './store.ts';
+import { joined, timed } from './store.ts';
 import type { Bytes, Store, StoredFile } from './store.ts';
 
 const SETTINGS = z.strictObject({
@@ -83,7 +84,8 @@ class HdfsStore implements Store {
       const upload = request(Location, { method: 'PUT', headers, signal });
       try {
         const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-          const body = Readable.from(content, { objectMode: false });
+          // A stream reads ahead, so it needs copies.
+          const body = Readable.from(joined(content, 1), { objectMode: false });
           pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
           body.on('data', progress);
         });
@@ -164,7 +166,7 @@ class HdfsStore implements Store {
     const login = delegationToken ? { delegation: delegationToken } : user && { 'user.name': user };
     const encoded = posix.join(root, path).split('/').map(encodeURIComponent).join('/');
     const search = new URLSearchParams({ ...query, ...login }).toString().replaceAll('+', '%20');
-    let failure: unknown;
+    const failures: unknown[] = [];
     for (const node of this.#nameNodes) {
       try {
         const url = `${node}/webhdfs/v1${encoded}?${search}`;
@@ -175,10 +177,12 @@ class HdfsStore implements Store {
         return answer;
       } catch (error) {
         if (error instanceof FatalError || error instanceof NotFoundError) throw error;
-        failure ??= error;
+        failures.push(error);
       }
     }
-    throw failure;
+    // The first may only be a standby, or down, and the second have the real reason.
+    if (failures.length === 1) throw failures[0];
+    throw new Error(failures.map(messageOf).join('; '), { cause: failures[0] });
   }
 
   async #fetch(url: string, request: RequestInit): Promise<Uint8Array> {

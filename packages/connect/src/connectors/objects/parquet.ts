@@ -10,7 +10,7 @@ import type { Format, ReadRange } from './formats.ts';
 import { joined } from './store.ts';
 import type { Bytes } from './store.ts';
 
-/** Of lines. A row group is built in memory, and nothing else runs meanwhile. */
+/** Measured as spooled lines. A row group is built in memory, and nothing else runs meanwhile. */
 const ROW_GROUP_BYTES = 2 * 1024 * 1024;
 const NUMBER = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 

@@ -15,6 +15,7 @@ import type { Bytes, Store, StoredFile } from './store.ts';
 const PART_BYTES = 5 * 1024 * 1024;
 /** A copy answers at its end, so it gets `timeout` once for each such amount of `maxSize`. */
 const COPY_BYTES = 256 * 1024 * 1024;
+const CLEAN_UP_MS = 5_000;
 
 const SETTINGS = z
   .strictObject({
@@ -114,8 +115,9 @@ class S3Store implements Store {
       const upload = { ...object, UploadId, MultipartUpload: { Parts } };
       await this.#call(signal, (options) => s3.completeMultipartUpload(upload, options));
     } catch (error) {
+      // Also after `signal`, because S3 keeps and bills the parts.
       if (UploadId !== undefined)
-        await this.#call(signal, (options) =>
+        await this.#call(AbortSignal.timeout(CLEAN_UP_MS), (options) =>
           s3.abortMultipartUpload({ ...object, UploadId }, options),
         ).catch(() => undefined);
       throw error;

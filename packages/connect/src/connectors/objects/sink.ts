@@ -13,6 +13,8 @@ import type { Store } from './store.ts';
 import { FileWriter } from './writer.ts';
 import type { Target } from './writer.ts';
 
+/** With larger batches, more objects survive a collection, and V8 doubles its young generation. */
+const BATCH_RECORDS = 250;
 const UPLOADS_MAX = 2;
 /** S3 copies at most 5 GB in one call. */
 const FILE_BYTES_MAX = 4 * 1024 ** 3;
@@ -74,7 +76,7 @@ export async function fileSink(
   });
   return {
     // A file ends between two batches, so small files need small batches.
-    batchRecords: Math.min(2_000, Math.ceil(maxSize / 1024)),
+    batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({
       offset: record.offset,
       folder: folderOf(Math.floor(record.timestamp / 60_000)),

@@ -8,6 +8,10 @@ import { NEWLINE } from './formats.ts';
 
 const FOLDERS_MAX = 500;
 const EXTENTS_MAX = 20_000;
+/** Neighbouring extents are joined up to this size. */
+const EXTENT_BYTES = 256 * 1024;
+/** Buffers are used again, because V8 lets about 32 MiB of dead ones pile up before it collects them. */
+const scratch = Buffer.allocUnsafe(EXTENT_BYTES);
 
 export interface Row {
   readonly offset: number;
@@ -19,7 +23,7 @@ interface Spooled {
   /** Offsets of records. */
   readonly first: number;
   last: number;
-  readonly extents: { readonly at: number; readonly length: number }[];
+  readonly extents: { readonly at: number; length: number }[];
 }
 
 /** Its calls are synchronous, so that only one partition at a time has a buffer. They seldom wait for the disk. */
@@ -53,15 +57,27 @@ export class Spool {
     for (const [{ extents }, lines] of added) {
       const bytes = withLineEnds(lines);
       writeFileSync(this.#descriptor, bytes);
-      extents.push({ at: this.bytes, length: bytes.length });
+      const last = extents.at(-1);
+      if (
+        last &&
+        last.at + last.length === this.bytes &&
+        last.length + bytes.length <= EXTENT_BYTES
+      )
+        last.length += bytes.length;
+      else {
+        extents.push({ at: this.bytes, length: bytes.length });
+        this.#extents++;
+      }
       this.bytes += bytes.length;
-      this.#extents++;
     }
   }
 
+  /** Each piece overwrites the one before. */
   *read(folder: string): Iterable<Uint8Array> {
+    let buffer = Buffer.alloc(0);
     for (const { at, length } of this.folders.get(folder)?.extents ?? []) {
-      const bytes = Buffer.allocUnsafe(length);
+      if (length > buffer.length) buffer = Buffer.allocUnsafe(Math.max(length, EXTENT_BYTES));
+      const bytes = buffer.subarray(0, length);
       // An upload that has failed may still ask, when the descriptor belongs to another file.
       if (!this.folders.has(folder) || readSync(this.#descriptor, bytes, 0, length, at) < length)
         throw new Error('cannot read the temporary file');
@@ -75,10 +91,12 @@ export class Spool {
   }
 }
 
+/** The next call may overwrite the result. */
 function withLineEnds(lines: readonly Row['line'][]): Buffer {
   if (lines.every((line) => typeof line === 'string')) return Buffer.from(`${lines.join('\n')}\n`);
   const parts = lines.map((line) => (typeof line === 'string' ? Buffer.from(line) : line));
-  const bytes = Buffer.allocUnsafe(parts.reduce((sum, { length }) => sum + length + 1, 0));
+  const size = parts.reduce((sum, { length }) => sum + length + 1, 0);
+  const bytes = size > scratch.length ? Buffer.allocUnsafe(size) : scratch.subarray(0, size);
   let at = 0;
   for (const part of parts) {
     bytes.set(part, at);

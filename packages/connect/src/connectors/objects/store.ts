@@ -2,6 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { onAbort } from '@relevo/client/waiting';
 
+/** A piece is valid only until the next one is asked for. */
 export type Bytes = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 export interface StoredFile {
@@ -26,12 +27,12 @@ export interface Store {
   close?(): void;
 }
 
-/** Joins pieces until they have at least `bytesMin`. Only the last result may be smaller. */
+/** Joins pieces until they have at least `bytesMin`. Only the last result may be smaller. The results stay valid. */
 export async function* joined(content: Bytes, bytesMin: number): AsyncIterable<Buffer> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;
   for await (const piece of content) {
-    pieces.push(piece);
+    pieces.push(Buffer.from(piece));
     if ((bytes += piece.length) < bytesMin) continue;
     bytes = 0;
     yield Buffer.concat(pieces.splice(0));

@@ -30,7 +30,7 @@ const NO_LSN = '0/0';
 
 /** Stored as "log", and under the name of each table. */
 export interface Position {
-  /** Of the log: see ChangeReader; 0/0 before the slot exists. Of a table: its first snapshot. */
+  /** Where the log continues (see ChangeReader; 0/0 before the slot exists), or where a table's first snapshot was taken. */
   readonly lsn: string;
   readonly count?: number;
   /** In the publication. */

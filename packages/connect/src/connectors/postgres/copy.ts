@@ -7,6 +7,7 @@ import type { Tuple } from './pgoutput.ts';
 import { quoted } from './session.ts';
 import type { Session } from './session.ts';
 
+const COUNTED_ROWS_MAX = 10_000;
 const ESCAPES: Record<string, string> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t', v: '\v' };
 
 export async function* copyTable(
@@ -36,14 +37,19 @@ export async function holdTable(snapshot: Session, { oid, from, sql }: Table): P
   if (rewritten.length > 0) throw new Error(`${sql} was rewritten just before its copy`);
 }
 
-/** The planner's estimate: counting would read each table twice. */
+/** Counts small tables, for which the planner guesses ten pages until they are analyzed. For the others, it asks the planner. */
 export async function estimateRows(session: Session, tables: readonly Table[]): Promise<number> {
   type Explained = { 'QUERY PLAN': [{ Plan: { 'Plan Rows': number } }] };
   let rows = 0;
-  for (const { from } of tables)
-    rows += (await session.one<Explained>(`EXPLAIN (FORMAT JSON) SELECT FROM ${from}`))[
-      'QUERY PLAN'
-    ][0].Plan['Plan Rows'];
+  for (const { from } of tables) {
+    const { count } = await session.one<{ count: number }>(
+      `SELECT count(*)::int FROM (SELECT FROM ${from} LIMIT ${COUNTED_ROWS_MAX}) sample`,
+    );
+    const { 'QUERY PLAN': plans } = await session.one<Explained>(
+      `EXPLAIN (FORMAT JSON) SELECT FROM ${from}`,
+    );
+    rows += count < COUNTED_ROWS_MAX ? count : Math.max(count, plans[0].Plan['Plan Rows']);
+  }
   return rows;
 }
 

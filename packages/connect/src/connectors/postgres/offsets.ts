@@ -32,7 +32,7 @@ export class Offsets {
     if (await this.#exists(session))
       return requireRights(session, this.#table, ['SELECT', 'INSERT', 'UPDATE']);
     const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
-    // Of two that create it at once, one would fail in spite of IF NOT EXISTS.
+    // If two workers created it at once, one would fail in spite of IF NOT EXISTS.
     await session
       .query(`BEGIN; SELECT pg_advisory_xact_lock(hashtext('relevo_offsets')); ${create}; ${end}`)
       .catch((error: unknown) => {
