@@ -19,12 +19,14 @@ export interface ConnectorContext {
   readonly logger: ClientLogger;
 }
 
-/** Plain text says what works. A warning is for what may be a mistake, but lets the pipeline start. */
-export type Finding = string | { readonly warning: string };
+/** Something that may be a mistake, but lets the pipeline start. */
+export interface CheckWarning {
+  readonly warning: string;
+}
 
 export interface Connector {
   /** Tests the connection and the rights, and leaves nothing behind. Returns what it has found, or throws what is wrong. */
-  check?(signal: AbortSignal): Promise<readonly Finding[]>;
+  check?(signal: AbortSignal): Promise<readonly (string | CheckWarning)[]>;
   /** Releases connections. */
   close?(): Promise<void>;
 }

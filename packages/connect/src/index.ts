@@ -2,11 +2,11 @@
 export { checkPipeline } from './check.ts';
 export type { Checked } from './check.ts';
 export type {
+  CheckWarning,
   Connector,
   ConnectorContext,
   ConnectorFactory,
   DeliveredRange,
-  Finding,
   Headers,
   Sink,
   SinkPartition,

@@ -287,7 +287,9 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
 
     test('check leaves nothing behind, and its statements give a user all that it needs', async () => {
       await table('guarded', 3);
-      expect((await check(source('guarded'))).join()).toContain('about 3 rows');
+      expect(await check(source('guarded'))).toContainEqual(
+        expect.stringContaining('about 3 rows'),
+      );
       expect(await (await connectorOf(source('guarded'))).sample(2)).toMatchObject([
         { key: '{"id":1}' },
         { key: '{"id":2}' },

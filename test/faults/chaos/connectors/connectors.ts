@@ -27,7 +27,7 @@ const STALLED_MS = 120_000;
 /** The first worker stalls after this many rows of a first copy: more than one batch, so some are committed. */
 const COPIED_ROWS = 12_000;
 const STALLING = `let rows = 0;
-export default (record) => (++rows > ${COPIED_ROWS} ? new Promise(() => {}) : record);`;
+export const stall = (record) => (++rows > ${COPIED_ROWS} ? new Promise(() => {}) : record);`;
 const WAIT = { deadlineMs: 240_000, everyMs: 100 };
 
 export const SUBJECTS: readonly string[] = readdirSync(import.meta.dirname).flatMap(
@@ -85,7 +85,7 @@ export async function connector(context: Context, options: Options): Promise<Fig
 function stallingFile(directory: string, pipeline: object): string {
   const file = join(directory, 'stalling.yaml');
   writeFileSync(join(directory, 'stalling.ts'), STALLING);
-  writeFileSync(file, JSON.stringify({ ...pipeline, transform: './stalling.ts' }));
+  writeFileSync(file, JSON.stringify({ ...pipeline, transform: './stalling.ts#stall' }));
   return file;
 }
 

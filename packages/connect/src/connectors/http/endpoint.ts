@@ -2,7 +2,7 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Finding } from '../../connector.ts';
+import type { CheckWarning } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { Tls } from '../tls.ts';
 
@@ -73,7 +73,7 @@ export class Endpoint {
   }
 
   /** Many receivers know no HEAD, so most statuses prove nothing. */
-  async check(signal: AbortSignal): Promise<Finding> {
+  async check(signal: AbortSignal): Promise<string | CheckWarning> {
     const answer = await this.#request('HEAD', { headers: {}, body: '' }, signal);
     if ([301, 308, 401].includes(answer.status)) throw this.#errorOf(answer);
     const what = `${this.#describe(answer)} to HEAD`;
