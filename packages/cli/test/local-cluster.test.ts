@@ -262,3 +262,14 @@ describe('the reason why a broker did not start', () => {
     expect(lastErrors(logged)).toBe('\n  cannot listen: port 9093 is taken\n  stopping');
   });
 });
+
+test('MQTT can be turned on later, stays on, reaches added brokers, and can move', () => {
+  const ports = (options: Partial<LayoutOptions> = {}) =>
+    prepare(options).brokers.flatMap(({ configFile }) => readConfig(configFile, {})['listener.mqtt'].map(({ address }) => Number(address.split(':')[1])));
+  expect(ports()).toEqual([]);
+  expect(ports({ mqtt: true })).toEqual([1883, 1884, 1885]);
+  expect(ports({ mqttPort: 2000 })).toEqual([2000, 2001, 2002]);
+  expect(ports({ brokers: 4 })).toEqual([2000, 2001, 2002, 2003]);
+  expect(() => ports({ mqttPort: 9091 })).toThrow('broker 2 cannot serve MQTT on port 9092');
+  expect(ports({ fresh: true, mqtt: true })).toEqual([1883, 1884, 1885]);
+});

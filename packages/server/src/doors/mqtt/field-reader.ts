@@ -1,4 +1,4 @@
-import { Buffer, isUtf8 } from 'node:buffer';
+import { isUtf8, type Buffer } from 'node:buffer';
 import { Refusal } from './reasons.ts';
 import { DISALLOWED, PROPERTIES, USER_PROPERTY } from './wire.ts';
 import type { Properties, PropertyName } from './wire.ts';
