@@ -72,11 +72,12 @@ export type Mutation =
   | 'missing-segment-passes'
   | 'moved-logs-stay'
   | 'mqtt-delivery-unstored'
-  | 'mqtt-live-before-retained'
   | 'mqtt-outbox-renumbered'
   | 'mqtt-packet-ids-forgotten'
   | 'mqtt-queued-is-sent'
   | 'mqtt-repeats-unlimited'
+  | 'mqtt-retained-behind-log'
+  | 'mqtt-session-taken-twice'
   | 'mqtt-share-forgets-held'
   | 'mqtt-will-dies-with-broker'
   | 'needed-markers-compacted'
@@ -397,8 +398,6 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'watermark-read-twice':
     'a read_committed fetch checks the last stable offset, but then reads up to the high watermark',
   'mqtt-delivery-unstored': 'a message with QoS 2 is sent before its packet id is stored',
-  'mqtt-live-before-retained':
-    'live messages do not wait for the retained ones of their subscription',
   'mqtt-outbox-renumbered':
     'a batch of the outbox is written again with a new producer id or epoch',
   'mqtt-packet-ids-forgotten':
@@ -407,6 +406,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'the stored position of a session passes messages that are read but not sent',
   'mqtt-repeats-unlimited':
     'deliveries that are repeated after a reconnect ignore the Receive Maximum',
+  'mqtt-retained-behind-log':
+    'a subscription gets retained messages that are older than the start of its live ones',
+  'mqtt-session-taken-twice':
+    'a connection takes its session again after a lost answer, though its will was sent meanwhile',
   'mqtt-share-forgets-held':
     'what a member of a shared subscription has not acknowledged goes to no other',
   'mqtt-will-dies-with-broker':

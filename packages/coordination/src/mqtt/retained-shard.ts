@@ -5,6 +5,7 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { covers } from '@relevo/base/mqtt-names';
+import { isMutated } from '@relevo/base/mutations';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type {
@@ -98,7 +99,7 @@ export class RetainedShard implements Shard<
       case 'index':
         return this.#index(request, to);
       case 'find':
-        if (this.#hasReached(request.before))
+        if (this.#hasReached(request.before) || isMutated('mqtt-retained-behind-log'))
           return { ...NOTHING, replies: reply(to, this.#page(request)) };
         this.#finds.add(to, request, now);
         return NOTHING;

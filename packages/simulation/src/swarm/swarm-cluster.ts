@@ -109,6 +109,15 @@ export class SwarmCluster extends CheckedCluster {
     await this.until(() => (process.alive ? [`node ${id} does not stop`] : []));
   }
 
+  /** Upgrades the nodes that no step has upgraded. */
+  async finishUpgrade(): Promise<void> {
+    for (const id of this.outdated) {
+      this.outdated.delete(id);
+      await this.keepDown(id, () => this.terminate(id));
+      await this.untilWhole();
+    }
+  }
+
   /** Waits until the cluster uses what all its nodes support. */
   untilFeatures(): Promise<void> {
     const wanted = TRANSACTIONS_LEVEL - (this.outdated.size > 0 ? 1 : 0);

@@ -87,6 +87,8 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   }
   world.note('phase', 'scenario', 'the steps begin');
   await runSteps(swarm, moments);
+  // Older nodes refuse all devices.
+  if (plan.workloads.includes('mqtt')) await cluster.finishUpgrade();
   await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');
   await Promise.all(finishes.map((finish) => finish()));

@@ -5,6 +5,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle } from '@relevo/base/ports';
 import type {
   ConnectionId,
@@ -146,6 +147,7 @@ export class Connections {
     const user = caller === CLUSTER ? '' : userOf(caller.principal);
     const client = { ...id, user, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
+    const isNew = will && !(await callCoordinator(this.#deps, 'read', { clientId }, clientId));
     let replaces: ConnectionId | undefined;
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const confirmedMs = clock.monotonicMs();
@@ -163,6 +165,8 @@ export class Connections {
           await patiently(this.#deps, () => standing.untilCurrent());
         return { ...answer, confirmedMs };
       }
+      // A copy of the call whose answer was lost may have held the session meanwhile. Then its will is already sent.
+      if (will && (isNew || attempt > 0) && !isMutated('mqtt-session-taken-twice')) break;
       const { previous } = answer;
       replaces = previous.connection;
       if (previous.state !== 'connected') continue;

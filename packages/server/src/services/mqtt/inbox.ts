@@ -229,7 +229,6 @@ export class Inbox implements Subscriber {
   }
 
   #isHeldBack(partition: string, offset: number): boolean {
-    if (isMutated('mqtt-live-before-retained')) return false;
     return this.#retained.some(({ before }) => offset >= (before[partition] ?? Infinity));
   }
 

@@ -14,8 +14,6 @@ const TOPICS = ['mqtt', 'plant'];
 export const MQTT_SETTINGS: Readonly<Record<string, string>> = {
   'listener.mqtt': `0.0.0.0:${PORT}`,
   'mqtt.topics': '+/sensor-b/#=plant',
-  // A repeat from an outbox is recognised by its producer id.
-  'producer.id.expiration.ms': '86400000',
 };
 const LOOK_MS = 200;
 
