@@ -265,7 +265,11 @@ describe('the reason why a broker did not start', () => {
 
 test('MQTT can be turned on later, stays on, reaches added brokers, and can move', () => {
   const ports = (options: Partial<LayoutOptions> = {}) =>
-    prepare(options).brokers.flatMap(({ configFile }) => readConfig(configFile, {})['listener.mqtt'].map(({ address }) => Number(address.split(':')[1])));
+    prepare(options).brokers.flatMap(({ configFile }) =>
+      readConfig(configFile, {})['listener.mqtt'].map(({ address }) =>
+        Number(address.split(':')[1]),
+      ),
+    );
   expect(ports()).toEqual([]);
   expect(ports({ mqtt: true })).toEqual([1883, 1884, 1885]);
   expect(ports({ mqttPort: 2000 })).toEqual([2000, 2001, 2002]);

@@ -112,7 +112,10 @@ export class Connection implements SocketEvents, OutboundEvents {
   /** To free memory. Not at once, because a session may be in the middle of a delivery. */
   close(): void {
     this.#deps.timers.soon(() => {
-      this.refuse('busy', 'the broker is short of memory, and this client has held some for the longest time');
+      this.refuse(
+        'busy',
+        'the broker is short of memory, and this client has held some for the longest time',
+      );
       this.#socket.destroy();
     });
   }
@@ -125,7 +128,8 @@ export class Connection implements SocketEvents, OutboundEvents {
       if (isLate) this.#deps.budget.forget(this);
       return this.#deps.budget.has(this);
     }
-    const isKeptWaiting = this.#state === 'open' && this.#input !== 'free' && !this.#outbound.isClogged;
+    const isKeptWaiting =
+      this.#state === 'open' && this.#input !== 'free' && !this.#outbound.isClogged;
     if (isKeptWaiting && this.#flow !== 'ended') this.#waitedMs = 0;
     else if (isLate) this.#expire();
     return true;
@@ -137,8 +141,14 @@ export class Connection implements SocketEvents, OutboundEvents {
     const { counters, logger } = this.#deps;
     counters.errors(reason).add(1);
     const isRoutine = ['shuttingDown', 'keepAliveTimeout', 'takenOver'].includes(reason);
-    logger[isRoutine ? 'debug' : 'warn'](`an MQTT connection was closed (${reason})`, { peer: this.#socket.peer, clientId: this.#clientId, why });
-    this.#outbound.answer(this.#encoder[this.#state === 'open' ? 'disconnect' : 'refuse'](reason, why));
+    logger[isRoutine ? 'debug' : 'warn'](`an MQTT connection was closed (${reason})`, {
+      peer: this.#socket.peer,
+      clientId: this.#clientId,
+      why,
+    });
+    this.#outbound.answer(
+      this.#encoder[this.#state === 'open' ? 'disconnect' : 'refuse'](reason, why),
+    );
     this.leave({ reason: why, sendsWill: true });
   }
 
@@ -163,19 +173,23 @@ export class Connection implements SocketEvents, OutboundEvents {
       this.#fail(error);
     }
     if (this.#flow === 'ended' && this.#input === 'free') this.leave(LOST);
-    this.#setFlow(this.#input === 'held' && framer.bytes >= READ_AHEAD_BYTES ? 'paused' : 'reading');
+    this.#setFlow(
+      this.#input === 'held' && framer.bytes >= READ_AHEAD_BYTES ? 'paused' : 'reading',
+    );
     this.#deps.unhandled.set(this, framer.bytes);
   }
 
   #handlePackets(): 'free' | 'held' {
     const { config, unhandled, isStopping } = this.#deps;
     const bytesMax = config['mqtt.packet.max.bytes'];
-    for (let first; (first = this.#framer.firstByte) !== undefined; ) {
+    for (let first; (first = this.#framer.firstByte) !== undefined;) {
       const conversation = this.#conversation;
       if (this.#state === 'new') checkOpening(first);
       else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
       if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
-      const packet = this.#framer.next(conversation ? bytesMax : Math.min(bytesMax, CONNECT_BYTES_MAX));
+      const packet = this.#framer.next(
+        conversation ? bytesMax : Math.min(bytesMax, CONNECT_BYTES_MAX),
+      );
       if (packet === undefined) break;
       unhandled.remove(this);
       if (conversation === undefined) this.#connect(packet);
@@ -206,7 +220,17 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#state = 'open';
     if (this.#flow !== 'ended') this.#wait(1500 * connect.keepAliveSeconds || Infinity);
     this.#outbound.answer(this.#encoder.accept(session.isResumed, told));
-    this.#conversation = new Conversation({ connection: this, caller, session, isPersistent: request.expirySeconds > 0, encoder: this.#encoder, outbound: this.#outbound }, this.#deps);
+    this.#conversation = new Conversation(
+      {
+        connection: this,
+        caller,
+        session,
+        isPersistent: request.expirySeconds > 0,
+        encoder: this.#encoder,
+        outbound: this.#outbound,
+      },
+      this.#deps,
+    );
     session.start(this.#conversation);
     this.#read();
   }
@@ -215,8 +239,19 @@ export class Connection implements SocketEvents, OutboundEvents {
   async #admit(connect: Connect): Promise<Caller | undefined> {
     const { listener, security, logins, sessions, quotas, timers } = this.#deps;
     const { peer, origin } = this.#socket;
-    const callerOf = (principal: Caller['principal']): Caller => ({ principal, listener, address: peer, host: canonicalHost(origin.host), clientId: this.#clientId, protocol: 'mqtt' });
-    const login = await logIn(logins, { caller: callerOf(ANONYMOUS), security, tls: origin.tls }, connect);
+    const callerOf = (principal: Caller['principal']): Caller => ({
+      principal,
+      listener,
+      address: peer,
+      host: canonicalHost(origin.host),
+      clientId: this.#clientId,
+      protocol: 'mqtt',
+    });
+    const login = await logIn(
+      logins,
+      { caller: callerOf(ANONYMOUS), security, tls: origin.tls },
+      connect,
+    );
     const delayMs = quotas.connect(callerOf(login.principal));
     if (delayMs > 0) await new Promise<void>((resolve) => void timers.after(delayMs, resolve));
     if (this.#state === 'closed') return undefined;
@@ -228,7 +263,10 @@ export class Connection implements SocketEvents, OutboundEvents {
     if (error instanceof Refusal) this.refuse(error.reason, error.message);
     else if (error instanceof ApiError) {
       const reason = reasonOf(error);
-      this.refuse(error.retriable && reason !== 'quotaExceeded' ? 'unavailable' : reason, error.message);
+      this.refuse(
+        error.retriable && reason !== 'quotaExceeded' ? 'unavailable' : reason,
+        error.message,
+      );
     } else {
       this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
       this.refuse('unspecified', 'internal error: see the log of the broker');
@@ -238,10 +276,14 @@ export class Connection implements SocketEvents, OutboundEvents {
   #expire(): void {
     if (this.#flow === 'ended') return this.leave(LOST);
     switch (this.#state) {
-      case 'new': return this.refuse('protocolError', `no CONNECT within ${CONNECT_TIMEOUT_MS} ms`);
-      case 'connecting': return this.refuse('unavailable', 'the session could not be opened in time: try again');
-      case 'open': return this.refuse('keepAliveTimeout', 'keep-alive expired');
-      case 'closed': return this.#socket.destroy();
+      case 'new':
+        return this.refuse('protocolError', `no CONNECT within ${CONNECT_TIMEOUT_MS} ms`);
+      case 'connecting':
+        return this.refuse('unavailable', 'the session could not be opened in time: try again');
+      case 'open':
+        return this.refuse('keepAliveTimeout', 'keep-alive expired');
+      case 'closed':
+        return this.#socket.destroy();
     }
   }
 
@@ -260,5 +302,10 @@ export class Connection implements SocketEvents, OutboundEvents {
 
 function checkOpening(firstByte: number): void {
   if (firstByte === FIRST_BYTE.connect) return;
-  throw new Refusal('protocolError', firstByte === TLS_HANDSHAKE ? 'the client speaks TLS, which this listener does not: use mqtt:// or ws://' : 'the first packet is not CONNECT: this port is for MQTT clients');
+  throw new Refusal(
+    'protocolError',
+    firstByte === TLS_HANDSHAKE
+      ? 'the client speaks TLS, which this listener does not: use mqtt:// or ws://'
+      : 'the first packet is not CONNECT: this port is for MQTT clients',
+  );
 }

@@ -19,7 +19,11 @@ import type { RequestBudget, Requester } from './request-budget.ts';
 import { TopicAliases } from './topic-aliases.ts';
 import { FIRST_BYTE, isPublish } from './wire.ts';
 
-const OTHER_REQUESTS: readonly number[] = [FIRST_BYTE.pubrel, FIRST_BYTE.subscribe, FIRST_BYTE.unsubscribe];
+const OTHER_REQUESTS: readonly number[] = [
+  FIRST_BYTE.pubrel,
+  FIRST_BYTE.subscribe,
+  FIRST_BYTE.unsubscribe,
+];
 
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
 
@@ -70,21 +74,40 @@ export class Conversation implements Device {
     const { session, encoder, outbound } = this.#options;
     const packet = decode(bytes, encoder.version);
     switch (packet.kind) {
-      case 'publish': return this.#publish(packet, bytes.length);
+      case 'publish':
+        return this.#publish(packet, bytes.length);
       case 'puback':
       case 'pubrec':
-      case 'pubcomp': return session.acknowledge(packet.kind, packet.packetId, packet.isRefusal);
+      case 'pubcomp':
+        return session.acknowledge(packet.kind, packet.packetId, packet.isRefusal);
       case 'pubrel':
-        return session.release(packet.packetId, this.#request(bytes.length, (wasKnown) => encoder.acknowledge('pubcomp', packet.packetId, wasKnown ? 'success' : 'packetIdNotFound')));
+        return session.release(
+          packet.packetId,
+          this.#request(bytes.length, (wasKnown) =>
+            encoder.acknowledge(
+              'pubcomp',
+              packet.packetId,
+              wasKnown ? 'success' : 'packetIdNotFound',
+            ),
+          ),
+        );
       case 'subscribe':
-        return session.subscribe(packet.requests, this.#request(bytes.length, (granted) => this.#suback(packet.packetId, granted)));
+        return session.subscribe(
+          packet.requests,
+          this.#request(bytes.length, (granted) => this.#suback(packet.packetId, granted)),
+        );
       case 'unsubscribe':
-        return session.unsubscribe(packet.filters, this.#request(bytes.length, (existed) => {
-          const codes = existed.map((did) => REASONS[did ? 'success' : 'noSubscriptionExisted']);
-          return encoder.answerFilters('unsuback', packet.packetId, codes);
-        }));
-      case 'pingreq': return outbound.answer(PINGRESP);
-      case 'disconnect': return this.#disconnect(packet.code, packet.expirySeconds);
+        return session.unsubscribe(
+          packet.filters,
+          this.#request(bytes.length, (existed) => {
+            const codes = existed.map((did) => REASONS[did ? 'success' : 'noSubscriptionExisted']);
+            return encoder.answerFilters('unsuback', packet.packetId, codes);
+          }),
+        );
+      case 'pingreq':
+        return outbound.answer(PINGRESP);
+      case 'disconnect':
+        return this.#disconnect(packet.code, packet.expirySeconds);
     }
   }
 
@@ -135,7 +158,8 @@ export class Conversation implements Device {
 
   #publish({ packetId, message: sent, alias }: Publish, packetBytes: number): void {
     const { session, encoder, connection } = this.#options;
-    const message = alias === undefined ? sent : (this.#aliases ??= new TopicAliases()).resolve(alias, sent);
+    const message =
+      alias === undefined ? sent : (this.#aliases ??= new TopicAliases()).resolve(alias, sent);
     const bytes = packetBytes + message.name.length - sent.name.length;
     const { qos } = message;
     this.#deps.counters.received.add(1);
@@ -143,7 +167,8 @@ export class Conversation implements Device {
     const answer = (refusal?: ApiError): Uint8Array | undefined => {
       const kind = qos === 1 ? 'puback' : 'pubrec';
       if (refusal === undefined) return qos === 0 ? undefined : encoder.acknowledge(kind, packetId);
-      if (qos > 0 && encoder.version === '5') return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
+      if (qos > 0 && encoder.version === '5')
+        return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
       // No packet can say so, and silence would look like success.
       connection.refuse(reasonOf(refusal), `a message was refused: ${refusal.message}`);
       return undefined;
@@ -152,13 +177,19 @@ export class Conversation implements Device {
   }
 
   #suback(packetId: number, granted: readonly (Qos | ApiError)[]): Uint8Array {
-    const codes = granted.map((one) => (typeof one === 'number' ? one : REASONS[this.#counted(one)]));
+    const codes = granted.map((one) =>
+      typeof one === 'number' ? one : REASONS[this.#counted(one)],
+    );
     const why = granted.find((one) => typeof one !== 'number')?.message;
     return this.#options.encoder.answerFilters('suback', packetId, codes, why);
   }
 
   #disconnect(code: number, asked: number | undefined): void {
-    if ((asked ?? 0) > 0 && !this.#options.isPersistent) throw new Refusal('protocolError', 'DISCONNECT cannot set a session expiry if that of CONNECT was 0');
+    if ((asked ?? 0) > 0 && !this.#options.isPersistent)
+      throw new Refusal(
+        'protocolError',
+        'DISCONNECT cannot set a session expiry if that of CONNECT was 0',
+      );
     const sendsWill = code !== REASONS.success;
     this.#options.connection.leave({
       reason: sendsWill ? `disconnected with reason code 0x${code.toString(16)}` : 'disconnected',
@@ -168,7 +199,10 @@ export class Conversation implements Device {
   }
 
   /** Counts a request, until the returned function answers it. */
-  #request<Result>(bytes: number, answerOf: (result: Result) => Uint8Array | undefined): (result: Result) => void {
+  #request<Result>(
+    bytes: number,
+    answerOf: (result: Result) => Uint8Array | undefined,
+  ): (result: Result) => void {
     const { connection, outbound } = this.#options;
     this.#deps.budget.take(connection, bytes);
     return (result) => {

@@ -28,16 +28,45 @@ type Acknowledgement = 'puback' | 'pubrec' | 'pubrel' | 'pubcomp';
 export type Packet =
   | Publish
   | { readonly kind: Acknowledgement; readonly packetId: number; readonly isRefusal: boolean }
-  | { readonly kind: 'subscribe'; readonly packetId: number; readonly requests: readonly SubscribeRequest[] }
+  | {
+      readonly kind: 'subscribe';
+      readonly packetId: number;
+      readonly requests: readonly SubscribeRequest[];
+    }
   | { readonly kind: 'unsubscribe'; readonly packetId: number; readonly filters: readonly string[] }
   | { readonly kind: 'pingreq' }
-  | { readonly kind: 'disconnect'; readonly code: number; readonly expirySeconds: number | undefined };
+  | {
+      readonly kind: 'disconnect';
+      readonly code: number;
+      readonly expirySeconds: number | undefined;
+    };
 
-const OF_CONNECT: readonly PropertyName[] = ['sessionExpirySeconds', 'receiveMaximum', 'maximumPacketSize', 'topicAliasMaximum', 'wantsResponseInformation', 'wantsProblems', 'authenticationMethod', 'authenticationData'];
+const OF_CONNECT: readonly PropertyName[] = [
+  'sessionExpirySeconds',
+  'receiveMaximum',
+  'maximumPacketSize',
+  'topicAliasMaximum',
+  'wantsResponseInformation',
+  'wantsProblems',
+  'authenticationMethod',
+  'authenticationData',
+];
 const OF_PUBLISH: readonly PropertyName[] = [...MESSAGE_PROPERTIES, 'topicAlias'];
 const OF_WILL: readonly PropertyName[] = [...MESSAGE_PROPERTIES, 'willDelaySeconds'];
-const OF_DISCONNECT: readonly PropertyName[] = ['sessionExpirySeconds', 'reasonString', 'serverReference'];
-const CONNECT_FLAGS = { reserved: 0x01, cleanStart: 0x02, will: 0x04, willQos: 0x18, willRetain: 0x20, password: 0x40, user: 0x80 };
+const OF_DISCONNECT: readonly PropertyName[] = [
+  'sessionExpirySeconds',
+  'reasonString',
+  'serverReference',
+];
+const CONNECT_FLAGS = {
+  reserved: 0x01,
+  cleanStart: 0x02,
+  will: 0x04,
+  willQos: 0x18,
+  willRetain: 0x20,
+  password: 0x40,
+  user: 0x80,
+};
 const QUOTED_MAX = 100;
 
 /** `onVersion` is called as soon as it is known: it decides how to refuse the rest. */
@@ -48,16 +77,25 @@ export function decodeConnect(packet: Buffer, onVersion: (version: Version) => v
   const flags = reader.uint8();
   const has = (flag: keyof typeof CONNECT_FLAGS): boolean => (flags & CONNECT_FLAGS[flag]) !== 0;
   if (has('reserved')) throw malformed('the reserved flag of CONNECT is set');
-  if (!has('will') && (has('willQos') || has('willRetain'))) throw malformed('CONNECT has the flags of a will, but no will');
-  if (version === '3.1.1' && has('password') && !has('user')) throw malformed('a password needs a user name');
+  if (!has('will') && (has('willQos') || has('willRetain')))
+    throw malformed('CONNECT has the flags of a will, but no will');
+  if (version === '3.1.1' && has('password') && !has('user'))
+    throw malformed('a password needs a user name');
   const keepAliveSeconds = reader.uint16();
   const properties = readProperties(reader, version, OF_CONNECT);
-  if (properties.receiveMaximum === 0 || properties.maximumPacketSize === 0) throw forbidden('Receive Maximum and Maximum Packet Size must not be 0');
-  if (properties.authenticationData !== undefined && properties.authenticationMethod === undefined) throw forbidden('Authentication Data needs an Authentication Method');
+  if (properties.receiveMaximum === 0 || properties.maximumPacketSize === 0)
+    throw forbidden('Receive Maximum and Maximum Packet Size must not be 0');
+  if (properties.authenticationData !== undefined && properties.authenticationMethod === undefined)
+    throw forbidden('Authentication Data needs an Authentication Method');
   return complete(reader, {
-    version, cleanStart: has('cleanStart'), keepAliveSeconds, properties,
+    version,
+    cleanStart: has('cleanStart'),
+    keepAliveSeconds,
+    properties,
     clientId: reader.text(),
-    will: has('will') ? readWill(reader, version, twoBits(flags >> 3, 'QoS'), has('willRetain')) : undefined,
+    will: has('will')
+      ? readWill(reader, version, twoBits(flags >> 3, 'QoS'), has('willRetain'))
+      : undefined,
     user: has('user') ? reader.text() : undefined,
     password: has('password') ? reader.binary() : undefined,
   });
@@ -72,24 +110,32 @@ export function decode(packet: Buffer, version: Version): Packet {
 function readBody(reader: FieldReader, version: Version, firstByte: number): Packet {
   if (isPublish(firstByte)) return readPublish(reader, version, firstByte);
   switch (firstByte) {
-    case FIRST_BYTE.puback: return readAcknowledgement(reader, version, 'puback');
-    case FIRST_BYTE.pubrec: return readAcknowledgement(reader, version, 'pubrec');
-    case FIRST_BYTE.pubrel: return readAcknowledgement(reader, version, 'pubrel');
-    case FIRST_BYTE.pubcomp: return readAcknowledgement(reader, version, 'pubcomp');
-    case FIRST_BYTE.subscribe: return readSubscribe(reader, version);
+    case FIRST_BYTE.puback:
+      return readAcknowledgement(reader, version, 'puback');
+    case FIRST_BYTE.pubrec:
+      return readAcknowledgement(reader, version, 'pubrec');
+    case FIRST_BYTE.pubrel:
+      return readAcknowledgement(reader, version, 'pubrel');
+    case FIRST_BYTE.pubcomp:
+      return readAcknowledgement(reader, version, 'pubcomp');
+    case FIRST_BYTE.subscribe:
+      return readSubscribe(reader, version);
     case FIRST_BYTE.unsubscribe: {
       const packetId = readPacketId(reader);
       readProperties(reader, version, []);
       return { kind: 'unsubscribe', packetId, filters: readFilters(reader, (filter) => filter) };
     }
-    case FIRST_BYTE.pingreq: return { kind: 'pingreq' };
+    case FIRST_BYTE.pingreq:
+      return { kind: 'pingreq' };
     case FIRST_BYTE.disconnect: {
       const code = readCode(reader, version);
       const properties = reader.hasMore ? readProperties(reader, version, OF_DISCONNECT) : {};
       return { kind: 'disconnect', code, expirySeconds: properties.sessionExpirySeconds };
     }
-    case FIRST_BYTE.connect: throw forbidden('a connection may send only one CONNECT');
-    default: throw malformed(`no packet that a client may send starts with 0x${firstByte.toString(16)}`);
+    case FIRST_BYTE.connect:
+      throw forbidden('a connection may send only one CONNECT');
+    default:
+      throw malformed(`no packet that a client may send starts with 0x${firstByte.toString(16)}`);
   }
 }
 
@@ -100,10 +146,18 @@ function readVersion(reader: FieldReader): Version {
   if (name === 'MQTT' && level === 5) return '5';
   if (name !== 'MQTT' && name !== 'MQIsdp') throw malformed('the protocol name is not MQTT');
   const spoken = level === 3 ? 'MQTT 3.1' : `protocol level ${level}`;
-  throw new Refusal('unsupportedVersion', `${spoken} is not supported: set the client to MQTT 3.1.1 or 5`);
+  throw new Refusal(
+    'unsupportedVersion',
+    `${spoken} is not supported: set the client to MQTT 3.1.1 or 5`,
+  );
 }
 
-function readWill(reader: FieldReader, version: Version, qos: Qos, retain: boolean): Connect['will'] {
+function readWill(
+  reader: FieldReader,
+  version: Version,
+  qos: Qos,
+  retain: boolean,
+): Connect['will'] {
   const properties = readProperties(reader, version, OF_WILL);
   const name = reader.plainText();
   const message = messageOf({ name, payload: reader.binary(), qos, retain }, properties);
@@ -116,7 +170,10 @@ function readPublish(reader: FieldReader, version: Version, flags: number): Publ
   const name = reader.plainText();
   const packetId = qos === 0 ? 0 : readPacketId(reader);
   const properties = readProperties(reader, version, OF_PUBLISH);
-  const message = messageOf({ name, payload: reader.rest(), qos, retain: (flags & 1) !== 0 }, properties);
+  const message = messageOf(
+    { name, payload: reader.rest(), qos, retain: (flags & 1) !== 0 },
+    properties,
+  );
   return { kind: 'publish', packetId, message, alias: properties.topicAlias };
 }
 
@@ -129,7 +186,10 @@ function messageOf(plain: Message, properties: Properties): Message {
 
 function checkName(name: string): void {
   if (isMqttName(name)) return;
-  throw new Refusal('nameInvalid', `${quoted(name)} is no topic name: it must not be empty, have + or #, or more than ${MQTT_LEVELS_MAX} levels`);
+  throw new Refusal(
+    'nameInvalid',
+    `${quoted(name)} is no topic name: it must not be empty, have + or #, or more than ${MQTT_LEVELS_MAX} levels`,
+  );
 }
 
 function readAcknowledgement(reader: FieldReader, version: Version, kind: Acknowledgement): Packet {
@@ -145,24 +205,39 @@ function readSubscribe(reader: FieldReader, version: Version): Packet {
   if (identifier === 0) throw forbidden('a Subscription Identifier must not be 0');
   const requests = readFilters(reader, (filter, isShared): SubscribeRequest => {
     const options = reader.uint8();
-    if (options > (version === '5' ? 0x3f : 0x03)) throw malformed('a reserved option of SUBSCRIBE is set');
+    if (options > (version === '5' ? 0x3f : 0x03))
+      throw malformed('a reserved option of SUBSCRIBE is set');
     const noLocal = (options & 0x04) !== 0;
     if (noLocal && isShared) throw forbidden('a shared subscription cannot have No Local');
-    return { filter, qos: twoBits(options, 'QoS'), noLocal, retainAsPublished: (options & 0x08) !== 0, retainHandling: twoBits(options >> 4, 'Retain Handling'), identifier };
+    return {
+      filter,
+      qos: twoBits(options, 'QoS'),
+      noLocal,
+      retainAsPublished: (options & 0x08) !== 0,
+      retainHandling: twoBits(options >> 4, 'Retain Handling'),
+      identifier,
+    };
   });
   return { kind: 'subscribe', packetId, requests };
 }
 
-function readFilters<Item>(reader: FieldReader, itemOf: (filter: string, isShared: boolean) => Item): Item[] {
+function readFilters<Item>(
+  reader: FieldReader,
+  itemOf: (filter: string, isShared: boolean) => Item,
+): Item[] {
   if (!reader.hasMore) throw forbidden('the packet needs at least one filter');
   const items: Item[] = [];
   while (reader.hasMore) {
     const filter = reader.text();
     const parsed = parseSubscription(filter);
     if (parsed === undefined) {
-      throw new Refusal('filterInvalid', `${quoted(filter)} is no filter: + must be a whole level, # the last of at most ${MQTT_LEVELS_MAX}, and a shared one is $share/GROUP/filter`);
+      throw new Refusal(
+        'filterInvalid',
+        `${quoted(filter)} is no filter: + must be a whole level, # the last of at most ${MQTT_LEVELS_MAX}, and a shared one is $share/GROUP/filter`,
+      );
     }
-    if (items.push(itemOf(filter, parsed.group !== undefined)) > ITEMS_MAX) throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} filters`);
+    if (items.push(itemOf(filter, parsed.group !== undefined)) > ITEMS_MAX)
+      throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} filters`);
   }
   return items;
 }
@@ -173,9 +248,14 @@ function readPacketId(reader: FieldReader): number {
   return packetId;
 }
 
-const readCode = (reader: FieldReader, version: Version): number => version === '5' && reader.hasMore ? reader.uint8() : REASONS.success;
+const readCode = (reader: FieldReader, version: Version): number =>
+  version === '5' && reader.hasMore ? reader.uint8() : REASONS.success;
 
-const readProperties = (reader: FieldReader, version: Version, allowed: readonly PropertyName[]): Properties => (version === '5' ? reader.properties(allowed) : {});
+const readProperties = (
+  reader: FieldReader,
+  version: Version,
+  allowed: readonly PropertyName[],
+): Properties => (version === '5' ? reader.properties(allowed) : {});
 
 function twoBits(bits: number, field: string): 0 | 1 | 2 {
   const value = bits & 3;

@@ -11,7 +11,13 @@ const FIELD_BYTES_MAX = 0xffff;
 /** A larger payload is not copied for each receiver. */
 const COPIED_BYTES_MAX = 2048;
 const NOTHING = new Uint8Array(0);
-const OF_CONNACK: readonly PropertyName[] = ['sessionExpirySeconds', 'assignedClientId', 'receiveMaximum', 'topicAliasMaximum', 'maximumPacketSize'];
+const OF_CONNACK: readonly PropertyName[] = [
+  'sessionExpirySeconds',
+  'assignedClientId',
+  'receiveMaximum',
+  'topicAliasMaximum',
+  'maximumPacketSize',
+];
 
 export const PINGRESP: Uint8Array = Uint8Array.of(FIRST_BYTE.pingresp, 0);
 
@@ -33,7 +39,10 @@ export class Encoder {
   readonly #bytesMax: number;
   readonly #wantsProblems: boolean;
 
-  constructor(version: Version, { maximumPacketSize = 2 ** 28, wantsProblems = true }: Properties = {}) {
+  constructor(
+    version: Version,
+    { maximumPacketSize = 2 ** 28, wantsProblems = true }: Properties = {},
+  ) {
     this.version = version;
     this.#bytesMax = maximumPacketSize;
     this.#wantsProblems = wantsProblems;
@@ -56,15 +65,35 @@ export class Encoder {
     return this.version === '5' ? this.#explained(FIRST_BYTE.disconnect, [code], why) : NOTHING;
   }
 
-  acknowledge(kind: 'puback' | 'pubrec' | 'pubrel' | 'pubcomp', packetId: number, reason: Reason = 'success', why?: string): Uint8Array {
-    if (reason === 'success' || this.version === '3.1.1') return Uint8Array.of(FIRST_BYTE[kind], 2, packetId >> 8, packetId);
-    return this.#explained(FIRST_BYTE[kind], [...uint16(packetId), REASONS[reason]], this.#wantsProblems ? why : undefined);
+  acknowledge(
+    kind: 'puback' | 'pubrec' | 'pubrel' | 'pubcomp',
+    packetId: number,
+    reason: Reason = 'success',
+    why?: string,
+  ): Uint8Array {
+    if (reason === 'success' || this.version === '3.1.1')
+      return Uint8Array.of(FIRST_BYTE[kind], 2, packetId >> 8, packetId);
+    return this.#explained(
+      FIRST_BYTE[kind],
+      [...uint16(packetId), REASONS[reason]],
+      this.#wantsProblems ? why : undefined,
+    );
   }
 
   /** `codes`: those of MQTT 5, one for each filter. */
-  answerFilters(kind: 'suback' | 'unsuback', packetId: number, codes: readonly number[], why?: string): Uint8Array {
+  answerFilters(
+    kind: 'suback' | 'unsuback',
+    packetId: number,
+    codes: readonly number[],
+    why?: string,
+  ): Uint8Array {
     const old = kind === 'suback' ? codes.map((code) => Math.min(code, REASONS.unspecified)) : [];
-    return this.#explained(FIRST_BYTE[kind], uint16(packetId), this.#wantsProblems ? why : undefined, this.version === '5' ? codes : old);
+    return this.#explained(
+      FIRST_BYTE[kind],
+      uint16(packetId),
+      this.#wantsProblems ? why : undefined,
+      this.version === '5' ? codes : old,
+    );
   }
 
   /** Undefined: it is too large for this client. */
@@ -79,7 +108,8 @@ export class Encoder {
       const name = sized(message.name);
       if (name === undefined) return undefined;
       const { payload } = message;
-      const [copied, tail] = payload.length > COPIED_BYTES_MAX ? [NOTHING, payload] : [payload, NOTHING];
+      const [copied, tail] =
+        payload.length > COPIED_BYTES_MAX ? [NOTHING, payload] : [payload, NOTHING];
       const rest = [qos === 0 ? [] : uint16(0), ...this.#block(deliveryParts(delivery)), copied];
       const head = packet(FIRST_BYTE.publish | flags, [...name, ...rest], tail.length);
       template = known[variant] = { head, idAt: head.length - lengthOf(rest), tail, expirySeconds };
@@ -89,10 +119,21 @@ export class Encoder {
   }
 
   /** Without the reason string if that makes it too large. */
-  #explained(firstByte: number, before: Part, reasonString: string | undefined, after: Part = []): Uint8Array {
-    const bytes = packet(firstByte, [before, ...this.#block(propertyParts({ reasonString }, ['reasonString'])), after]);
+  #explained(
+    firstByte: number,
+    before: Part,
+    reasonString: string | undefined,
+    after: Part = [],
+  ): Uint8Array {
+    const bytes = packet(firstByte, [
+      before,
+      ...this.#block(propertyParts({ reasonString }, ['reasonString'])),
+      after,
+    ]);
     if (bytes.length <= this.#bytesMax) return bytes;
-    return reasonString === undefined ? NOTHING : this.#explained(firstByte, before, undefined, after);
+    return reasonString === undefined
+      ? NOTHING
+      : this.#explained(firstByte, before, undefined, after);
   }
 
   #block(properties: readonly Part[]): Part[] {
@@ -106,8 +147,12 @@ type Part = ArrayLike<number>;
 function deliveryParts({ message, expirySeconds, identifiers }: Delivery): Part[] {
   const { isUtf8, contentType, correlationData, userProperties = [] } = message;
   const responseTopic = isMqttName(message.responseTopic ?? '') ? message.responseTopic : undefined;
-  const parts = propertyParts({ isUtf8, expirySeconds, contentType, responseTopic, correlationData }, MESSAGE_PROPERTIES);
-  for (const subscriptionId of identifiers) parts.push(...propertyParts({ subscriptionId }, ['subscriptionId']));
+  const parts = propertyParts(
+    { isUtf8, expirySeconds, contentType, responseTopic, correlationData },
+    MESSAGE_PROPERTIES,
+  );
+  for (const subscriptionId of identifiers)
+    parts.push(...propertyParts({ subscriptionId }, ['subscriptionId']));
   for (const pair of userProperties) {
     const [name, value] = pair.map(sized);
     if (name !== undefined && value !== undefined) parts.push([USER_PROPERTY], ...name, ...value);
@@ -135,7 +180,8 @@ function integer(type: string, value: number): number[] {
 
 /** Undefined: it is too long. */
 function sized(value: string | Uint8Array): Part[] | undefined {
-  const bytes = typeof value === 'string' ? Buffer.from(value.replaceAll(DISALLOWED, '\ufffd')) : value;
+  const bytes =
+    typeof value === 'string' ? Buffer.from(value.replaceAll(DISALLOWED, '\ufffd')) : value;
   return bytes.length > FIELD_BYTES_MAX ? undefined : [uint16(bytes.length), bytes];
 }
 
@@ -150,6 +196,8 @@ function packet(firstByte: number, body: readonly Part[], tailBytes = 0): Uint8A
   return bytes;
 }
 
-const lengthOf = (parts: readonly Part[]): number => parts.reduce((sum, { length }) => sum + length, 0);
+const lengthOf = (parts: readonly Part[]): number =>
+  parts.reduce((sum, { length }) => sum + length, 0);
 const uint16 = (value: number): number[] => [(value >> 8) & 0xff, value & 0xff];
-const varint = (value: number): number[] => value < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...varint(value >> 7)];
+const varint = (value: number): number[] =>
+  value < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...varint(value >> 7)];

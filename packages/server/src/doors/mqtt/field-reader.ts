@@ -6,7 +6,8 @@ import type { Properties, PropertyName } from './wire.ts';
 /** User properties or filters in one packet. Each takes far more memory than its bytes. */
 export const ITEMS_MAX = 1000;
 
-export const malformed = (what: string): Refusal => new Refusal('malformedPacket', `malformed packet: ${what}`);
+export const malformed = (what: string): Refusal =>
+  new Refusal('malformedPacket', `malformed packet: ${what}`);
 
 /** Reads the fields of one packet. All methods throw a Refusal. */
 export class FieldReader {
@@ -56,7 +57,8 @@ export class FieldReader {
   text(): string {
     const start = this.#advance(this.uint16());
     const text = this.#bytes.toString('utf8', start, this.#at);
-    if (text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(start, this.#at))) throw malformed('a text is not UTF-8');
+    if (text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(start, this.#at)))
+      throw malformed('a text is not UTF-8');
     if (text.includes('\0')) throw malformed('a text has U+0000');
     return text;
   }
@@ -64,7 +66,8 @@ export class FieldReader {
   /** Text that other clients may get. */
   plainText(): string {
     const text = this.text();
-    if (text.search(DISALLOWED) >= 0) throw malformed('a text has a control character or a non-character');
+    if (text.search(DISALLOWED) >= 0)
+      throw malformed('a text has a control character or a non-character');
     return text;
   }
 
@@ -81,7 +84,8 @@ export class FieldReader {
     while (this.#at < end) {
       const id = this.uint8();
       if (id === USER_PROPERTY) {
-        if (pairs.push([this.plainText(), this.plainText()]) > ITEMS_MAX) throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} user properties`);
+        if (pairs.push([this.plainText(), this.plainText()]) > ITEMS_MAX)
+          throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} user properties`);
         found['userProperties'] = pairs;
         continue;
       }

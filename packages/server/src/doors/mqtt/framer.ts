@@ -45,13 +45,18 @@ export class Framer {
   next(bytesMax: number): Buffer | undefined {
     const size = this.#size();
     if (size === undefined) return undefined;
-    if (size > bytesMax) throw new Refusal('packetTooLarge', `a packet has ${size} bytes, and the limit is ${bytesMax}`);
+    if (size > bytesMax)
+      throw new Refusal(
+        'packetTooLarge',
+        `a packet has ${size} bytes, and the limit is ${bytesMax}`,
+      );
     if (size > this.bytes) return undefined;
     const packet = this.#buffer.subarray(this.#start, this.#start + size);
     this.#start += size;
     if (this.bytes === 0) this.clear();
     // A small rest must not keep the memory of a large packet.
-    else if (this.#start > Buffer.poolSize + 4 * this.bytes) this.#use(Buffer.from(this.#buffer.subarray(this.#start, this.#end)), this.bytes);
+    else if (this.#start > Buffer.poolSize + 4 * this.bytes)
+      this.#use(Buffer.from(this.#buffer.subarray(this.#start, this.#end)), this.bytes);
     return packet;
   }
 

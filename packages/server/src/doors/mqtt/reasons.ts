@@ -42,7 +42,8 @@ export class Refusal extends Error {
 
 /** One that every kind of answer may have. */
 export function reasonOf({ code }: ApiError): Reason {
-  if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED') return 'notAuthorized';
+  if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
+    return 'notAuthorized';
   const isLimit = code === 'POLICY_VIOLATION' || code === 'THROTTLING_QUOTA_EXCEEDED';
   return isLimit ? 'quotaExceeded' : 'implementationSpecific';
 }

@@ -29,7 +29,8 @@ export class RequestBudget {
   /** False: it is woken later. */
   admits(requester: Requester): boolean {
     const own = this.#open.get(requester);
-    if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX)) return false;
+    if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))
+      return false;
     if (this.#bytes < BYTES_MAX) return true;
     this.#waiting.add(requester);
     return false;

@@ -10,16 +10,24 @@ import type { NodeConfig } from '../../config/node-config.ts';
 const LOOPBACK: readonly string[] = ['localhost', '127.0.0.1', '[::1]'];
 const IP_ADDRESS = /^([\d.]+|\[.*\])$/;
 
-export function siteRefusal(config: NodeConfig, { hasTls, isLoginOptional }: ListenerSecurity): WebSocketOptions['refusal'] {
+export function siteRefusal(
+  config: NodeConfig,
+  { hasTls, isLoginOptional }: ListenerSecurity,
+): WebSocketOptions['refusal'] {
   const allowed = config['http.allowed.origins'];
-  const names = [...config['advertised.grpc'].map(({ address }) => `http://${address}`), ...allowed].map((url) => urlOf(url)?.hostname);
+  const names = [
+    ...config['advertised.grpc'].map(({ address }) => `http://${address}`),
+    ...allowed,
+  ].map((url) => urlOf(url)?.hostname);
   const isProtected = !isLoginOptional || (hasTls && config['security.transition'] === 'none');
   const isOwn = (page: URL, host: string): boolean =>
-    page.host === urlOf(`${page.protocol}//${host}`)?.host && (isProtected || IP_ADDRESS.test(page.hostname) || names.includes(page.hostname));
+    page.host === urlOf(`${page.protocol}//${host}`)?.host &&
+    (isProtected || IP_ADDRESS.test(page.hostname) || names.includes(page.hostname));
   return ({ origin, host = '' }) => {
     if (origin === undefined || allowed.includes(origin)) return undefined;
     const page = urlOf(origin);
-    if (page !== undefined && (LOOPBACK.includes(page.hostname) || isOwn(page, host))) return undefined;
+    if (page !== undefined && (LOOPBACK.includes(page.hostname) || isOwn(page, host)))
+      return undefined;
     return `the Origin ${JSON.stringify(origin.slice(0, 200))} may not use MQTT: if it is yours, add it to the setting http.allowed.origins`;
   };
 }

@@ -12,14 +12,22 @@ export class TopicAliases {
 
   /** Notes the name of the message, or gives it one. Throws a Refusal. */
   resolve(alias: number, message: Message): Message {
-    if (alias === 0 || alias > ALIASES_MAX) throw new Refusal('aliasInvalid', `a topic alias must be 1 to ${ALIASES_MAX}, not ${alias}`);
+    if (alias === 0 || alias > ALIASES_MAX)
+      throw new Refusal('aliasInvalid', `a topic alias must be 1 to ${ALIASES_MAX}, not ${alias}`);
     const name = this.#names.get(alias);
     if (message.name === '') {
       if (name !== undefined) return { ...message, name };
-      throw new Refusal('protocolError', `topic alias ${alias} is not set on this connection: send it with a name first`);
+      throw new Refusal(
+        'protocolError',
+        `topic alias ${alias} is not set on this connection: send it with a name first`,
+      );
     }
     this.#characters += message.name.length - (name?.length ?? 0);
-    if (this.#characters > CHARACTERS_MAX) throw new Refusal('quotaExceeded', `the names of all topic aliases may have ${CHARACTERS_MAX} characters`);
+    if (this.#characters > CHARACTERS_MAX)
+      throw new Refusal(
+        'quotaExceeded',
+        `the names of all topic aliases may have ${CHARACTERS_MAX} characters`,
+      );
     this.#names.set(alias, message.name);
     return message;
   }

@@ -12,8 +12,20 @@ export type Version = ConnectRequest['version'];
 
 /** Type and flags. Only those of PUBLISH vary. */
 export const FIRST_BYTE = {
-  connect: 0x10, connack: 0x20, publish: 0x30, puback: 0x40, pubrec: 0x50, pubrel: 0x62, pubcomp: 0x70,
-  subscribe: 0x82, suback: 0x90, unsubscribe: 0xa2, unsuback: 0xb0, pingreq: 0xc0, pingresp: 0xd0, disconnect: 0xe0,
+  connect: 0x10,
+  connack: 0x20,
+  publish: 0x30,
+  puback: 0x40,
+  pubrec: 0x50,
+  pubrel: 0x62,
+  pubcomp: 0x70,
+  subscribe: 0x82,
+  suback: 0x90,
+  unsubscribe: 0xa2,
+  unsuback: 0xb0,
+  pingreq: 0xc0,
+  pingresp: 0xd0,
+  disconnect: 0xe0,
 } as const;
 
 export const isPublish = (firstByte: number): boolean => (firstByte & 0xf0) === FIRST_BYTE.publish;
@@ -58,7 +70,13 @@ export type Properties = {
 } & { readonly userProperties?: readonly (readonly [string, string])[] | undefined };
 
 /** Those that travel with a message. */
-export const MESSAGE_PROPERTIES: readonly PropertyName[] = ['isUtf8', 'expirySeconds', 'contentType', 'responseTopic', 'correlationData'];
+export const MESSAGE_PROPERTIES: readonly PropertyName[] = [
+  'isUtf8',
+  'expirySeconds',
+  'contentType',
+  'responseTopic',
+  'correlationData',
+];
 
 /** A client may disconnect when it gets one of these, so one message could lock a subscriber out (section 5.4.9). */
 export const DISALLOWED: RegExp = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;
