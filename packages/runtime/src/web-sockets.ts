@@ -15,19 +15,25 @@ export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
 export type Upgrade = (socket: NetSocket, addresses: Addresses) => void;
 
 /** Matches the whole head of a GET request: one that offers this subprotocol, or any if it is undefined. */
-export const asksFor = (subprotocol: string | undefined): ProtocolMatcher => (bytes) => {
-  if (!'GET '.startsWith(String.fromCharCode(...bytes.subarray(0, 4)))) return false;
-  const text = Buffer.from(bytes.subarray(0, HEAD_BYTES_MAX)).toString('latin1');
-  const end = text.search(/\n\r?\n/);
-  if (end < 0) return bytes.length < HEAD_BYTES_MAX ? undefined : false;
-  const lines = [...text.slice(0, end).matchAll(/^sec-websocket-protocol:(.*)/gim)];
-  return subprotocol === undefined || lines.some(([, list]) => offers(list, subprotocol));
-};
+export const asksFor =
+  (subprotocol: string | undefined): ProtocolMatcher =>
+  (bytes) => {
+    if (!'GET '.startsWith(String.fromCharCode(...bytes.subarray(0, 4)))) return false;
+    const text = Buffer.from(bytes.subarray(0, HEAD_BYTES_MAX)).toString('latin1');
+    const end = text.search(/\n\r?\n/);
+    if (end < 0) return bytes.length < HEAD_BYTES_MAX ? undefined : false;
+    const lines = [...text.slice(0, end).matchAll(/^sec-websocket-protocol:(.*)/gim)];
+    return subprotocol === undefined || lines.some(([, list]) => offers(list, subprotocol));
+  };
 
-const offers = (list: string | undefined, subprotocol: string): boolean => list?.split(',').some((one) => one.trim() === subprotocol) === true;
+const offers = (list: string | undefined, subprotocol: string): boolean =>
+  list?.split(',').some((one) => one.trim() === subprotocol) === true;
 
 /** Loads the library, so call it for the first such connection. */
-export async function webSocketServer({ subprotocol, messageBytesMax, refusal }: WebSocketOptions, accept: SocketHandler): Promise<Upgrade> {
+export async function webSocketServer(
+  { subprotocol, messageBytesMax, refusal }: WebSocketOptions,
+  accept: SocketHandler,
+): Promise<Upgrade> {
   const { WebSocketServer } = await import('ws');
   const usage = `this port serves ${subprotocol}, directly or over a WebSocket with the subprotocol "${subprotocol}"\n`;
   const asText = { 'Content-Type': 'text/plain' };
@@ -45,7 +51,9 @@ export async function webSocketServer({ subprotocol, messageBytesMax, refusal }:
   });
   const known = new WeakMap<NetSocket, Addresses>();
   const incomplete = new HeldBytes();
-  const http = createServer((_, response) => response.writeHead(426, { ...asText, upgrade: 'websocket', connection: 'close' }).end(usage));
+  const http = createServer((_, response) =>
+    response.writeHead(426, { ...asText, upgrade: 'websocket', connection: 'close' }).end(usage),
+  );
   http.on('upgrade', (request: IncomingMessage, _, head: Buffer) => {
     const { socket } = request;
     upgrades.handleUpgrade(request, socket, head, (webSocket) => {
@@ -66,7 +74,12 @@ export async function webSocketServer({ subprotocol, messageBytesMax, refusal }:
   };
 }
 
-function serve(webSocket: WebSocket, socket: NetSocket, addresses: Addresses, accept: SocketHandler): void {
+function serve(
+  webSocket: WebSocket,
+  socket: NetSocket,
+  addresses: Addresses,
+  accept: SocketHandler,
+): void {
   const events = accept({
     send: (parts, onSent) => {
       socket.cork();
