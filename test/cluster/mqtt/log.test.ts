@@ -7,7 +7,19 @@ import { PERSISTENT, connectInbox } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
 import { until } from '../../lib/wait.ts';
 
-const TOPICS = ['up', 'down', 'gap', 'kept', 'full', 'grown', 'small', 'once', 'slow', 'work', 'crash'];
+const TOPICS = [
+  'up',
+  'down',
+  'gap',
+  'kept',
+  'full',
+  'grown',
+  'small',
+  'once',
+  'slow',
+  'work',
+  'crash',
+];
 let cluster: TestCluster, relevo: Relevo;
 
 beforeAll(async () => {
@@ -30,7 +42,12 @@ async function deviceAt(broker: number, options = {}) {
 /** It subscribes, and acknowledges nothing until `goOn`. */
 async function stuckAt(broker: number, clientId: string, topic: string) {
   const packets = [];
-  const hello = { clientId, protocolVersion: 5, clean: false, properties: { receiveMaximum: 2, sessionExpiryInterval: 600 } };
+  const hello = {
+    clientId,
+    protocolVersion: 5,
+    clean: false,
+    properties: { receiveMaximum: 2, sessionExpiryInterval: 600 },
+  };
   let isStuck = true;
   const acknowledge = ({ messageId }) => connection.send({ cmd: 'puback', messageId });
   const connection = new MqttConnection(mqttPorts(cluster)[broker - 1], hello, (packet) => {
@@ -40,12 +57,26 @@ async function stuckAt(broker: number, clientId: string, topic: string) {
   onTestFinished(() => void connection.socket.destroy());
   connection.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
   await until('SUBACK', () => packets.length === 2);
-  return { socket: connection.socket, payloads: () => packets.slice(2).map(({ payload }) => String(payload)) };
+  return {
+    socket: connection.socket,
+    goOn() {
+      isStuck = false;
+      packets.slice(2).forEach(acknowledge);
+    },
+    payloads: () => packets.slice(2).map(({ payload }) => String(payload)),
+  };
 }
 
 async function sumOf(metric: string) {
-  const pages = await Promise.all(cluster.brokers.map(async ({ httpAddress }) => (await fetch(`http://${httpAddress}/metrics`)).text()));
-  const lines = pages.join('\n').split('\n').filter((line) => line.startsWith(metric));
+  const pages = await Promise.all(
+    cluster.brokers.map(async ({ httpAddress }) =>
+      (await fetch(`http://${httpAddress}/metrics`)).text(),
+    ),
+  );
+  const lines = pages
+    .join('\n')
+    .split('\n')
+    .filter((line) => line.startsWith(metric));
   return lines.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
 }
 
@@ -54,15 +85,26 @@ const numbers = (length: number) => Array.from({ length }, (_, at) => String(at)
 test.for([1, 2])('a message with QoS %i is a record when it is acknowledged', async (qos) => {
   const { client } = await deviceAt(qos, { ...PERSISTENT, clientId: `sensor-${qos}` });
   const payload = Buffer.from([0, 10, 255]);
-  const properties = { contentType: 'x/y', userProperties: { unit: '°C', 'mqtt-client-id': 'other' } };
+  const properties = {
+    contentType: 'x/y',
+    userProperties: { unit: '°C', 'mqtt-client-id': 'other' },
+  };
   await client.publishAsync('up/é', payload, { qos, properties });
   const [{ offset }] = await relevo.admin.listOffsets({ topic: 'up' });
   const records = [];
-  for await (const record of relevo.consumer({ partitions: [{ topic: 'up', partition: 0, until: offset }], from: 'earliest' })) records.push(record);
+  for await (const record of relevo.consumer({
+    partitions: [{ topic: 'up', partition: 0, until: offset }],
+    from: 'earliest',
+  }))
+    records.push(record);
   const { key, value, headers } = records.at(-1);
   expect([String(key), Buffer.from(value)]).toEqual(['up/é', payload]);
   expect(headers.map((header) => header.join('='))).toEqual([
-    `mqtt-qos=${qos}`, `mqtt-client-id=sensor-${qos}`, 'mqtt-content-type=x/y', 'unit=°C', 'mqtt-user-mqtt-client-id=other',
+    `mqtt-qos=${qos}`,
+    `mqtt-client-id=sensor-${qos}`,
+    'mqtt-content-type=x/y',
+    'unit=°C',
+    'mqtt-user-mqtt-client-id=other',
   ]);
 });
 
@@ -78,8 +120,17 @@ test('committed records of the SDK reach subscribers, only under names of their 
   });
   await expect(aborted).rejects.toThrow('undo');
   const keys = ['down/a', '17', 'up/a', 'a+b', Buffer.from([255]), undefined];
-  await producer.transaction((tx) => keys.forEach((key, at) => void tx.send({ topic, key, value: String(at) })));
-  expect(await device.takeThrough('down=5')).toEqual(['down/a=0', 'down/17=1', 'down/up/a=2', 'down=3', 'down=4', 'down=5']);
+  await producer.transaction((tx) =>
+    keys.forEach((key, at) => void tx.send({ topic, key, value: String(at) })),
+  );
+  expect(await device.takeThrough('down=5')).toEqual([
+    'down/a=0',
+    'down/17=1',
+    'down/up/a=2',
+    'down=3',
+    'down=4',
+    'down=5',
+  ]);
 });
 
 test('retention that passes a session is reported, and the device goes on after the gap', async () => {
@@ -87,15 +138,23 @@ test('retention that passes a session is reported, and the device goes on after 
   const away = await deviceAt(1, options);
   await away.subscribe('gap/#');
   await away.client.endAsync();
-  await until('it to leave', async () => (await relevo.admin.mqtt.describe('away')).state === 'offline');
+  await until(
+    'it to leave',
+    async () => (await relevo.admin.mqtt.describe('away')).state === 'offline',
+  );
   const sensor = await deviceAt(2);
   for (const payload of 'abcde') await sensor.publish('gap/x', payload);
   await relevo.admin.deleteRecords({ topic: 'gap', before: 3 });
-  expect(await relevo.admin.mqtt.describe('away')).toMatchObject({ missedRecords: 3, positions: [{ topic: 'gap', lag: 2 }, {}] });
+  expect(await relevo.admin.mqtt.describe('away')).toMatchObject({
+    missedRecords: 3,
+    positions: [{ topic: 'gap', lag: 2 }, {}],
+  });
   expect(await (await deviceAt(3, options)).takeThrough('gap/x=e')).toEqual(['gap/x=d', 'gap/x=e']);
   expect(await relevo.admin.mqtt.describe('away')).toMatchObject({ missedRecords: 3 });
   expect(await sumOf('relevo_mqtt_missed_records_total')).toBe(3);
-  await until('the warning', () => cluster.broker(3).logText().includes('deleted before an MQTT session'));
+  await until('the warning', () =>
+    cluster.broker(3).logText().includes('deleted before an MQTT session'),
+  );
 });
 
 test('retained messages outlive their records, come before newer ones, and end with their topic', async () => {
@@ -109,7 +168,10 @@ test('retained messages outlive their records, come before newer ones, and end w
   const device = await deviceAt(3, { properties: { receiveMaximum: 5 } });
   await device.subscribe('kept/+');
   await sensor.publish('kept/1199', 'new');
-  expect(await device.takeThrough('kept/1199=new')).toEqual([...names.map((name) => `${name}=old`), 'kept/1199=new']);
+  expect(await device.takeThrough('kept/1199=new')).toEqual([
+    ...names.map((name) => `${name}=old`),
+    'kept/1199=new',
+  ]);
 
   await relevo.admin.deleteTopic('kept');
   await relevo.admin.createTopic({ topic: 'kept' });
@@ -137,17 +199,31 @@ test('connected and offline sessions get the records of new partitions', async (
   await sleeper.client.endAsync();
   await relevo.admin.createPartitions('grown', 3);
   await relevo.producer().send({ topic: 'grown', partition: 2, value: 'new' });
-  for (const device of [awake, await deviceAt(3, options)]) expect(await device.takeThrough('grown=new')).toHaveLength(1);
+  for (const device of [awake, await deviceAt(3, options)])
+    expect(await device.takeThrough('grown=new')).toHaveLength(1);
 });
 
-test.for([1, 2])('a message with QoS %i that its topic refuses does not affect its neighbours', async (qos) => {
-  await relevo.admin.createTopic({ topic: 'small', config: { 'max.message.bytes': '2000' }, ifNotExists: true });
-  const device = await deviceAt(1, { ...PERSISTENT, clientId: `large-${qos}` });
-  await device.subscribe('small/#');
-  const sent = ['a', 'x'.repeat(3000), 'b'].map((payload) => device.client.publishAsync('small', payload, { qos }));
-  expect((await Promise.allSettled(sent)).map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
-  expect(await device.takeThrough('small=b')).toEqual(['small=a', 'small=b']);
-});
+test.for([1, 2])(
+  'a message with QoS %i that its topic refuses does not affect its neighbours',
+  async (qos) => {
+    await relevo.admin.createTopic({
+      topic: 'small',
+      config: { 'max.message.bytes': '2000' },
+      ifNotExists: true,
+    });
+    const device = await deviceAt(1, { ...PERSISTENT, clientId: `large-${qos}` });
+    await device.subscribe('small/#');
+    const sent = ['a', 'x'.repeat(3000), 'b'].map((payload) =>
+      device.client.publishAsync('small', payload, { qos }),
+    );
+    expect((await Promise.allSettled(sent)).map(({ status }) => status)).toEqual([
+      'fulfilled',
+      'rejected',
+      'fulfilled',
+    ]);
+    expect(await device.takeThrough('small=b')).toEqual(['small=a', 'small=b']);
+  },
+);
 
 test('a broker reads a record once for all its subscribers', async () => {
   const devices = await Promise.all(numbers(20).map(() => deviceAt(2)));
@@ -156,7 +232,13 @@ test('a broker reads a record once for all its subscribers', async () => {
   await devices[0].publish('once', payload);
   for (const device of devices) await device.takeThrough(`once=${payload}`);
   // The second read is that for retained messages.
-  await expect.poll(async () => Math.round((await sumOf('relevo_topic_fetch_bytes_total{topic="once"')) / payload.length), { timeout: 30_000 }).toBe(2);
+  await expect
+    .poll(
+      async () =>
+        Math.round((await sumOf('relevo_topic_fetch_bytes_total{topic="once"')) / payload.length),
+      { timeout: 30_000 },
+    )
+    .toBe(2);
 });
 
 test('a device that acknowledges nothing delays nobody, and later gets everything in order', async () => {
@@ -184,7 +266,10 @@ test('what a member of a share has not acknowledged goes to another', async () =
 
 test('when a broker dies, the will of its device is sent, and the session goes on elsewhere', async () => {
   const options = { ...PERSISTENT, clientId: 'pump' };
-  const pump = await deviceAt(3, { ...options, will: { topic: 'crash/pump', payload: 'gone', qos: 1 } });
+  const pump = await deviceAt(3, {
+    ...options,
+    will: { topic: 'crash/pump', payload: 'gone', qos: 1 },
+  });
   await pump.subscribe('crash/orders');
   const watcher = await deviceAt(1);
   await watcher.subscribe('crash/pump');
