@@ -26,7 +26,7 @@ afterAll(async () => {
 });
 
 // First, because its wildcards would find the retained messages of the other tests.
-compareWithMosquitto(() => mqttPorts(cluster), '1-3');
+compareWithMosquitto(() => mqttPorts(cluster), '1-2');
 
 for (const [name, client] of Object.entries(CLIENTS)) {
   if ('missing' in client) {

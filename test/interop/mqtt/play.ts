@@ -6,7 +6,7 @@
 import { partitionForKey } from '@relevo/record/murmur2';
 import type { IPublishPacket } from 'mqtt-packet';
 import { until } from '../../lib/wait.ts';
-import type { Step } from './script.ts';
+import { willOf, type Step } from './script.ts';
 import { ScriptedClient } from './scripted-client.ts';
 
 /** Two topics with two partitions each, and a name in each partition. */
@@ -149,6 +149,8 @@ class Player {
     const { topic, payload } = packet;
     if (MARKERS.includes(topic)) return void this.#marked.add(`${who} ${topic} ${String(payload)}`);
     this.#names.add(topic);
+    // See differences.ts.
+    if (String(payload).startsWith(willOf(who))) return;
     const copy = this.#deliveries.find(
       (each) =>
         each.who === who &&

@@ -43,6 +43,9 @@ interface Actor {
   online?: { hasWill: boolean; isNarrow: boolean } | undefined;
 }
 
+/** How the payloads of its wills start. */
+export const willOf = (who: string): string => `will-${who}-`;
+
 export const scriptOf = (seed: number): Step[] => new Author(seed).write();
 
 /** It leaves out the cases of differences.ts. */
@@ -99,7 +102,9 @@ class Author {
     const hello = {
       ...{ protocolVersion: version, clean },
       ...(version === 5 && { properties }),
-      ...(hasWill && { will: this.#message(actor) }),
+      ...(hasWill && {
+        will: { ...this.#message(actor), payload: `${willOf(who)}${this.#steps.length}` },
+      }),
     };
     actor.online = { hasWill, isNarrow };
     this.#steps.push({ who, does: 'connect', broker: this.#pick([0, 1, 2]), hello });
@@ -117,8 +122,8 @@ class Author {
     const topic = this.#pick(filters.length > 0 && this.#draw() < 0.25 ? filters : FILTERS);
     filters.push(topic);
     const options = {
-      nl: this.#draw() < 0.3,
-      rap: this.#draw() < 0.4,
+      nl: this.#draw(`nl ${who} ${topic}`) < 0.3,
+      rap: this.#draw(`rap ${who} ${topic}`) < 0.4,
       rh: this.#pick([0, 0, 1, 2]),
     };
     const subscription = {
@@ -177,8 +182,9 @@ class Author {
     return items[Math.floor(this.#draw() * items.length)];
   }
 
-  #draw(): number {
-    const hash = createHash('sha256').update(`${this.#seed} ${this.#draws++}`);
+  /** The same key gives the same number. */
+  #draw(key = String(this.#draws++)): number {
+    const hash = createHash('sha256').update(`${this.#seed} ${key}`);
     return hash.digest().readUInt32BE() / 2 ** 32;
   }
 }
