@@ -6,7 +6,6 @@ const lane = { topic: 'mqtt', partition: 0 };
 const entry = (byte: number) => ({
   ...lane,
   clientId,
-  timestampMs: 0,
   recordBytes: 10,
   bytes: Uint8Array.of(byte),
 });
@@ -78,7 +77,7 @@ test('late copies of calls change nothing', () => {
   sessions.failOver();
   expect(sessions.save(1, 1)).toBe(true);
   expect(sessions.connect(2)).toMatchObject({ isResumed: true, hasOutbox: true });
-  expect(sessions.connect(1, { cleanStart: true })).toHaveProperty('previous');
+  expect(sessions.connect(1, { cleanStart: true })).toBeNull();
   expect(sessions.save(1, 2)).toBe(false);
   sessions.leave(1);
   expect([sessions.state(), sessions.batch(1).bytes]).toEqual(['connected', [1]]);

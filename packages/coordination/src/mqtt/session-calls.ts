@@ -75,7 +75,6 @@ export interface Lane {
 /** A message on its way into the log. */
 export interface OutboxEntry extends Lane {
   readonly clientId: string;
-  readonly timestampMs: number;
   /** Its size in a batch. */
   readonly recordBytes: number;
   readonly bytes: Uint8Array;
@@ -100,10 +99,9 @@ export interface OfConnection {
 }
 
 export interface SessionCalls {
-  /**
-   * Takes the session, if `replaces` is its latest connection. Otherwise it returns `previous`, so a late copy of
-   * the call changes nothing.
-   */
+  /** Returns the latest connection, or refuses the user. */
+  admit: [Pick<MqttClient, 'clientId' | 'user'>, StoredClient | null];
+  /** Takes the session if `replaces` is still its latest connection, so a late copy of the call changes nothing. */
   connect: [
     {
       readonly client: Omit<StoredClient, 'state' | 'connectedMs' | 'isResumed'>;
@@ -111,10 +109,7 @@ export interface SessionCalls {
       readonly cleanStart: boolean;
       readonly will: Will | undefined;
     },
-    (
-      | { readonly previous: StoredClient }
-      | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean })
-    ),
+    null | (SessionState & { readonly isResumed: boolean; readonly hasOutbox: boolean }),
   ];
   /** Atomic. A `number` is applied once. False: the connection has lost the session. */
   save: [

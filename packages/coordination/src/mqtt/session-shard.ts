@@ -99,6 +99,13 @@ export class SessionShard implements Shard<
 
   handle({ kind, request }: RequestOf<SessionCalls>, to: CallId, now: Now): SessionDecision {
     switch (kind) {
+      case 'admit': {
+        const previous = this.#clients.rows.get(request.clientId);
+        const refusal = this.#refusal(request.user, previous);
+        return this.#decision(
+          refusal ? [{ to, outcome: { refusal } }] : reply(to, previous ?? null),
+        );
+      }
       case 'connect':
         return this.#connect(request, to, now);
       case 'save':
@@ -179,10 +186,8 @@ export class SessionShard implements Shard<
     const repeated = this.#heldBy(request.client);
     if (repeated !== undefined) return accept(repeated);
     const previous = this.#clients.rows.get(clientId);
-    const refusal = this.#refusal(request.client.user, previous);
-    if (refusal !== undefined) return this.#decision([{ to, outcome: { refusal } }]);
-    if (previous !== undefined && !isSame(previous.connection, request.replaces))
-      return this.#decision(reply(to, { previous }));
+    if (previous !== undefined && !isSameConnection(previous.connection, request.replaces))
+      return this.#decision(reply(to, null));
     const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
     const isResumed = !request.cleanStart && left?.state === 'offline' && !isExpired(left, now);
     const client: StoredClient = {
@@ -198,7 +203,7 @@ export class SessionShard implements Shard<
         ...this.#wills.write(clientId, request.will),
         ...(isResumed ? [] : this.#discard(clientId)),
       ],
-      outbox: left && (!isResumed || this.#isWillDue(left, now)) ? this.#will(left, now) : [],
+      outbox: left && (!isResumed || this.#isWillDue(left, now)) ? this.#will(left) : [],
     });
   }
 
@@ -217,7 +222,11 @@ export class SessionShard implements Shard<
     const { clientId, connection, number, progress, subscriptions, outbox } = request;
     if (this.#heldBy(request) === undefined) return this.#decision(reply(to, false));
     const last = this.#progress.rows.get(clientId);
-    if (last !== undefined && isSame(last.connection, connection) && last.number >= number)
+    if (
+      last !== undefined &&
+      isSameConnection(last.connection, connection) &&
+      last.number >= number
+    )
       return this.#decision(reply(to, true));
     const records = this.#progress.write(clientId, { progress, connection, number });
     if (subscriptions) records.push(...this.#subscriptions.write(clientId, { subscriptions }));
@@ -244,7 +253,7 @@ export class SessionShard implements Shard<
         ...(hasEnded ? this.#discard(clientId) : []),
         ...(isDue || !sendsWill ? this.#wills.write(clientId, undefined) : []),
       ],
-      outbox: isDue && sendsWill ? this.#will(client, now) : [],
+      outbox: isDue && sendsWill ? this.#will(client) : [],
     };
   }
 
@@ -281,12 +290,10 @@ export class SessionShard implements Shard<
     return after(client, this.#wills.rows.get(client.clientId)?.delaySeconds ?? Infinity) <= wallMs;
   }
 
-  #will(client: StoredClient, { wallMs: timestampMs }: Now): OutboxEntry[] {
+  #will(client: StoredClient): OutboxEntry[] {
     const will = this.#wills.rows.get(client.clientId);
     const partition = will && this.#placeWill(will, client);
-    return will === undefined || partition === undefined
-      ? []
-      : [{ ...will, partition, timestampMs }];
+    return will === undefined || partition === undefined ? [] : [{ ...will, partition }];
   }
 
   #discard(id: string): CoordinatorRecord[] {
@@ -295,7 +302,7 @@ export class SessionShard implements Shard<
 
   #heldBy({ clientId, connection }: OfConnection): StoredClient | undefined {
     const client = this.#clients.rows.get(clientId);
-    return client?.state === 'connected' && isSame(client.connection, connection)
+    return client?.state === 'connected' && isSameConnection(client.connection, connection)
       ? client
       : undefined;
   }
@@ -356,5 +363,5 @@ const after = ({ lastLeft }: StoredClient, seconds: number): number =>
 const isExpired = (client: StoredClient, { wallMs }: Now): boolean =>
   after(client, client.expirySeconds) <= wallMs;
 
-const isSame = (one: ConnectionId, other: ConnectionId | undefined): boolean =>
+export const isSameConnection = (one: ConnectionId, other: ConnectionId | undefined): boolean =>
   one.host === other?.host && one.serial === other.serial;

@@ -1,12 +1,14 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import type { RetryPolicy } from '@relevo/base/retry';
 
 /** Repeats `call` after retriable errors while `goesOn`. A leader that was replaced does not try again. */
 export async function retrying<Result>(
   { timers, random }: Pick<Ports, 'timers' | 'random'>,
   goesOn: (error: ApiError) => boolean,
   call: () => Promise<Result>,
+  policy: RetryPolicy = FAILOVER_RETRY,
 ): Promise<Result> {
   for (let attempt = 0; ; attempt++) {
     try {
@@ -14,9 +16,7 @@ export async function retrying<Result>(
     } catch (error) {
       const mayWork = error instanceof ApiError && error.retriable && !isFenced(error);
       if (!mayWork || !goesOn(error)) throw error;
-      await new Promise<void>((resume) =>
-        timers.after(backoffMs(FAILOVER_RETRY, attempt, random), resume),
-      );
+      await new Promise<void>((resume) => timers.after(backoffMs(policy, attempt, random), resume));
       if (!goesOn(error)) throw error;
     }
   }

@@ -212,7 +212,7 @@ export class Connection implements SocketEvents, OutboundEvents {
     const caller = await this.#admit(connect);
     if (caller === undefined) return;
     const { request, told } = termsOf(connect, caller.clientId, config);
-    const session = await mqtt.connect(caller, request);
+    const session = await mqtt.connect(caller, request, () => this.#flow === 'ended');
     if (this.#state === 'closed') {
       session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
       return;

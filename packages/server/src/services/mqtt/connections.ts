@@ -44,8 +44,8 @@ export interface ConnectionsDeps extends SessionDeps {
 
 export interface OpenRequest extends ConnectRequest {
   readonly clientId: string;
-  /** Whether it may end this earlier connection. Default: yes. */
-  readonly mayTakeOver?: (previous: StoredClient) => boolean;
+  /** Asked about the latest connection of the client id. */
+  readonly mayReplace: (previous: StoredClient) => boolean;
 }
 
 interface Slot {
@@ -87,7 +87,11 @@ export class Connections {
    * Rejects with an ApiError: INVALID_REQUEST for the client id, a refusal as in `DeviceSession` for the will or
    * the session of another user, or a retriable one.
    */
-  async connect(caller: Caller, request: ConnectRequest): Promise<DeviceSession> {
+  async connect(
+    caller: Caller,
+    request: ConnectRequest,
+    isAbandoned: () => boolean,
+  ): Promise<DeviceSession> {
     const { clientId } = caller;
     if (isShared(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX) {
       const message = `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`;
@@ -96,6 +100,9 @@ export class Connections {
     return this.open(caller, {
       ...request,
       clientId,
+      // A device that has given up on this connection may have made a newer one.
+      mayReplace: ({ state }) =>
+        !isAbandoned() || (state !== 'connected' && !(state === 'offline' && request.cleanStart)),
       receiveMaximum: Math.min(request.receiveMaximum, IN_FLIGHT_MAX),
     });
   }
@@ -147,35 +154,31 @@ export class Connections {
     const user = caller === CLUSTER ? '' : userOf(caller.principal);
     const client = { ...id, user, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
-    const isNew = will && !(await callCoordinator(this.#deps, 'read', { clientId }, clientId));
-    let replaces: ConnectionId | undefined;
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const previous = await callCoordinator(this.#deps, 'admit', { clientId, user }, clientId);
+      if (previous !== null && !request.mayReplace(previous)) break;
+      if (previous?.state === 'connected') await this.#askToLeave(previous);
       const confirmedMs = clock.monotonicMs();
-      const answer = await callCoordinator(
-        this.#deps,
-        'connect',
-        { client, replaces, cleanStart, will },
-        clientId,
-      );
-      if (!('previous' in answer)) {
-        // The will of the last connection must not follow the messages of this one.
-        if (answer.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
-        // A partition that this broker does not know counts as deleted.
-        if (Object.keys(answer.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
-          await patiently(this.#deps, () => standing.untilCurrent());
-        return { ...answer, confirmedMs };
-      }
+      const wanted = { client, replaces: previous?.connection, cleanStart, will };
+      const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
       // A copy of the call whose answer was lost may have held the session meanwhile. Then its will is already sent.
-      if (will && (isNew || attempt > 0) && !isMutated('mqtt-session-taken-twice')) break;
-      const { previous } = answer;
-      replaces = previous.connection;
-      if (previous.state !== 'connected') continue;
-      if (request.mayTakeOver?.(previous) === false) break;
-      // It stores its progress first, so that nothing is sent twice. If it cannot, the coordinator fences it.
-      if (image().brokers.get(brokerId(previous.broker))?.fenced === false)
-        await this.#atMost(CONFIRMED_MS, this.#evict(brokerId(previous.broker), replaces));
+      if (state === null && will && !isMutated('mqtt-session-taken-twice')) break;
+      if (state === null) continue;
+      // The will of the last connection must not follow the messages of this one.
+      if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+      // A partition that this broker does not know counts as deleted.
+      if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
+        await patiently(this.#deps, () => standing.untilCurrent());
+      return { ...state, confirmedMs };
     }
     throw new ApiError('COORDINATOR_NOT_AVAILABLE', 'other connections are using this client id');
+  }
+
+  /** The connection stores its progress, so that nothing is sent twice. If it cannot, the coordinator fences it. */
+  async #askToLeave({ broker, connection }: StoredClient): Promise<void> {
+    const known = this.#deps.image().brokers.get(brokerId(broker));
+    if (known?.fenced === false)
+      await this.#atMost(CONFIRMED_MS, this.#evict(known.id, connection));
   }
 
   async #willOf(

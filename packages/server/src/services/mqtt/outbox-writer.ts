@@ -93,11 +93,7 @@ export class OutboxWriter {
     const { relay, clock } = this.#deps;
     // The topic may have been created again, with fewer partitions.
     const partition = lane.partition % topic.partitions.length;
-    const records = entries.map(({ bytes, timestampMs }) => ({
-      ...unpackRecord(bytes),
-      timestampMs,
-      partition,
-    }));
+    const records = entries.map(({ bytes }) => ({ ...unpackRecord(bytes), partition }));
     const [portion] = portionsOf(topic.name, records, {
       ...relay.producer.layoutOf(topic),
       batchBytes: Infinity,

@@ -158,7 +158,6 @@ export function outboxEntry(
     clientId,
     topic: topic.name,
     partition: partitionForKey(utf8Encode(message.name), partitions),
-    timestampMs: wallMs,
     recordBytes: jobRecord(record, 0, wallMs, limit).bytes,
     bytes: packRecord(message.name, record),
   };

@@ -1,5 +1,6 @@
 /** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
 import { ApiError } from '@relevo/base/errors';
+import type { RetryPolicy } from '@relevo/base/retry';
 import type {
   Lane,
   OfConnection,
@@ -15,6 +16,8 @@ import type { PatienceDeps } from '../patience.ts';
 
 /** Longer than any failover. */
 const PATIENCE_MS = 10_000;
+/** Slower than usual, because thousands of sessions may try at once. */
+const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
 
 export interface SessionStoreDeps extends PatienceDeps {
   readonly coordinators: Coordinators<SessionCalls, Lane>;
@@ -42,6 +45,7 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
     deps,
     () => clock.monotonicMs() < endMs,
     () => coordinators.call(clientId, kind, request),
+    RETRY,
   );
 }
 

@@ -8,6 +8,7 @@ import { parseSubscription } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
+import { isSameConnection } from '@relevo/coordination/mqtt/session-shard';
 import { CLUSTER } from '../access.ts';
 import type { Connections } from './connections.ts';
 import type { Receiver } from './deliveries.ts';
@@ -130,6 +131,7 @@ class Share implements Receiver {
 
   async #open(name: string): Promise<void> {
     const { coordinators, connections, expirySeconds, nodeId } = this.#deps;
+    const before = await coordinators.call(name, 'read', { clientId: name });
     // It has ended with its last subscription, and the next member gets nothing from before.
     const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
     const session = await connections.open(CLUSTER, {
@@ -138,7 +140,10 @@ class Share implements Receiver {
       cleanStart: !subscribed.includes(true),
       expirySeconds,
       receiveMaximum: IN_FLIGHT_MAX,
-      mayTakeOver: (previous) => brokerOfShare(this.#deps, previous) === nodeId,
+      // After another connection, `subscribed` is out of date.
+      mayReplace: (previous) =>
+        isSameConnection(previous.connection, before?.client.connection) &&
+        brokerOfShare(this.#deps, previous) === nodeId,
     });
     this.#session = session;
     session.start(this);
