@@ -7,11 +7,11 @@ const AT_ONCE = 50;
 
 /** Connects sensors until the site stops. The client `gate/<b>` is offline: it has missed 3 records, and 2 wait for it. */
 export async function addDevices(
-  { cluster, relevo: { admin }, fill, producer, mqttLogin }: Site,
+  { cluster, relevo: { admin }, producer, mqttLogin }: Site,
   sensors: number,
 ): Promise<void> {
   const ports = mqttPorts(cluster);
-  await fill('mqtt', []);
+  await admin.createTopic({ topic: 'mqtt', partitions: 1 });
   const clientId = 'gate/<b>';
   const gate = await connectInbox(ports[1], { ...mqttLogin, ...PERSISTENT, clientId });
   await gate.subscribe('commands/gate/#');

@@ -146,7 +146,7 @@ test('a will needs its right at the connect, and when it is sent', async () => {
   expect(await admin.takeThrough('gone/kept=bye')).toHaveLength(1);
 });
 
-test('a shared subscription needs its group, and a member neither gets nor swallows what it may not read', async () => {
+test('a shared subscription needs its group, and a message goes to a member that may read it', async () => {
   await createUser('emil', '--mqtt-subscribe jobs/open');
   const session = { ...PERSISTENT, clientId: 'worker' };
   const [emil, admin] = [await deviceOf('emil', session), await deviceOf('admin')];

@@ -84,7 +84,7 @@ function clientText(client: MqttClientDetails, style: Style): string {
     client.clientId,
     `  state      ${client.state}`,
     `  user       ${client.user || '-'}`,
-    `  last came  ${ago(client.connectedMs)}: to broker ${client.broker}, ${originText(client)}`,
+    `  connected  ${ago(client.connectedMs)}: to broker ${client.broker}, ${originText(client)}`,
     `  last left  ${lastLeftText(client)}`,
     `  session    ends ${expirySeconds === 0 ? 'with' : `${durationText(expirySeconds * 1000)} after`} the connection`,
     `  will       ${client.will ?? '-'}`,

@@ -54,7 +54,7 @@ function Summary(client: MqttClientDetails): VNode {
         <dl class="facts">
           <dt>User</dt>
           <dd>{client.user || 'none'}</dd>
-          <dt>Last came</dt>
+          <dt>Connected at</dt>
           <dd>
             {time(client.connectedMs)} · {originText(client)}
           </dd>

@@ -71,7 +71,7 @@ function Rows({ clients, total, connected, isFirst }: List & { isFirst: boolean 
           { title: 'State', cell: (row) => <State name={row.state} /> },
           { title: 'User', cell: (row) => row.user },
           { title: 'Broker', cell: (row) => row.broker },
-          { title: 'Last came', cell: (row) => time(row.connectedMs) },
+          { title: 'Connected at', cell: (row) => time(row.connectedMs) },
           {
             title: 'Last left',
             kind: 'prose',

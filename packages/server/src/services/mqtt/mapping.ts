@@ -42,7 +42,8 @@ export class Mapping {
 
   /**
    * The first of `KEY`, `TOPIC/KEY` and `TOPIC` that a rule of the topic matches. So the right to write one topic
-   * does not reach the subscribers of another. Undefined: the record is not for MQTT.
+   * does not reach the subscribers of another, except for the default topic: it carries every name, because it may
+   * hold messages from before a rule. Undefined: the record is not for MQTT.
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
     const key = keyOf(record) ?? '';
