@@ -24,8 +24,8 @@ test('MQTT is off, and the second file gives each broker valid settings and a po
         ...base[name].environment,
         ...more,
       });
-      const env = Object.fromEntries(variables.map(([key, value]) => [key, String(value)]));
-      return resolveConfig({ env })['listener.mqtt'];
+      const environment = Object.fromEntries(variables.map(([key, value]) => [key, String(value)]));
+      return resolveConfig({ environment })['listener.mqtt'];
     };
     expect(listenersWith()).toEqual([]);
     expect(listenersWith(added[name].environment)).toMatchObject([{ address: '0.0.0.0:1883' }]);
