@@ -12,6 +12,7 @@ import { Drill } from './drill.ts';
 import type { DrillScript } from './drill.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
 import { MOVE_DRILLS } from './move-drills.ts';
+import { MQTT_DRILLS } from './mqtt-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 
@@ -22,6 +23,7 @@ export const DRILLS: Readonly<Record<string, DrillScript>> = {
   ...CLIENT_DRILLS,
   ...GROUP_DRILLS,
   ...MOVE_DRILLS,
+  ...MQTT_DRILLS,
 };
 
 /** Slower than `World.until` polls, so that a script can act while a message is on its way. */

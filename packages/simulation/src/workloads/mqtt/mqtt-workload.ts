@@ -1,7 +1,8 @@
 /** MQTT devices, and a producer and a consumer of the SDK on the same topics. */
 import { partitionName } from '@relevo/base/ids';
 import { report } from '../../cluster/run.ts';
-import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import { WITHIN_MS, hostOf } from '../../cluster/simulated-cluster.ts';
+import type { World } from '../../world/world.ts';
 import { repeat } from '../rig.ts';
 import type { Rig } from '../rig.ts';
 import { bootActor, stageOf, untilDone } from '../stage.ts';
@@ -17,13 +18,19 @@ export const MQTT_SETTINGS: Readonly<Record<string, string>> = {
 };
 const LOOK_MS = 200;
 
+export const mqttAddressOf = (id: number): string => `${hostOf(id)}:${PORT}`;
+
+export const mqttStage = (world: World, brokers: readonly number[]): MqttStage => ({
+  ...stageOf(world, brokers.map(mqttAddressOf)),
+  history: { sent: [], sessions: [], wills: [], log: new Map() },
+});
+
 /** The returned function waits for all that is due, and rejects if there is an anomaly. */
 export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
   const { world, cluster, client } = rig;
   const prng = world.prng.split('mqtt');
-  const history: MqttHistory = { sent: [], sessions: [], wills: [], log: new Map() };
-  const brokers = cluster.hosts.map((host) => `${host}:${PORT}`);
-  const stage: MqttStage = { ...stageOf(world, brokers), history };
+  const stage = mqttStage(world, cluster.ids);
+  const { history } = stage;
   // A clock jump must not make the leader refuse a record.
   const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
   for (const topic of TOPICS)
