@@ -48,9 +48,9 @@ export const subscriber: Role = async (actor, rest) => {
   device.subscribe('data/+/0', first);
   const change = (): void => {
     if (device.unanswered > 0) return;
-    if (prng.chance(0.1)) device.subscribe('+/+/1/#', second);
-    else if (prng.chance(0.03)) device.unsubscribe('+/+/1/#');
-    else if (prng.chance(0.03)) device.subscribe('data/+/0', first);
+    if (prng.chance(0.1)) return device.subscribe('+/+/1/#', second);
+    if (prng.chance(0.03)) return device.unsubscribe('+/+/1/#');
+    if (prng.chance(0.03)) device.subscribe('data/+/0', first);
   };
   await roam(device, { onStep: change });
   await stay(device, rest);
