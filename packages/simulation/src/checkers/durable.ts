@@ -1,5 +1,7 @@
 /** Reads what would survive a power cut, without copying it. */
 import { Buffer } from 'node:buffer';
+import { parsePartitionName } from '@relevo/log/files/file-names';
+import { digestDirectory } from '@relevo/log/files/partition-directory';
 import { leaderEpochAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { FileNode } from '../world/disk-image.ts';
 import { partsOf } from '../world/disk-paths.ts';
@@ -38,6 +40,10 @@ export function holdsBatch(
     durableFiles(disk, dataDir, /^(journal|young-logs)/).some(hasHeader)
   )
     return true;
+  // A name that differs from another only in case has its other directory.
+  const log = parsePartitionName(name);
+  const other = log && `${dataDir}/${digestDirectory(log.topic, log.partition)}`;
+  if (other !== undefined && durableFiles(disk, other, /\.log$/).some(hasHeader)) return true;
   // Retention may have deleted the batch, or compaction may have rewritten it.
   const last = nextOffsetAt(header) - 1;
   const stored = storedBatches(disk, dataDir, name).find(
