@@ -56,9 +56,10 @@ async function stuckAt(broker: number, clientId: string, topic: string) {
   });
   onTestFinished(() => void connection.socket.destroy());
   connection.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
-  await until('SUBACK', () => packets.length === 2);
+  await until('SUBACK', () => packets.some(({ cmd }) => cmd === 'suback'));
   return {
     socket: connection.socket,
+    packets,
     goOn() {
       isStuck = false;
       packets.slice(2).forEach(acknowledge);
@@ -273,9 +274,14 @@ test('when a broker dies, the will of its device is sent, and the session goes o
   await pump.subscribe('crash/orders');
   const watcher = await deviceAt(1);
   await watcher.subscribe('crash/pump');
+  const stuck = await stuckAt(3, 'valve', 'crash/valve');
+  await watcher.publish('crash/valve', 'open');
+  const { messageId } = await until('the delivery', () => stuck.packets[2], { everyMs: 1 });
   await cluster.broker(3).kill();
   await watcher.publish('crash/orders', 'stop');
   await watcher.takeThrough('crash/pump=gone');
   expect(await (await deviceAt(2, options)).takeThrough('crash/orders=stop')).toHaveLength(1);
   expect((await relevo.admin.mqtt.describe('pump')).lastLeft.reason).toMatch(/its broker failed/);
+  const { packets } = await stuckAt(2, 'valve', 'crash/valve');
+  expect(await until('its repeat', () => packets.find(({ cmd }) => cmd === 'publish'))).toMatchObject({ messageId, dup: true });
 });

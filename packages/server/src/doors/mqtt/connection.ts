@@ -28,7 +28,7 @@ import { Encoder } from './encode.ts';
 import { Framer } from './framer.ts';
 import { Outbound } from './outbound.ts';
 import type { OutboundDeps, OutboundEvents } from './outbound.ts';
-import { Refusal, reasonOf } from './reasons.ts';
+import { Refusal, TRANSIENT, reasonOf } from './reasons.ts';
 import type { Reason } from './reasons.ts';
 import { FIRST_BYTE } from './wire.ts';
 
@@ -146,9 +146,8 @@ export class Connection implements SocketEvents, OutboundEvents {
       clientId: this.#clientId,
       why,
     });
-    this.#outbound.answer(
-      this.#encoder[this.#state === 'open' ? 'disconnect' : 'refuse'](reason, why),
-    );
+    if (this.#state === 'open') this.#outbound.answer(this.#encoder.disconnect(reason, why));
+    else if (!TRANSIENT.includes(reason)) this.#outbound.answer(this.#encoder.refuse(reason, why));
     this.leave({ reason: why, sendsWill: true });
   }
 

@@ -29,6 +29,9 @@ export const REASONS = {
 
 export type Reason = keyof typeof REASONS;
 
+/** These get no CONNACK: MQTT.js and Mosquitto's clients would take it as final, and never connect again. */
+export const TRANSIENT: readonly Reason[] = ['unavailable', 'busy', 'shuttingDown'];
+
 /** Ends a connection. A client of MQTT 5 is told the reason and the message. */
 export class Refusal extends Error {
   override readonly name = 'Refusal';
@@ -53,8 +56,6 @@ export const RETURN_CODES: Readonly<Partial<Record<Reason, number>>> = {
   success: 0,
   unsupportedVersion: 1,
   clientIdInvalid: 2,
-  unavailable: 3,
-  busy: 3,
   quotaExceeded: 3,
   implementationSpecific: 3,
   badUserOrPassword: 4,

@@ -1,7 +1,7 @@
 /**
  * Sends the messages of an inbox to the device, and keeps those that it has not acknowledged.
  *
- *     QoS 1:  taken ────────────> PUBLISH ──> PUBACK
+ *     QoS 1:  taken ──> stored ──> PUBLISH ──> PUBACK
  *     QoS 2:  taken ──> stored ──> PUBLISH ──> PUBREC ──> stored ──> PUBREL ──> PUBCOMP
  *
  * Without the first store, the next broker would send the message under another packet id. Without the second, it
@@ -11,6 +11,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Progress, StoredFlight } from '@relevo/coordination/mqtt/session-calls';
+import { CLUSTER } from '../access.ts';
 import type { Caller } from '../caller.ts';
 import type { Delivery, Device, Qos } from './device.ts';
 import type { Inbox, InboxDeps } from './inbox.ts';
@@ -22,7 +23,7 @@ import type { MqttRights } from './rights.ts';
 
 const PACKET_ID_MAX = 65_535;
 /** Taken from the inbox at a time. */
-const TAKEN_BYTES = 64 * 1024;
+const TAKEN_BYTES = 128 * 1024;
 const NO_IDENTIFIERS: readonly number[] = [];
 
 export interface Receiver extends Omit<Device, 'deliver'> {
@@ -129,7 +130,9 @@ export class Deliveries {
       this.#add(this.#flightOf(item));
       bytes += item.message.size;
     }
-    if (this.#unsent.some(({ qos }) => qos === 2) && !isMutated('mqtt-delivery-unstored')) {
+    // The packet ids of a share reach no device, and its members resume none of its messages.
+    const mustStore = this.#owner.caller !== CLUSTER && this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
+    if (mustStore && !isMutated('mqtt-delivery-unstored')) {
       this.#isStoring = true;
       this.#owner.store(() => {
         this.#isStoring = false;
