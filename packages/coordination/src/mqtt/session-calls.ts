@@ -54,6 +54,8 @@ export interface StoredFlight {
 export interface Progress {
   /** The first record that is neither finished nor among `flights`. */
   readonly positions: Offsets;
+  /** Those that it reads. A partition of theirs without a position is newer than all of this. */
+  readonly topics: readonly string[];
   readonly retained: readonly RetainedQuery[];
   readonly missedRecords: number;
   readonly flights: readonly StoredFlight[];

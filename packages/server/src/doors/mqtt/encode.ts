@@ -55,8 +55,7 @@ export class Encoder {
 
   /** CONNACK. */
   refuse(reason: Reason, why: string): Uint8Array {
-    const valid = reason === 'shuttingDown' ? 'unavailable' : reason;
-    const code = (this.version === '5' ? REASONS : RETURN_CODES)[valid];
+    const code = (this.version === '5' ? REASONS : RETURN_CODES)[reason];
     return code === undefined ? NOTHING : this.#explained(FIRST_BYTE.connack, [0, code], why);
   }
 

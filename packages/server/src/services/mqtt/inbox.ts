@@ -56,6 +56,7 @@ export class Inbox implements Subscriber {
   /** Earlier records came while the device was away. */
   #resumedAt: Offsets = {};
   #missedRecords = 0;
+  #topics: readonly string[] = [];
 
   constructor(owner: InboxOwner, deps: InboxDeps) {
     this.#owner = owner;
@@ -63,7 +64,7 @@ export class Inbox implements Subscriber {
     this.#queue = new MessageQueue(deps.queueMemory);
   }
 
-  get progress(): Pick<Progress, 'positions' | 'retained' | 'missedRecords'> {
+  get progress(): Pick<Progress, 'positions' | 'topics' | 'retained' | 'missedRecords'> {
     const positions: Record<string, number> = {};
     for (const { message, from } of this.#queue.items) {
       if (from === 'log' && this.#feeds.has(message.partition) && !isMutated('mqtt-queued-is-sent'))
@@ -72,6 +73,7 @@ export class Inbox implements Subscriber {
     for (const [key, feed] of this.#feeds) positions[key] ??= feed.positionOf(this);
     return {
       positions,
+      topics: this.#topics,
       retained: this.#retained.map((query) => ({ ...query })),
       missedRecords: this.#missedRecords,
     };
@@ -96,7 +98,8 @@ export class Inbox implements Subscriber {
     // After an unclean election, stored offsets may be beyond the end.
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
     this.follow(ends, ({ partition }) => {
-      const stored = progress?.positions[partition.key] ?? this.#deps.logs.origin(partition);
+      // A new rule does not bring the whole history of its topic.
+      const stored = progress?.positions[partition.key] ?? (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
       return Math.min(stored, ends[partition.key] ?? stored);
     });
     if (this.#retained.length > 0) void this.#sendRetained();
@@ -136,9 +139,9 @@ export class Inbox implements Subscriber {
   /** Reads the partitions that the subscriptions need now. By default, a new one is read from its first record. */
   follow(ends: Offsets = {}, startOf: (feed: Feed) => number = () => 0): void {
     const { logs, feeds } = this.#deps;
-    const topics = new Set([...this.subscriptions.values()].flatMap((one) => one.topics));
+    this.#topics = [...new Set([...this.subscriptions.values()].flatMap((one) => one.topics))];
     const unwanted = new Map(this.#feeds);
-    for (const partition of [...topics].flatMap((topic) => logs.partitions(topic))) {
+    for (const partition of this.#topics.flatMap((topic) => logs.partitions(topic))) {
       const { key } = partition;
       if (unwanted.delete(key)) continue;
       const feed = feeds.get(key) ?? new Feed(partition, ends[key] ?? 0, this.#deps);

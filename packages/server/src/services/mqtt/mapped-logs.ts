@@ -7,6 +7,7 @@ import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
 import { CLUSTER } from '../access.ts';
 import { AutoTopics } from '../auto-topics.ts';
 import type { AutoTopicsDeps } from '../auto-topics.ts';
@@ -37,6 +38,7 @@ export interface Chunk {
 export interface MappedLogsDeps extends PatienceDeps, AutoTopicsDeps {
   readonly logger: Logger;
   readonly relay: Relay;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
   readonly offsets: LogOffsets;
   readonly retained: Pick<Coordinators<RetainedCalls>, 'call'>;
 }
@@ -93,9 +95,9 @@ export class MappedLogs {
     return this.#opened.get(topic)?.origins[key] ?? 0;
   }
 
-  /** Opens the topics, and finds the offsets of their next records. */
+  /** Opens the topics, and finds the offsets of their next records. One that cannot be created now has none. */
   async ends(topics: Iterable<string>): Promise<Offsets> {
-    const opened = await Promise.all([...topics].map((name) => this.open(name)));
+    const opened = await Promise.all([...topics].map(async (name) => (await this.#tryToCreate(name)) ? this.open(name) : undefined));
     return this.#endsOf(opened.flatMap(partitionsOf));
   }
 
@@ -120,6 +122,13 @@ export class MappedLogs {
       }
     }
     return undefined;
+  }
+
+  async #tryToCreate(name: string): Promise<boolean> {
+    const { image, standing } = this.#deps;
+    // After a failure, it may exist all the same.
+    await this.#creator.ensure(CLUSTER, name).catch(() => patiently(this.#deps, () => standing.untilCurrent()));
+    return image().topicsByName.has(name);
   }
 
   async #open(name: string): Promise<TopicImage> {
