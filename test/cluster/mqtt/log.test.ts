@@ -279,12 +279,16 @@ test('when a broker dies, the will of its device is sent, and the session goes o
   expect(await (await deviceAt(2, options)).takeThrough('crash/orders=stop')).toHaveLength(1);
   expect((await relevo.admin.mqtt.describe('pump')).lastLeft.reason).toMatch(/its broker failed/);
   const { packets } = await stuckAt(2, 'valve', 'crash/valve');
-  expect(await until('its repeat', () => packets.find(({ cmd }) => cmd === 'publish'))).toMatchObject({ messageId, dup: true });
+  expect(
+    await until('its repeat', () => packets.find(({ cmd }) => cmd === 'publish')),
+  ).toMatchObject({ messageId, dup: true });
 });
 
 test('a subscription does not wait for a topic that cannot be created, and misses none of its records', async () => {
   if (cluster.broker(3).running) await cluster.broker(3).kill();
-  await until('its fencing', async () => (await relevo.admin.describeCluster()).brokers.some(({ fenced }) => fenced));
+  await until('its fencing', async () =>
+    (await relevo.admin.describeCluster()).brokers.some(({ fenced }) => fenced),
+  );
   const options = { ...PERSISTENT, clientId: 'early' };
   const device = await deviceAt(1, options);
   await device.subscribe('late/#');

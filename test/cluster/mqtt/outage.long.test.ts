@@ -8,9 +8,13 @@ test('MQTT.js with its defaults keeps trying while the cluster cannot open sessi
   onTestFinished(() => cluster.stop());
   for (const id of [2, 3]) await cluster.kill(id);
   const events: string[] = [];
-  const clients = [4, 5].map((protocolVersion) => connect(cluster.mqttUrls[0], { protocolVersion }));
+  const clients = [4, 5].map((protocolVersion) =>
+    connect(cluster.mqttUrls[0], { protocolVersion }),
+  );
   for (const client of clients) {
-    client.on('error', ({ message }) => events.push(message)).once('close', () => events.push('closed'));
+    client
+      .on('error', ({ message }) => events.push(message))
+      .once('close', () => events.push('closed'));
     onTestFinished(() => void client.end(true));
   }
   await until('the first attempts to end', () => events.length >= 2);

@@ -2,6 +2,7 @@
  * The sessions whose devices are connected to this broker. Every second, it tells each coordinator which connections
  * it has, and learns which of them have lost their session. So no single lost message leaves the two in disagreement.
  */
+import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -23,7 +24,8 @@ import type { Caller } from '../caller.ts';
 import { patiently } from '../patience.ts';
 import type { ConnectRequest, DeviceSession } from './device.ts';
 import { partitionAt } from './mapped-logs.ts';
-import { outboxEntry } from './publisher.ts';
+import { recordOf } from './messages.ts';
+import { outboxEntry, place } from './publisher.ts';
 import { callCoordinator, sessionLost } from './session-store.ts';
 import { CONFIRMED_MS, Session } from './session.ts';
 import type { SessionDeps } from './session.ts';
@@ -189,12 +191,13 @@ export class Connections {
     const { name } = message;
     const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
     if (refusal !== undefined) throw refusal;
-    const entry = outboxEntry(
+    const record = place(
       this.#deps,
-      message,
-      caller.clientId,
+      recordOf(message, utf8Encode(caller.clientId)),
       await logs.open(mapping.topicOf(name)),
     );
+    if (record instanceof ApiError) throw record;
+    const entry = outboxEntry(record, message, caller);
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }
 

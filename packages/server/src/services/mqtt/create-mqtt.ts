@@ -22,6 +22,7 @@ import { MqttClients } from './clients.ts';
 import { Connections } from './connections.ts';
 import type { ConnectionsDeps } from './connections.ts';
 import { FilterTree } from './filter-tree.ts';
+import { JointWrites } from './joint-writes.ts';
 import { MappedLogs } from './mapped-logs.ts';
 import type { MappedLogsDeps } from './mapped-logs.ts';
 import { Mapping } from './mapping.ts';
@@ -82,6 +83,7 @@ export function createMqtt(
   const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
   const deps: Deps & ConnectionsDeps = {
     ...{ ...node, coordinators, mapping, logs, retainedMessages },
+    writes: new JointWrites(node),
     rights: new MqttRights(node),
     subscriptions: new FilterTree(),
     feeds: new Map(),

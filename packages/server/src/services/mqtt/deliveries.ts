@@ -131,7 +131,9 @@ export class Deliveries {
       bytes += item.message.size;
     }
     // The packet ids of a share reach no device, and its members resume none of its messages.
-    const mustStore = this.#owner.caller !== CLUSTER && this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
+    const mustStore =
+      this.#owner.caller !== CLUSTER &&
+      this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
     if (mustStore && !isMutated('mqtt-delivery-unstored')) {
       this.#isStoring = true;
       this.#owner.store(() => {

@@ -99,7 +99,9 @@ export class Inbox implements Subscriber {
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
     this.follow(ends, ({ partition }) => {
       // A new rule does not bring the whole history of its topic.
-      const stored = progress?.positions[partition.key] ?? (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
+      const stored =
+        progress?.positions[partition.key] ??
+        (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
       return Math.min(stored, ends[partition.key] ?? stored);
     });
     if (this.#retained.length > 0) void this.#sendRetained();

@@ -97,7 +97,11 @@ export class MappedLogs {
 
   /** Opens the topics, and finds the offsets of their next records. One that cannot be created now has none. */
   async ends(topics: Iterable<string>): Promise<Offsets> {
-    const opened = await Promise.all([...topics].map(async (name) => (await this.#tryToCreate(name)) ? this.open(name) : undefined));
+    const opened = await Promise.all(
+      [...topics].map(async (name) =>
+        (await this.#tryToCreate(name)) ? this.open(name) : undefined,
+      ),
+    );
     return this.#endsOf(opened.flatMap(partitionsOf));
   }
 
@@ -127,7 +131,9 @@ export class MappedLogs {
   async #tryToCreate(name: string): Promise<boolean> {
     const { image, standing } = this.#deps;
     // After a failure, it may exist all the same.
-    await this.#creator.ensure(CLUSTER, name).catch(() => patiently(this.#deps, () => standing.untilCurrent()));
+    await this.#creator
+      .ensure(CLUSTER, name)
+      .catch(() => patiently(this.#deps, () => standing.untilCurrent()));
     return image().topicsByName.has(name);
   }
 

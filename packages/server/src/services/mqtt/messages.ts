@@ -9,6 +9,7 @@ const ESCAPE = 'mqtt-user-';
 const RESERVED = /^(mqtt|relevo)-/;
 /** Clients may close the connection for these (section 1.5.4). */
 const DISALLOWED = /[\p{Cc}\p{Noncharacter_Code_Point}]/u;
+const QOS_TEXTS = ['0', '1', '2'].map((text) => Buffer.from(text));
 const FIELD_BYTES_MAX = 65_535;
 const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
 /** About the memory of a message's objects, and of each user property. */
@@ -31,14 +32,20 @@ export interface LoggedMessage extends Message, Source {
   readonly size: number;
 }
 
-export function recordOf(message: Message, clientId: string): PlainRecord {
-  const headers: RecordHeader[] = [];
+export interface KeyedRecord extends PlainRecord {
+  readonly key: Uint8Array;
+  readonly headers: readonly RecordHeader[];
+}
+
+export function recordOf(message: Message, clientId: Uint8Array): KeyedRecord {
+  const headers: RecordHeader[] = [
+    { key: 'mqtt-qos', value: QOS_TEXTS[message.qos] },
+    { key: 'mqtt-client-id', value: clientId },
+  ];
   const add = (key: string, value: string | Uint8Array | undefined): void => {
     if (value !== undefined)
       headers.push({ key, value: typeof value === 'string' ? Buffer.from(value) : value });
   };
-  add('mqtt-qos', String(message.qos));
-  add('mqtt-client-id', clientId);
   if (message.retain) add('mqtt-retain', 'true');
   add('mqtt-utf8', message.isUtf8?.toString());
   add('mqtt-expiry', message.expirySeconds?.toString());

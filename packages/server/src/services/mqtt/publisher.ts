@@ -1,31 +1,35 @@
 /**
  * Writes the messages of one connection. A group of them is finished before the next one starts, so no message
- * overtakes one that fails and is sent again. The relay merges the groups of all connections into batches.
+ * overtakes one that fails and is sent again.
  *
  * QoS 2 of a persistent session goes through the coordinator's outbox, in one write with its packet id. That write
  * also keeps out a broker that has lost the session without knowing it.
  */
+import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { TopicImage } from '@relevo/controller/image';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
+import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { partitionForKey } from '@relevo/record/murmur2';
-import { utf8Encode } from '@relevo/base/bytes';
-import { retrying } from '../../shares/retries.ts';
 import type { Caller } from '../caller.ts';
 import { jobRecord } from '../relay/plain-jobs.ts';
-import { SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';
 import type { Relay } from '../relay/relay.ts';
 import type { Message } from './device.ts';
+import type { JointWrites, PlacedRecord } from './joint-writes.ts';
 import type { MappedLogs } from './mapped-logs.ts';
 import type { Mapping } from './mapping.ts';
 import { packRecord, recordOf } from './messages.ts';
+import type { KeyedRecord } from './messages.ts';
 import type { MqttRights } from './rights.ts';
 import { callCoordinator } from './session-store.ts';
 import type { SessionStore, SessionStoreDeps } from './session-store.ts';
 
+const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
+
 export interface PublisherDeps extends SessionStoreDeps {
   readonly relay: Relay;
+  readonly writes: JointWrites;
   readonly logs: MappedLogs;
   readonly mapping: Mapping;
   readonly rights: MqttRights;
@@ -50,6 +54,7 @@ export class Publisher {
   /** The packet ids of QoS 2 that wait for PUBREL. */
   readonly received: Set<number>;
   readonly #caller: Caller;
+  readonly #clientId: Uint8Array;
   readonly #store: SessionStore | undefined;
   readonly #deps: PublisherDeps;
 
@@ -61,6 +66,7 @@ export class Publisher {
     deps: PublisherDeps,
   ) {
     this.#caller = caller;
+    this.#clientId = utf8Encode(caller.clientId);
     this.#store = store;
     this.received = new Set(isMutated('mqtt-packet-ids-forgotten') ? [] : received);
     this.#deps = deps;
@@ -73,8 +79,8 @@ export class Publisher {
 
   /** Answers all of the group, or rejects and answers none. */
   async write(group: readonly (Publish | Release)[]): Promise<void> {
-    const { mapping, rights, logs } = this.#deps;
-    const direct = new Map<string, Publish[]>();
+    const { mapping, rights, logs, writes } = this.#deps;
+    const direct: PlacedRecord[] = [];
     for (const request of group) {
       if (request.kind === 'release') {
         request.wasKnown = this.received.delete(request.packetId);
@@ -82,29 +88,29 @@ export class Publisher {
       }
       const { message, packetId } = request;
       if (message.qos === 2 && this.received.has(packetId)) continue;
-      const name = mapping.topicOf(message.name);
-      request.refusal = rights.publishRefusal(this.#caller, message.name, name);
-      if (request.refusal !== undefined) continue;
-      const topic = logs.opened(name) ?? (await logs.open(name));
+      const topic = mapping.topicOf(message.name);
+      const record =
+        rights.publishRefusal(this.#caller, message.name, topic) ??
+        place(
+          this.#deps,
+          recordOf(message, this.#clientId),
+          logs.opened(topic) ?? (await logs.open(topic)),
+        );
+      if (record instanceof ApiError) {
+        request.refusal = record;
+        continue;
+      }
       if (message.qos === 2) this.received.add(packetId);
-      if (this.usesOutbox(request)) this.#addToOutbox(request, topic);
-      else if (direct.get(name)?.push(request) === undefined) direct.set(name, [request]);
+      if (this.usesOutbox(request))
+        this.#store?.outbox.push(outboxEntry(record, message, this.#caller));
+      else direct.push(record);
     }
-    for (const [topic, requests] of direct) await this.#send(topic, requests);
+    const written = direct.map((record) => writes.write(record));
+    await (written.length === 1 ? written[0] : Promise.all(new Set(written)));
     if (group.some((request) => this.usesOutbox(request))) await this.#flush(group);
     for (const request of group) {
       if (request.kind === 'release') request.done(request.wasKnown === true);
       else request.done(request.refusal);
-    }
-  }
-
-  #addToOutbox(request: Publish, topic: TopicImage): void {
-    try {
-      this.#store?.outbox.push(
-        outboxEntry(this.#deps, request.message, this.#caller.clientId, topic),
-      );
-    } catch (error) {
-      this.#refuse(request, error);
     }
   }
 
@@ -114,51 +120,38 @@ export class Publisher {
     if (group.some(({ kind }) => kind === 'publish'))
       await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
   }
-
-  async #send(topic: string, requests: readonly Publish[]): Promise<void> {
-    const { relay, clock } = this.#deps;
-    const records = requests.map(({ message }) => recordOf(message, this.#caller.clientId));
-    const endMs = clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
-    const isWaitingForRoom = ({ code }: ApiError): boolean =>
-      code === 'THROTTLED' && clock.monotonicMs() < endMs;
-    try {
-      await retrying(this.#deps, isWaitingForRoom, () => relay.producer.send({ topic, records }));
-    } catch (error) {
-      const isOneTooLarge = error instanceof ApiError && error.code === 'MESSAGE_TOO_LARGE';
-      for (const request of requests) {
-        if (isOneTooLarge && requests.length > 1) await this.#send(topic, [request]);
-        else this.#refuse(request, error);
-      }
-    }
-  }
-
-  /** Throws the error unless it is the fault of the message: a device does not repeat what was refused. */
-  #refuse(request: Publish, error: unknown): void {
-    if (
-      !(error instanceof ApiError) ||
-      !['MESSAGE_TOO_LARGE', 'INVALID_RECORD'].includes(error.code)
-    )
-      throw error;
-    request.refusal = error;
-    if (request.message.qos === 2) this.received.delete(request.packetId);
-  }
 }
 
-/** Throws an ApiError if the topic would refuse the message: from the outbox, there is no way back. */
-export function outboxEntry(
+/** Returns an error if the topic would refuse the record. Later, it shares its fate with those of other devices. */
+export function place(
   { relay }: PublisherDeps,
-  message: Message,
-  clientId: string,
+  record: KeyedRecord,
   topic: TopicImage,
-): OutboxEntry {
+): PlacedRecord | ApiError {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
-  const record = recordOf(message, clientId);
-  const limit = { topic: topic.name, bytes: batchBytes, advice: 'see its max.message.bytes' };
-  return {
-    clientId,
-    topic: topic.name,
-    partition: partitionForKey(utf8Encode(message.name), partitions),
-    recordBytes: jobRecord(record, 0, wallMs, limit).bytes,
-    bytes: packRecord(message.name, record),
-  };
+  const { key, value, headers } = record;
+  const { bytes } = jobRecord(record, 0, wallMs, NO_LIMIT);
+  if (BATCH_OVERHEAD + bytes <= batchBytes)
+    return {
+      key,
+      value,
+      headers,
+      bytes,
+      topic: topic.name,
+      partition: partitionForKey(key, partitions),
+    };
+  const message = `the message needs ${BATCH_OVERHEAD + bytes} bytes, but topic "${topic.name}" accepts ${batchBytes}: raise its max.message.bytes`;
+  return new ApiError('MESSAGE_TOO_LARGE', message);
 }
+
+export const outboxEntry = (
+  record: PlacedRecord,
+  { name }: Message,
+  { clientId }: Caller,
+): OutboxEntry => ({
+  clientId,
+  topic: record.topic,
+  partition: record.partition,
+  recordBytes: record.bytes,
+  bytes: packRecord(name, record),
+});
