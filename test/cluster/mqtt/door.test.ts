@@ -165,8 +165,8 @@ test('a subscriber waits for its quota, and connections are refused above theirs
   const startMs = performance.now();
   await expectServed(client);
   expect(performance.now() - startMs).toBeGreaterThan(480);
-  const again = [1, 2, 3].map(() => raw(url, [hello({ clientId: 'greedy' })]).got('connack'));
-  expect((await Promise.all(again)).map(({ reasonCode }) => reasonCode)).toContain(0x97);
+  const again = [1, 2, 3].map(() => raw(url, [hello({ clientId: 'greedy' }), DISCONNECT]).closed);
+  expect(await Promise.all(again)).toContainEqual([]);
 });
 
 test('a subscriber that does not read is sent only a part, delays nobody, and gets the rest later', async () => {

@@ -174,6 +174,7 @@ test('a session belongs to its user, and a connection ends with the user', async
   const finn = await deviceOf('finn', session);
   await finn.subscribe('mail');
   await expect(deviceOf('gus', session)).rejects.toThrow(REFUSED);
+  await until('the audit event', async () => /another user/.test(await run('audit gus')));
   await finn.client.endAsync();
   await (await deviceOf('admin')).publish('mail', 'hello');
   await expect(deviceOf('gus', { clientId: 'phone' })).rejects.toThrow(REFUSED);

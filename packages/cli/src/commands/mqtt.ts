@@ -67,7 +67,8 @@ const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
   table(
     ['client id', 'state', 'user', 'broker', 'address', 'last left'],
     clients.map((client) => [
-      client.clientId,
+      // One long id would widen every row; --json has it whole.
+      client.clientId.replace(/^(.{100}).+/su, '$1…'),
       client.state,
       client.user || '-',
       client.broker,

@@ -132,6 +132,13 @@ function tlsRules(config: Settings): Rules {
       'a listener has TLS, but ssl.certificate.location is not set: set it and ssl.key.location to PEM files',
     ],
     [
+      config['listener.mqtt'].some(
+        ({ listener }) =>
+          /^(mqtts|wss|tls|(sasl_)?ssl)$/i.test(listener) && !securityOf(config, listener).hasTls,
+      ),
+      'listener.mqtt would serve plaintext, in spite of its name: write SSL://HOST:PORT or SASL_SSL://HOST:PORT, and set ssl.certificate.location',
+    ],
+    [
       config['ssl.client.auth'] !== 'none' && !hasCertificateLogins,
       'ssl.client.auth is for listeners with the protocol SSL, and there is none: change listener.security.protocol.map, or remove it',
     ],

@@ -66,6 +66,7 @@ export function mqttMistakes(config: MqttConfig): string[] {
 
 function flawOf({ filter, topic }: MqttRule, earlier: readonly MqttRule[]): string | undefined {
   if (topic === '') return 'must be FILTER=TOPIC, for example sensors/#=readings';
+  if (/=[\w.-]+[;\s]/.test(filter)) return 'separate the rules with commas';
   if (!isMqttFilter(filter) || filter.startsWith('$share/'))
     return 'the filter is invalid: + must be a whole level, # the last one, and $share is only for subscriptions';
   if (!isTopicName(topic)) return 'the topic name is invalid: use A-Z a-z 0-9 . _ -';

@@ -38,6 +38,12 @@ test('beside logins, MQTT is open only if its listener says so', () => {
   expect(secured('PLAINTEXT://127.0.0.1:1883')['listener.mqtt']).toHaveLength(1);
 });
 
+test.for(['mqtts', 'wss', 'SSL'])('a listener called %s needs TLS', (name) => {
+  expect(() => configWith({ 'listener.mqtt': `${name}://127.0.0.1:8883` })).toThrow(
+    'ssl.certificate.location',
+  );
+});
+
 test('rules keep their order, and a filter may have an equals sign', () => {
   expect(mqttRules(configWith({ 'mqtt.topics': 'a/k=v/+=one, a/# = two' }))).toEqual([
     { filter: 'a/k=v/+', topic: 'one' },
@@ -49,6 +55,7 @@ test.each([
   ['a/#', 'must be FILTER=TOPIC'],
   ['a/#/b=t', 'the filter is invalid'],
   ['$share/g/a=t', 'the filter is invalid'],
+  ['a=one;b=two', 'commas'],
   ['a=b/c', 'the topic name is invalid'],
   ['a=__consumer_offsets', 'reserved'],
   ['a/#=t,a/b=u', 'put it before the rule for a/#'],

@@ -12,7 +12,7 @@ import type { HeldBytes } from '@relevo/base/held-bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
-import { canonicalHost } from '../../services/caller.ts';
+import { canonicalHost, userOf } from '../../services/caller.ts';
 import type { Caller } from '../../services/caller.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { Farewell } from '../../services/mqtt/device.ts';
@@ -207,11 +207,18 @@ export class Connection implements SocketEvents, OutboundEvents {
   }
 
   async #open(connect: Connect): Promise<void> {
-    const { mqtt, config } = this.#deps;
+    const { mqtt, config, logins } = this.#deps;
     const caller = await this.#admit(connect);
     if (caller === undefined) return;
     const { request, told } = termsOf(connect, caller.clientId, config);
-    const session = await mqtt.connect(caller, request, () => this.#flow === 'ended');
+    const session = await mqtt
+      .connect(caller, request, () => this.#flow === 'ended')
+      .catch((error: unknown) => {
+        const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';
+        throw isForeign
+          ? logins.refused({ caller }, 'session', error, userOf(caller.principal))
+          : error;
+      });
     if (this.#state === 'closed') {
       session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
       return;
@@ -261,11 +268,7 @@ export class Connection implements SocketEvents, OutboundEvents {
   #fail(error: unknown): void {
     if (error instanceof Refusal) this.refuse(error.reason, error.message);
     else if (error instanceof ApiError) {
-      const reason = reasonOf(error);
-      this.refuse(
-        error.retriable && reason !== 'quotaExceeded' ? 'unavailable' : reason,
-        error.message,
-      );
+      this.refuse(error.retriable ? 'unavailable' : reasonOf(error), error.message);
     } else {
       this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
       this.refuse('unspecified', 'internal error: see the log of the broker');

@@ -47,8 +47,7 @@ export class Refusal extends Error {
 export function reasonOf({ code }: ApiError): Reason {
   if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
     return 'notAuthorized';
-  const isLimit = code === 'POLICY_VIOLATION' || code === 'THROTTLING_QUOTA_EXCEEDED';
-  return isLimit ? 'quotaExceeded' : 'implementationSpecific';
+  return code === 'POLICY_VIOLATION' ? 'quotaExceeded' : 'implementationSpecific';
 }
 
 /** The return codes of CONNACK in MQTT 3.1.1. For other reasons, the connection is closed without one. */

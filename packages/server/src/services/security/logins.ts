@@ -238,7 +238,12 @@ export class Logins {
   }
 
   /** Records a failed login, and returns its error. */
-  refused({ caller }: Applicant, mechanism: string, error: ApiError, user?: string): ApiError {
+  refused(
+    { caller }: Pick<Applicant, 'caller'>,
+    mechanism: string,
+    error: ApiError,
+    user?: string,
+  ): ApiError {
     this.#failures.add(1);
     this.#deps.audit.record('loginFailed', caller, {
       user,
