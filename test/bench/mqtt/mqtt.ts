@@ -1,5 +1,5 @@
 /**
- * `npm run bench:mqtt -- [--only ROW,…] [--systems relevo,mosquitto,nats] [--rounds 3] [--seconds 2] [--quick]
+ * `npm run bench:mqtt -- [--only ROW,…] [--systems relevo,mosquitto,nats] [--rounds 3] [--seconds 4] [--quick]
  * [--profile DIR] [--json FILE]`
  *
  * Compares MQTT with Mosquitto and NATS; docs/performance.md describes the rows. Each row has new servers. `--quick`
@@ -27,7 +27,7 @@ const { values } = parseArgs({
 });
 const clients = values.quick ? 100 : 1000;
 const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
-const roundMs = 1000 * countOf('seconds', values.seconds ?? (values.quick ? '1' : '2'), 30);
+const roundMs = 1000 * countOf('seconds', values.seconds ?? (values.quick ? '1' : '4'), 30);
 const systems = chosen('system', values.systems, {
   relevo: (row: string) => startRelevo(values.profile && resolve(values.profile, row)),
   mosquitto: startPersistentMosquitto,

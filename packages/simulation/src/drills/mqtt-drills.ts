@@ -21,7 +21,12 @@ export const MQTT_DRILLS: Readonly<Record<string, DrillScript>> = {
 /** Its will makes the broker create the internal topics. */
 async function connect(drill: Drill, name: string, broker: number): Promise<MqttDevice> {
   const { world, prng } = drill;
-  const actor = { stage: mqttStage(world, [broker]), name, prng, ports: await world.boot(`${name}-${broker}`) };
+  const actor = {
+    stage: mqttStage(world, [broker]),
+    name,
+    prng,
+    ports: await world.boot(`${name}-${broker}`),
+  };
   const device = new MqttDevice(actor, false);
   await drill.within(`${name} is connected`, device.connect({ hasWill: true }));
   return device;
@@ -58,8 +63,16 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   const { broker: coordinator, logEndOffset } = defined(cluster.leaderOf(shard), 'the coordinator');
   const frozen = (coordinator + 1) % 3;
   const will = { topic: 'state', payload: 'gone' };
-  const link = new MqttLink(actor, mqttAddressOf(frozen), { cmd: 'connect', clientId: 'lamp', will }, () => undefined);
-  await drill.until('the session is taken', () => cluster.leaderOf(shard)?.logEndOffset !== logEndOffset);
+  const link = new MqttLink(
+    actor,
+    mqttAddressOf(frozen),
+    { cmd: 'connect', clientId: 'lamp', will },
+    () => undefined,
+  );
+  await drill.until(
+    'the session is taken',
+    () => cluster.leaderOf(shard)?.logEndOffset !== logEndOffset,
+  );
   link.close('silently');
   cluster.process(frozen).pause();
   world.network.breakConnections(hostOf(frozen), hostOf(coordinator));
@@ -67,7 +80,9 @@ async function unansweredConnect(drill: Drill): Promise<void> {
   cluster.process(frozen).resume();
   // The keep-alive of the first connection expires meanwhile.
   await world.sleep(4_000);
-  const records = storedLog(cluster.replica(coordinator), `${TOPIC}-0`).flatMap((batch) => batch.records);
+  const records = storedLog(cluster.replica(coordinator), `${TOPIC}-0`).flatMap(
+    (batch) => batch.records,
+  );
   const { length } = records.filter(({ value }) => value === will.payload);
   check(length === 1, `D6: one will is due, and the log has ${length} of it`);
 }
