@@ -4,12 +4,14 @@ import { Relevo } from '@relevo/client';
 import {
   DescribeTopicPartitionsApi,
   FetchApi,
+  FindCoordinatorApi,
   MetadataApi,
   ProduceApi,
 } from '@relevo/kafka/gen/apis';
 import { requestFrame } from '@relevo/kafka/frames';
 import { describeTopicPartitionsRequest } from '@relevo/kafka/gen/describe-topic-partitions-request';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import { produceRequest, topicProduceData } from '@relevo/kafka/gen/produce-request';
@@ -114,6 +116,22 @@ describe.each([
         { errorCode: errorNumber('UNKNOWN_TOPIC_ID'), name: null, topicId: unknown },
       ]);
     }
+  });
+
+  test.each([
+    ['Metadata', MetadataApi, metadataRequest({ topics: [] })],
+    ['FindCoordinator', FindCoordinatorApi, findCoordinatorRequest({ coordinatorKeys: ['g'] })],
+  ])('%s does not wait behind a fetch, which returns what there is', async (topic, api, lookup) => {
+    const client = await withTopic(topic);
+    await write(client, producing(topic, [['a', 'too few bytes']]));
+    const waiting = { ...fetching(topic, 0), minBytes: 10_000, maxWaitMs: 30_000 };
+    const fetched = client.call(FetchApi, waiting, BY_NAME);
+    let isAnswered = false;
+    void client.call(api, lookup).then(() => (isAnswered = true));
+    await until('the answer', () => isAnswered, { deadlineMs: waiting.maxWaitMs - 5000 });
+    const [partition] = (await fetched).responses[0].partitions;
+    expect(partition).toMatchObject({ errorCode: 0, highWatermark: 1 });
+    expect(Buffer.from(partition.records).toString()).toContain('too few bytes');
   });
 
   test('a fetch has no batch that compaction has emptied, but for the last of the log', async () => {

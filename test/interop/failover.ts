@@ -1,6 +1,7 @@
-/** A case about brokers that are killed while a client writes and a group of it reads. */
+/** Cases about brokers that are killed while a client writes and reads. */
 import { expect } from 'vitest';
-import { until } from '../lib/wait.ts';
+import { DEADLINE_MS, until } from '../lib/wait.ts';
+import { untilHandedBack } from '../lib/workload.ts';
 import { Member, missingIn } from './member.ts';
 import type { Protocol } from './program.ts';
 import type { Stage } from './stage.ts';
@@ -67,4 +68,27 @@ export async function outlivesBrokers(stage: Stage): Promise<void> {
   expect(read.map(({ value }) => value)).toEqual(inOrder);
   await Promise.all(members.map((member) => member.leave()));
   await Promise.all(members.map(({ program }) => program.kill()));
+}
+
+/** The consumer finds the coordinator while the preferred one is down, and is not told of the handback. */
+export async function itResumesAfterHandback(stage: Stage): Promise<void> {
+  const { program, cluster, relevo } = stage;
+  await untilHandedBack(relevo, DEADLINE_MS);
+  const topic = await stage.newTopic();
+  const place = { topic, partition: 0 };
+  await stage.write(
+    topic,
+    ['a', 'b', 'c'].map((value) => ({ partition: 0, key: null, value })),
+  );
+  await program.ask('commitAlone', { ...place, group: topic, offset: 1 });
+  const broker = cluster.broker((await relevo.admin.describeGroup(topic)).coordinator);
+  await broker.kill();
+  try {
+    await program.ask('commitAlone', { ...place, group: topic, offset: 2 });
+  } finally {
+    broker.start();
+    await cluster.ready();
+  }
+  await untilHandedBack(relevo, DEADLINE_MS);
+  expect(await program.ask('resumeAlone', place)).toBe(2);
 }

@@ -77,6 +77,10 @@ interface Actions {
   /** Waits up to `ms` for records. Those of the answer before are committed first. */
   readonly poll: [{ ms: number }, Polled];
   readonly leave: [object, null];
+  /** Only librdkafka: a consumer without heartbeats commits this offset. */
+  readonly commitAlone: [Place & OfGroup & { offset: number }, null];
+  /** Only librdkafka: that consumer takes the partition. The offset of its first record. */
+  readonly resumeAlone: [Place, number];
   /** Sends a record every 10 ms, with the client's default settings. */
   readonly sendFor: [OfTopic & { ms: number }, Gaps];
   /** As a member of a group, with the client's default settings. */

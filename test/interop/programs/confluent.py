@@ -21,6 +21,15 @@ MOVED = {
     "FENCED_MEMBER_EPOCH",
     "_NO_OFFSET",
 }
+# librdkafka tries a commit only a few times, and a failover can take longer.
+FAILING_OVER = {
+    "COORDINATOR_LOAD_IN_PROGRESS",
+    "COORDINATOR_NOT_AVAILABLE",
+    "NOT_COORDINATOR",
+    "_DESTROY_BROKER",
+    "_TRANSPORT",
+    "_WAIT_COORD",
+}
 
 admin = AdminClient(SERVERS)
 producers = {}
@@ -148,13 +157,20 @@ def join(group, topic, protocol):
     member.subscribe([topic])
 
 
-def commit():
+def commit(**what):
     """What the last answer had is processed."""
-    try:
-        member.commit(asynchronous=False)
-    except KafkaException as exception:
-        if exception.args[0].name() not in MOVED:
-            raise
+    end = time.monotonic() + SECONDS
+    while True:
+        try:
+            member.commit(asynchronous=False, **what)
+            return
+        except KafkaException as exception:
+            name = exception.args[0].name()
+            if name in MOVED:
+                return
+            if name not in FAILING_OVER or time.monotonic() > end:
+                raise
+        time.sleep(0.1)
 
 
 def poll(ms):
@@ -172,6 +188,21 @@ def poll(ms):
 def leave():
     commit()
     member.close()
+
+
+def commit_alone(group, topic, partition, offset):
+    global member
+    member = Consumer({**SERVERS, "group.id": group, "enable.auto.commit": False})
+    commit(offsets=[TopicPartition(topic, partition, offset)])
+
+
+def resume_alone(topic, partition):
+    member.assign([TopicPartition(topic, partition)])
+    message = member.poll(SECONDS)
+    if message.error():
+        raise KafkaException(message.error())
+    member.close()
+    return message.offset()
 
 
 def send_for(topic, ms):
@@ -268,6 +299,8 @@ serve(
         "join": join,
         "poll": poll,
         "leave": leave,
+        "commitAlone": commit_alone,
+        "resumeAlone": resume_alone,
         "createTopic": create_topic,
         "describeTopic": describe_topic,
         "topics": lambda: list(admin.list_topics(timeout=SECONDS).topics),

@@ -43,6 +43,8 @@ export interface KafkaClient {
   readonly host?: string;
   /** `kafka.proxy`: the only broker that the client knows. Undefined: it connects to each broker. */
   readonly onlyBroker: Endpoint | undefined;
+  /** By the name that it has given in ApiVersions. */
+  isLibrdkafka?: boolean;
   /** Closes the connection, for errors that have no response. The broker logs the reason. */
   close(reason?: string): void;
   /** Calls `then` after `ms`, unless the client sends something before. */
@@ -68,6 +70,8 @@ export interface KafkaCall {
   readonly version: number;
   /** `stop` is called if the connection ends before the response is there. */
   onGone(stop: () => void): void;
+  /** `hurry` is called once if an urgent request waits behind this one. Undefined: none can. */
+  readonly onUrgent?: ((hurry: () => void) => void) | undefined;
 }
 
 /**
@@ -81,6 +85,11 @@ export interface Messages<Request, Response> extends ApiMessages<Request, Respon
   readonly announced?: readonly [min: number, max: number];
   /** For batches of producers: may run while earlier ones on the connection are not answered yet. Default: false. */
   readonly isPipelined?: boolean;
+  /**
+   * For requests that find brokers: a Fetch before it on the connection stops waiting for records. librdkafka never
+   * finishes a commit if each search for the coordinator takes longer than its retry back-off. Default: false.
+   */
+  readonly isUrgent?: boolean;
   /** Nobody reads the request after its response, so its memory is used again. Default: false. */
   readonly isDoneWhenAnswered?: boolean;
 }

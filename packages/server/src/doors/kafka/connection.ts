@@ -90,6 +90,7 @@ interface Pending {
   response: readonly Uint8Array[] | undefined;
   onSent: (() => void) | undefined;
   stop: (() => void) | undefined;
+  hurry: (() => void) | undefined;
 }
 
 export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holder {
@@ -317,6 +318,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
       response: undefined,
       onSent: undefined,
       stop: undefined,
+      hurry: undefined,
     });
     this.#queuedBytes += frame.length;
     if (api.isPipelined === true) this.#isProducer = true;
@@ -342,7 +344,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;
     this.#sendAnswered();
-    while (this.#startNext() || this.#stopLast()) this.#sendAnswered();
+    while (this.#startNext() || this.#stopLast() || this.#hurryLast()) this.#sendAnswered();
     this.#isAdvancing = false;
     if (this.#reader.isWaiting && this.#queue.length === this.#started) this.onRoom();
     else this.#review();
@@ -389,6 +391,16 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
     return true;
   }
 
+  #hurryLast(): boolean {
+    const last = this.#queue[this.#started - 1];
+    const hurry = last?.hurry;
+    if (hurry === undefined || last?.isAnswered !== false) return false;
+    if (!this.#queue.some(({ api }) => api.isUrgent === true)) return false;
+    last.hurry = undefined;
+    hurry();
+    return true;
+  }
+
   #start(pending: Pending, caller: Caller): void {
     const { api, header, frame } = pending;
     const { version, correlationId, bodyAt } = header;
@@ -408,6 +420,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
         pending.stop = stop;
         if (this.#isGone) this.#advance();
       },
+      onUrgent: (hurry) => (pending.hurry = hurry),
     };
     try {
       const request = api.request.decodeFrom(frame, bodyAt, version, CLIENT_ITEMS_MAX);

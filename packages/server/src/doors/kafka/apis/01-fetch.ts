@@ -35,15 +35,20 @@ export function fetch(deps: ApiDeps): KafkaApi {
         return;
       }
       const { minBytes, maxBytes } = request;
-      const maxWaitMs = minBytes > 0 ? request.maxWaitMs : 0;
       const upTo = readEndOf(request.isolationLevel);
       const skipsEmpty = call.version >= READS_EMPTY_FROM ? 'allButLast' : 'all';
-      const cancel = deps.fetches.fetch(
-        call.caller,
-        { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty },
-        (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
-      );
-      call.onGone(cancel);
+      const read = (maxWaitMs: number): (() => void) =>
+        deps.fetches.fetch(
+          call.caller,
+          { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty },
+          (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
+        );
+      let cancel = read(minBytes > 0 ? request.maxWaitMs : 0);
+      call.onGone(() => cancel());
+      call.onUrgent?.(() => {
+        cancel();
+        cancel = read(0);
+      });
     },
   });
 }

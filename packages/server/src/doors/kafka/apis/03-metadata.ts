@@ -22,6 +22,7 @@ const ASKS_TO_CREATE_FROM = 4;
 export const metadata = (deps: ApiDeps): KafkaApi =>
   api(deps, {
     ...MetadataApi,
+    isUrgent: true,
     handle: async (request, { caller, client, version }) => {
       const asked = request.topics && wantedIn(request.topics);
       // In version 0 an empty list asks for all topics.

@@ -1,4 +1,9 @@
-/** OffsetFetch: the offsets that groups have committed. */
+/**
+ * OffsetFetch: the offsets that groups have committed.
+ *
+ * After NOT_COORDINATOR, librdkafka never reads the partitions that it asked for (its issue 5586). So its requests are
+ * passed on to the coordinator, and while there is none it gets an error that it retries.
+ */
 import type { FetchedOffset } from '@relevo/coordination/groups/group-calls';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import { OffsetFetchApi } from '@relevo/kafka/gen/apis';
@@ -48,11 +53,11 @@ export const offsetFetch = (deps: GroupApiDeps): KafkaApi =>
       );
       return responseOf(found, call.version);
     },
-    refuse: ({ errorCode }, request, { version }) => {
-      const groups = groupsOf(request, version);
+    refuse: ({ errorCode }, request, call) => {
+      const groups = groupsOf(request, call.version);
       return responseOf(
-        groups.map((group) => refused(group, errorCode, version)),
-        version,
+        groups.map((group) => refused(group, errorCode, call)),
+        call.version,
       );
     },
   });
@@ -120,8 +125,9 @@ async function fetchGroup(
   call: KafkaCall,
   { requireStable }: OffsetFetchRequest,
 ): Promise<OffsetFetchResponseGroup> {
-  const { caller, version } = call;
-  const groupService = groupsFor(deps, call);
+  const { caller, client, version } = call;
+  const groupService =
+    client.isLibrdkafka === true ? deps.groupService.passingOn : groupsFor(deps, call);
   const topics = groupService.catalog;
   const find = (topic: OffsetFetchRequestTopics): string | undefined =>
     version >= WITH_TOPIC_IDS ? topics.byId(topic.topicId)?.name : topic.name;
@@ -163,7 +169,7 @@ async function fetchGroup(
       }),
     });
   } catch (thrown) {
-    return refused(group, wireErrorOf(thrown, deps.logger).errorCode, version);
+    return refused(group, wireErrorOf(thrown, deps.logger).errorCode, call);
   }
 }
 
@@ -204,11 +210,13 @@ const partitionOf = (
 function refused(
   { groupId, topics }: OffsetFetchRequestGroup,
   code: number,
-  version: number,
+  { client, version }: KafkaCall,
 ): OffsetFetchResponseGroup {
-  // Java's consumers before 3.9 fail with the first one. With the second, all look for the coordinator again.
-  const isUnexpected = code === errorNumber('COORDINATOR_NOT_AVAILABLE');
-  const errorCode = isUnexpected ? errorNumber('NOT_COORDINATOR') : code;
+  // Java's consumers before 3.9 fail with the first one. With the second, they look for the coordinator again.
+  const isAway =
+    code === errorNumber('COORDINATOR_NOT_AVAILABLE') || code === errorNumber('NOT_COORDINATOR');
+  const retried = client.isLibrdkafka === true ? 'COORDINATOR_LOAD_IN_PROGRESS' : 'NOT_COORDINATOR';
+  const errorCode = isAway ? errorNumber(retried) : code;
   if (version >= WITH_ERROR) return offsetFetchResponseGroup({ groupId, errorCode });
   return offsetFetchResponseGroup({
     groupId,

@@ -33,6 +33,7 @@ export interface FindCoordinatorDeps {
 export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
   api(deps, {
     ...FindCoordinatorApi,
+    isUrgent: true,
     handle: async (request, call) => {
       const { keyType } = request;
       const { version } = call;

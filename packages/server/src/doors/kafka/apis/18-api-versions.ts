@@ -31,6 +31,8 @@ const FEATURES = [
 const NAMED_FROM = 3;
 const ZERO_LEVEL_FROM = 4;
 const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
+/** The library, and bindings that give their own names. */
+const LIBRDKAFKA = /rdkafka|^confluent-kafka/;
 
 function checkSoftware({ clientSoftwareName, clientSoftwareVersion }: ApiVersionsRequest): void {
   for (const text of [clientSoftwareName, clientSoftwareVersion]) {
@@ -61,8 +63,9 @@ export interface ApiVersionsDeps {
 export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
   api(deps, {
     ...ApiVersionsApi,
-    handle: (request, { version }) => {
+    handle: (request, { client, version }) => {
       if (version >= NAMED_FROM) checkSoftware(request);
+      client.isLibrdkafka = LIBRDKAFKA.test(request.clientSoftwareName);
       const { metadataVersion } = deps.topics;
       // Older Java clients fail on 0.
       const minVersion = version < ZERO_LEVEL_FROM ? 1 : 0;

@@ -34,7 +34,7 @@ export function askWith({ routing, forwarding }: AskDeps): Ask {
     const settle = done as (answer: Answer<unknown>) => void;
     if (broker !== routing.localId) return forwarding.ask(broker, api, request, call, settle);
     let stop = nothing;
-    const here: KafkaCall = { ...call, onGone: (given) => (stop = given) };
+    const here: KafkaCall = { ...call, onGone: (given) => (stop = given), onUrgent: undefined };
     api.serve(request, here, (response, release = nothing) =>
       settle({ kind: 'answered', response, release }),
     );

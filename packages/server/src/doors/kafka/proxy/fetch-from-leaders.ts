@@ -63,7 +63,7 @@ class ProxiedFetch {
   readonly #call: KafkaCall;
   readonly #respond: Respond<FetchResponse>;
   readonly #topics: ReadonlyMap<BrokerId, readonly FetchTopic[]>;
-  readonly #deadlineMs: number;
+  #deadlineMs: number;
   /** The last answer of each leader. */
   readonly #found = new Map<BrokerId, Found>();
   /** Requests without an answer, with the functions that cancel them. */
@@ -92,10 +92,18 @@ class ProxiedFetch {
 
   start(): void {
     this.#call.onGone(() => this.#end());
+    this.#call.onUrgent?.(() => this.#hurry());
     if (this.#topics.size === 0) {
       this.#ask(this.#context.deps.routing.localId, this.#request, () => this.#finish());
     } else if (this.#topics.size === 1) this.#wait();
     else this.#look();
+  }
+
+  /** Starts again, without a second round. */
+  #hurry(): void {
+    this.#deadlineMs = -Infinity;
+    this.#discard();
+    this.#look();
   }
 
   /** The first round. */
@@ -187,6 +195,10 @@ class ProxiedFetch {
 
   #end(): void {
     this.#isOver = true;
+    this.#discard();
+  }
+
+  #discard(): void {
     for (const cancel of this.#open.values()) cancel();
     this.#open.clear();
     for (const { release } of this.#found.values()) release();
