@@ -290,7 +290,7 @@ test('check warns if there is no file to follow yet', async () => {
 });
 
 // A link to itself cannot be read even by root.
-test.each(['loop', 'l*', 'loop/*.log', 'loop/app.log'])(
+test.each(['loop', 'l*', 'loop/*.log', 'loop/app.log', '*/app.log', '**/*.log'])(
   'what cannot be listed for %s is an error, unless it is excluded',
   async (paths) => {
     const [plain, excluding] = [folder({ paths }), folder({ paths, exclude: 'loop**' })];

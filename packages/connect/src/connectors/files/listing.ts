@@ -66,7 +66,7 @@ const reporting =
     if (error.code !== 'ENOENT' && error.code !== 'ENOTDIR') onError(resolve(path), error);
   };
 
-/** `glob` drops all errors. A link that cannot be followed passes as a file here, so `described` reports it if it matches. */
+/** `glob` drops all errors. A link that cannot be followed passes as a folder here, so it is reported if it could lead to a match. */
 const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
   ({
     readdir: callbackify(
@@ -74,7 +74,7 @@ const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
         (await readdir(path, options).catch(reporting(path, onError))) ?? [],
     ),
     realpath: callbackify((path: string) => realpath(path).catch(() => path)),
-    stat: callbackify((path: string) => stat(path).catch(() => ({ isDirectory: () => false }))),
+    stat: callbackify((path: string) => stat(path).catch(() => ({ isDirectory: () => true }))),
   }) as unknown as FileSystemAdapter;
 
 async function described(paths: readonly string[], onError: OnError): Promise<Listed[]> {
