@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import type { Random } from '@relevo/base/ports';
 import type { MqttConfig } from '../../config/mqtt-config.ts';
+import { clientIdProblem } from '../../services/mqtt/connections.ts';
 import type { ConnectRequest } from '../../services/mqtt/device.ts';
 import { loginRefusal } from '../../services/security/logins.ts';
 import type { Applicant, Logins } from '../../services/security/logins.ts';
@@ -13,17 +14,13 @@ import { REQUESTS_MAX } from './request-budget.ts';
 import { ALIASES_MAX } from './topic-aliases.ts';
 import type { Properties } from './wire.ts';
 
-const CLIENT_ID_MAX = 1024;
 /** For clients that tell none. Those of 3.1.1 cannot. */
 const RECEIVE_MAXIMUM = { '3.1.1': 100, '5': 0xffff };
 const JWT = /^ey[\w-]+\.[\w-]+\.[\w-]*$/;
 
 export function clientIdOf({ clientId, version, cleanStart }: Connect, random: Random): string {
-  if (clientId.length > CLIENT_ID_MAX || clientId.startsWith('$share/'))
-    throw new Refusal(
-      'clientIdInvalid',
-      `a client id may have ${CLIENT_ID_MAX} characters, and not start with $share/`,
-    );
+  const problem = clientIdProblem(clientId);
+  if (problem !== undefined) throw new Refusal('clientIdInvalid', problem);
   if (clientId !== '') return clientId;
   if (version === '3.1.1' && !cleanStart)
     throw new Refusal('clientIdInvalid', 'a persistent session needs a client id');

@@ -38,6 +38,11 @@ const CLIENT_ID_LENGTH_MAX = 1_024;
 const IN_FLIGHT_MAX = 1_000;
 const ATTEMPTS_MAX = 5;
 
+export const clientIdProblem = (clientId: string): string | undefined =>
+  isShared(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX
+    ? `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`
+    : undefined;
+
 export interface ConnectionsDeps extends SessionDeps {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
@@ -95,10 +100,8 @@ export class Connections {
     isAbandoned: () => boolean,
   ): Promise<DeviceSession> {
     const { clientId } = caller;
-    if (isShared(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX) {
-      const message = `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`;
-      throw new ApiError('INVALID_REQUEST', message);
-    }
+    const problem = clientIdProblem(clientId);
+    if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
     return this.open(caller, {
       ...request,
       clientId,
