@@ -91,6 +91,7 @@ export type Mutation =
   | 'older-disk-registers'
   | 'older-quorum-passes'
   | 'older-voter-is-heard'
+  | 'older-voter-votes-early'
   | 'one-epoch-lookup'
   | 'only-segment-not-read'
   | 'partition-passes-early'
@@ -281,6 +282,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'older-quorum-passes':
     'a voter accepts an old copy of its quorum directory though the rest of the disk is newer',
   'older-voter-is-heard': 'a voter counts a peer whose disk is an old copy',
+  'older-voter-votes-early': 'a voter votes before the candidate has checked its starts',
   'one-epoch-lookup': 'a leader compares only the offsets if it lacks the last epoch of a follower',
   'only-segment-not-read':
     'a segment that ends at the recovery point is not read after a crash, though no file has its epochs',

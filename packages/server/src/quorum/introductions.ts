@@ -19,7 +19,8 @@
  * **Older copies.** Each start of a data directory has an id, and a voter sends the ids of all its
  * starts. If a peer remembers a start that is not in the list, it replies with it, and the voter
  * exits: its directory is an older copy, which has lost votes and entries that it had promised to
- * keep.
+ * keep. So it ignores a peer's messages until that peer has answered: it cannot form a majority
+ * with a peer that knows better.
  *
  * **Terms.** A reply contains the term of the voter. If a message has an implausibly high term, its
  * claimed sender is asked at its own address, where nobody else can answer (`term-growth.ts`).
@@ -28,7 +29,7 @@ import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import { route } from '@relevo/base/ports';
+import { RpcError, route } from '@relevo/base/ports';
 import type {
   Channel,
   Clock,
@@ -137,6 +138,8 @@ export class Introductions {
   /** It is one of the nodes that found the cluster, if there is none. */
   readonly isFounder: boolean;
   #peers: readonly Peer[] = [];
+  /** The nodes that have answered since this start, and know no later one. */
+  readonly #acceptedBy = new Set<BrokerId>();
   #voter: IntroducedVoter | undefined;
   #founding = false;
   #untried = new Set<BrokerId>();
@@ -190,7 +193,7 @@ export class Introductions {
   }
 
   /** Asks a node at its own address; the answer goes to the local voter. */
-  ask(id: BrokerId): void {
+  ask(id: BrokerId, { skipsBackoff = false }: { skipsBackoff?: boolean } = {}): void {
     const address = this.#book.addressOf(id);
     const isRunning = this.#voter !== undefined && !this.#closed;
     if (!isRunning || address === undefined || id === this.#options.nodeId) return;
@@ -200,7 +203,14 @@ export class Introductions {
       peer = { id, address, failures: 0, asking: false, trouble: 'not asked yet', ...unasked };
       this.#peers = [...this.#peers, peer];
     }
-    if (peer.timer === undefined) this.#askAfter(peer, 0);
+    if (skipsBackoff || peer.timer === undefined) this.#askAfter(peer, 0);
+  }
+
+  /** Whether the node has checked that this voter is not an older copy. If not, it is asked now. */
+  isAcceptedBy(id: BrokerId): boolean {
+    if (this.#acceptedBy.has(id) || isMutated('older-voter-votes-early')) return true;
+    this.ask(id, { skipsBackoff: true });
+    return false;
   }
 
   askAll(): void {
@@ -274,6 +284,9 @@ export class Introductions {
       });
       return this.#answered(peer, response);
     } catch (error) {
+      // The first release lacks this call, and remembers no starts.
+      if (error instanceof RpcError && error.status === 'UNIMPLEMENTED')
+        this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
       peer.trouble = messageOf(error);
       return undefined;
@@ -288,7 +301,8 @@ export class Introductions {
       peer.trouble = refusal === '' ? 'its answer is invalid' : refusal;
       return undefined;
     }
-    if (laterIncarnation !== '') this.#voter?.isOlderCopy(peer.id, laterIncarnation);
+    if (laterIncarnation === '') this.#acceptedBy.add(peer.id);
+    else this.#voter?.isOlderCopy(peer.id, laterIncarnation);
     const key = { id: peer.id, directoryId: directoryIdOf(response.directoryId) };
     peer.answer = { key, condition, agreed, knowsUs: member };
     this.#voter?.hasTerm(peer.id, term);

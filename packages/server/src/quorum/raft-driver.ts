@@ -151,7 +151,7 @@ export class RaftDriver {
       onOlderCopy: (peer, later) => this.#fail(olderCopy(this.#options, peer, later)),
       onTerm: (peer, term) => this.#growth.confirmed(peer, term),
     });
-    // The others may tell it that it is an older copy: wait for that before it votes again.
+    // The others may tell it that it is an older copy: wait for that before it applies its log.
     const alone = this.#options.forceNewCluster === true;
     const hasVoted = voter.condition() === 'started';
     await this.#introductions.start(voter, alone || hasVoted ? GREETING_MS : 0);
@@ -368,6 +368,8 @@ export class RaftDriver {
 
   #receive(message: Message): void {
     this.#peers.heard(message.from.id);
+    // A leader was accepted by those that elected it, and must not keep its learners waiting.
+    if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
     this.#with((core, nowMs) => {
       const before = core.term;
       core.step(message, nowMs);

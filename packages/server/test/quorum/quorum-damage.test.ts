@@ -204,6 +204,39 @@ test('the only voter of a cluster refuses an older copy of its log', async () =>
   });
 });
 
+// The election races with the next introduction.
+test.each(Array.from({ length: 15 }, (_, step) => step * 100))(
+  'an older copy that starts while it is cut off does not vote again when a link returns after %i ms',
+  async (afterMs) => {
+    const starts = [1, 2].map((number) => `${number}.${'A'.repeat(22)}`);
+    const it = new QuorumWorld([1, 2, 3], { incarnations: starts.slice(0, 1) });
+    const isolate = ({ id }: Voter) => it.world.cut(`node-${id}`, ['node-1', 'node-2', 'node-3']);
+    await it.world.run(async () => {
+      await it.boot(1, 2, 3);
+      const leader = await it.untilLed();
+      const restored = it.voter((leader.id % 3) + 1);
+      const behind = it.voter((restored.id % 3) + 1);
+      const older = restored.process.disk.snapshot();
+      await restored.process.kill({ unsynced: 'keep' });
+      await it.boot(restored.id, { incarnations: starts });
+      const reconnect = isolate(behind);
+      await it.propose(leader, 'only on two voters');
+
+      for (const { process } of [leader, restored]) await process.kill({ unsynced: 'lose' });
+      restored.process.disk.restore(older);
+      await it.boot(restored.id, { incarnations: [`2.${'B'.repeat(22)}`] });
+      await it.world.sleep(1000 + afterMs);
+      reconnect();
+      await it.until('the older copy is noticed', () => restored.failure !== undefined);
+      expect(String(restored.failure)).toContain('is an older copy');
+      expect(behind.leaderships.filter(({ isLeader }) => isLeader)).toEqual([]);
+
+      await it.boot(leader.id, { incarnations: starts });
+      await it.untilEqual(['only on two voters'], [leader.id, behind.id]);
+    });
+  },
+);
+
 const directoryOf = (leader: Voter, id: number): string =>
   leader.live.status().configuration.voters.find((voter) => voter.id === id)?.directoryId ?? '';
 

@@ -235,7 +235,11 @@ class DamagedVotersRun {
     await this.#cut(has);
     const injury = this.#damage(damaged, older);
     await this.#boot(missed);
+    if (this.#prng.chance(0.5)) {
+      this.#world.network.partition([damaged.process.name], [missed.process.name]);
+    }
     await this.#restartDamaged(damaged, injury);
+    this.#world.network.heal();
     await this.#world.sleep(this.#prng.between(500, 5000));
     await this.#boot(has);
   }
