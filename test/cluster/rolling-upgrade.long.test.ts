@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import {
@@ -112,6 +112,32 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
       if (written.size === 0) break;
     }
   }, 300_000);
+
+  test('a cluster of the first release takes writes at each step of a rolling upgrade', async () => {
+    const old = await TestCluster.create({ cli: first.cli, secret: false });
+    onTestFinished(() => old.destroy());
+    for (const broker of old.brokers) broker.start([...FROM_SOURCE, first.cli]);
+    await old.ready(90_000);
+    const client = await Relevo.connect({ bootstrap: old.bootstrap, logLevel: 'silent' });
+    onTestFinished(() => client.close());
+    const topic = 'rolled';
+    await client.admin.createTopic({ topic, partitions: 1 });
+    const producers = [client.producer(), client.producer()];
+    const isInSync = async (): Promise<boolean> =>
+      (await client.admin.describeTopic(topic)).partitions[0]?.isr.length === 3;
+    for (const broker of old.brokers) {
+      await broker.stop();
+      for (const producer of producers) await producer.send({ topic, value: `${broker.id}` });
+      broker.start([cluster.cli]);
+      await old.ready();
+      await until('all replicas to be in sync', isInSync);
+    }
+    const values = [];
+    for await (const { value } of client.consumer({ topics: [topic], from: 'earliest' })) {
+      if (values.push(String(value)) === 6) break;
+    }
+    expect(values).toEqual(['1', '1', '2', '2', '3', '3']);
+  });
 
   /** Lets an earlier SDK read a new topic with values of these sizes. */
   async function readWith(version: EarlierVersion, how: string, sizes: number[]): Promise<unknown> {

@@ -76,7 +76,8 @@ export class IdentitySource {
     const { initProducerId } = ProduceService;
     const made = await this.#metadata.anyBroker.call(
       initProducerId,
-      initProducerIdRequest(),
+      // The first release reads absent fields as 0, and would give every producer that id.
+      initProducerIdRequest({ producerId: -1, producerEpoch: -1 }),
       options,
     );
     return {
