@@ -27,6 +27,7 @@ import type {
 } from '@relevo/server/partitions/partition-io';
 import type { Damage } from './damage.ts';
 import { holdsBatch } from './durable.ts';
+import { storedBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 import { Sequences } from './sequences.ts';
 
@@ -68,8 +69,8 @@ export class PartitionChecker {
   /** Those whose uncleanly elected replica has not begun to lead. Its recovery may still drop batches. */
   readonly #awaitingLeader = new Set<Ledger>();
   readonly #brokers = new Map<number, PartitionIo>();
-  /** By broker, partition and offset: the batch that it has last written there. */
-  readonly #written = new Map<string, Uint8Array>();
+  /** By broker, partition and offset: the batches that it has written there, newest first. */
+  readonly #written = new Map<string, Uint8Array[]>();
   /** Partition and offset of the batches of an earlier version, which had other rules for producer ids. */
   #inherited = new Set<string | undefined>();
 
@@ -94,14 +95,25 @@ export class PartitionChecker {
   *written(broker: number, name: string, bytes: Uint8Array): Generator<string> {
     for (const { at, sizeInBytes } of batchesOf(bytes)) {
       const place = `${name}@${baseOffsetAt(bytes, at)}`;
-      if (verifyCrc(bytes, at, sizeInBytes, crc32c))
-        this.#written.set(
-          `${broker} ${place}`,
-          new Uint8Array(bytes.subarray(at, at + sizeInBytes)),
-        );
-      else if (!this.#deps.damage.has(broker))
+      if (verifyCrc(bytes, at, sizeInBytes, crc32c)) {
+        const key = `${broker} ${place}`;
+        const batch = new Uint8Array(bytes.subarray(at, at + sizeInBytes));
+        const others = this.#written.get(key)?.filter((other) => !bytesEqual(other, batch)) ?? [];
+        this.#written.set(key, [batch, ...others]);
+      } else if (!this.#deps.damage.has(broker))
         yield `L5: broker ${broker} has copied the damaged batch ${place}`;
     }
+  }
+
+  /** The batch that a broker has last written at an offset, unless a power cut has undone the truncation before it. */
+  #batchAt(broker: number, name: string, offset: number): Uint8Array | undefined {
+    const batches = this.#written.get(`${broker} ${name}@${offset}`) ?? [];
+    const replica = this.#deps.replicas[broker];
+    if (batches.length < 2 || replica === undefined) return batches[0];
+    const stored = storedBatches(replica.disk, replica.dataDir, name);
+    return (
+      batches.find((batch) => stored.some(({ bytes }) => bytesEqual(bytes, batch))) ?? batches[0]
+    );
   }
 
   /** Everything that was written so far is from an earlier version. */
@@ -147,7 +159,7 @@ export class PartitionChecker {
       if (led === undefined || led.leaderEpoch < uncleanEpochOf(ledger)) continue;
       this.#awaitingLeader.delete(ledger);
       const kept = ledger.headers.findIndex((header) => {
-        const own = this.#written.get(`${broker} ${ledger.name}@${baseOffsetAt(header)}`) ?? header;
+        const own = this.#batchAt(broker, ledger.name, baseOffsetAt(header)) ?? header;
         return (
           nextOffsetAt(header) > led.logEndOffset ||
           !bytesEqual(own.subarray(0, BATCH_OVERHEAD), header)
@@ -243,7 +255,7 @@ export class PartitionChecker {
       ledger.isTrimmed ||= led.logStartOffset > 0;
     }
     while (ledger.end < highWatermark) {
-      const batch = this.#written.get(`${broker} ${name}@${ledger.end}`);
+      const batch = this.#batchAt(broker, name, ledger.end);
       if (batch === undefined) {
         yield `P6: ${name} was committed up to ${ledger.end}, but no batch of its leader ${broker} starts there`;
         return;
