@@ -46,7 +46,9 @@ export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: Replic
     partitions.flatMap(({ replicas }, number) => {
       if (replicas.some((replica) => replica === broker)) return [];
       const name = partitionName(topic, number);
-      return view.exists(directoryOf(dataDir, name))
+      const directory = directoryOf(dataDir, name);
+      // A crash may leave an empty directory. A broker only removes that once it has `durable-logs`.
+      return view.exists(directory) && view.list(directory).length > 0
         ? `M3: broker ${broker} still has a log of ${name}`
         : [];
     }),
