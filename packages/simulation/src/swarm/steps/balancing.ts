@@ -48,7 +48,9 @@ async function decommission(
   await addBroker(context);
   const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
   for (let left = ATTEMPTS; left > 0; left--) {
-    if ((await begin(context)) !== 'skipped') return;
+    // Without it, the cluster would just shrink.
+    const hasSpare = cluster.image.brokers.has(brokerId(cluster.spare));
+    if (hasSpare && (await begin(context)) !== 'skipped') return;
     await world.sleep(LOOK_MS);
   }
   if (cluster.image.brokers.has(brokerId(id))) cluster.revive(id);
