@@ -9,6 +9,8 @@ const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
 /** A permanent cut ends only after the steps, and may leave no majority until then. */
 const ADD_WITHIN_MS = 60_000;
+/** A broker tries this long to reach the controller with a change, even if the caller has given up. */
+const FORWARDING_MS = 10_000;
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
 
@@ -81,6 +83,7 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
     if (await succeeds(context, remove)) return roll(context, (id) => cluster.reconfigure(id));
     await change(before);
   }
+  await context.world.sleep(FORWARDING_MS);
   await giveVote(context, removed);
   return 'skipped';
 }
