@@ -116,6 +116,8 @@ class DeliveryLoad {
         for (long ns = System.nanoTime(); ns < startNs + ms * 1_000_000; ns = System.nanoTime()) {
           producer.beginTransaction();
           for (int i = 0; i < 10; i++) producer.send(record("written", i));
+          // Otherwise the commit can overtake the records (docs/coming-from-kafka.md, "Clients").
+          producer.flush();
           producer.commitTransaction();
           latencies.add(System.nanoTime() - ns);
         }
