@@ -35,6 +35,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 9: users, rights, quotas and the audit log.
  * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
  * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
+ * - 12: changes that arrive late are refused; queues record who chose their dead-letter topic.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -87,7 +88,7 @@ export const MQTT_LEVEL = 11;
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 11 }],
+  [METADATA_VERSION, { min: 0, max: 12 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;
