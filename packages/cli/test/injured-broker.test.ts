@@ -42,19 +42,18 @@ describe.each(['stopped', 'killed'] as const)('the data of a %s broker', (end) =
     },
   );
 
-  test.runIf(end === 'stopped')(
-    'fails the doctor if records of its only replica are damaged, and no consumer has noticed',
-    async () => {
-      stored.injure(RECORDS_FILE, 'flipped');
-      const broker = await stored.start();
-      onTestFinished(() => broker.stop());
-      const diagnosis = await vi.waitUntil(async () => {
-        const outcome = await relevo(['doctor', '--broker', broker.address]);
-        return outcome.exitCode === 1 && outcome.stdout;
-      }, 60_000);
-      expect(diagnosis).toMatch(/FAIL +partitions +broker 1: records cannot be read.* orders-0: /);
-    },
-  );
+  // After a kill, recovery finds the damage at the start.
+  if (end === 'killed') return;
+  test('fails the doctor if records of its only replica are damaged, and no consumer has noticed', async () => {
+    stored.injure(RECORDS_FILE, 'flipped');
+    const broker = await stored.start();
+    onTestFinished(() => broker.stop());
+    const diagnosis = await vi.waitUntil(async () => {
+      const outcome = await relevo(['doctor', '--broker', broker.address]);
+      return outcome.exitCode === 1 && outcome.stdout;
+    }, 60_000);
+    expect(diagnosis).toMatch(/FAIL +partitions +broker 1: records cannot be read.* orders-0: /);
+  });
 });
 
 test('the start and the doctor say that listeners named after TLS or SASL are not secure', async () => {

@@ -15,7 +15,9 @@ import {
   TOPIC_ID,
   appendValues,
   at,
+  batch,
   config,
+  epoch,
   newDisk,
   readValues,
   openDirectory,
@@ -382,4 +384,14 @@ test('a log stays online if the disk is too full to list it in durable-logs', as
   broker.kill();
   disk.crash();
   expect(outcome(() => start(disk).open())).toBe('ends at 1');
+});
+
+test('a log that is emptied for a new copy goes offline if its producers cannot be written', () => {
+  const leader = start(newDisk()).open();
+  leader.appendAsLeader(batch({ producer: 7, sequence: 0 }), epoch(0), NOW_MS);
+  const disk = newDisk();
+  const log = start(disk).open();
+  disk.fail({ operation: 'write', path: /snapshot/ });
+  expect(() => log.truncateFullyAndStartAt(at(1), leader.producersBelow(at(1)))).toThrow(LogError);
+  expect(log.state).toBe('offline');
 });

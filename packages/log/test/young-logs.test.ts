@@ -327,3 +327,13 @@ describe('missing or damaged journal data', () => {
     ]);
   });
 });
+
+test('after a restart on a full disk, a young log waits for space and then has its records', async () => {
+  const life = await young();
+  die(life);
+  const next = begin(life.disk);
+  life.disk.fail({ operation: 'write', path: /orders-0/, code: 'FULL' });
+  expect(kindOf(() => open(next, 0))).toBe('diskFull');
+  life.disk.clearFaults();
+  expect([...(await readValues(open(next, 0))).values()]).toEqual(['a', 'b']);
+});

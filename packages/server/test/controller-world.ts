@@ -60,6 +60,8 @@ export interface BootOptions {
  */
 class StandInQuorum {
   readonly log: CommittedEntry[] = [];
+  /** These nodes learn of no commits. */
+  readonly lagging = new Set<BrokerId>();
   readonly #world: ControllerWorld;
   /** By process. */
   readonly #underWay = new Map<Ports, (() => void)[]>();
@@ -118,6 +120,7 @@ class StandInQuorum {
     this.log.push(entry);
     for (const node of this.#world.nodes.values()) {
       if (!node.process.alive || node.service === undefined || node.id === from) continue;
+      if (this.lagging.has(node.id)) continue;
       const delayMs = this.#world.world.prng.between(0, LAG_MAX_MS);
       node.ports.timers.after(delayMs, () => this.catchUp(node, entry.index));
     }

@@ -1,4 +1,5 @@
 /** A topic that was made through one broker is there for whoever asks another one right after. */
+import { defined } from '@relevo/base/assert';
 import { AdminService, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
@@ -61,5 +62,30 @@ test('a topic needs no retries although a broker that it needs is still starting
     cluster.boot(2);
     expect(await creating).toMatchObject({ replicationFactor: 3 });
     await expect(create(4)).rejects.toMatchObject({ code: 'INVALID_REPLICATION_FACTOR' });
+  });
+});
+
+test('a topic is not refused because the last broker comes up while the refusal is on its way', async () => {
+  const world = new World({ seed: 3 });
+  const cluster = new SimulatedCluster(world);
+  await world.run(async () => {
+    await cluster.start();
+    const { transport } = await world.boot('client');
+    await cluster.process(2).kill({ unsynced: 'keep' });
+    await world.sleep(3_000);
+    // No fault of the network holds back one answer and lets the metadata pass.
+    const calls = defined(cluster.parts(0), 'broker 0').controller;
+    const createTopic = calls.createTopic.bind(calls);
+    calls.createTopic = (topic) =>
+      createTopic(topic).catch(async (refusal: unknown) => {
+        await cluster.start([2]);
+        await world.sleep(500);
+        throw refusal;
+      });
+    const request = createTopicRequest({ name: 'orders', replicationFactor: 3 });
+    const created = await transport
+      .dial(cluster.addresses[0] ?? '')
+      .call(AdminService.createTopic, request, { deadlineMs: 10_000 });
+    expect(created).toMatchObject({ replicationFactor: 3 });
   });
 });

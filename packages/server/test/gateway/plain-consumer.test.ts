@@ -295,3 +295,29 @@ test('a caller whose last record is no longer in the log is told where to contin
     expect(error).toMatchObject({ status: 'DATA_LOSS', code: 'LOG_TRUNCATED' });
     expect(error?.message).toContain('start again at offset 3, without leader_epoch');
   }));
+
+test('a call that stops at the end first sends what it has read from every leader', () =>
+  withOrders([1, 2], async (world, client) => {
+    world.createTopic('spread', [[1], [2]]);
+    await world.world.sleep(1_000);
+    const large = Array.from({ length: 300 }, () => BIG);
+    await client.produce(1, 'spread', client.compressedBatch(large));
+    // The empty partition is found to be at its end while the other's records wait for the client.
+    const mend = world.world.cut('broker-2', ['client']);
+    const values: string[] = [];
+    const end = (): void => void values.push('end');
+    const from = { case: 'earliest', value: true } as const;
+    const call = openConsume(
+      new Relay(plainDeps(world, client)),
+      CLUSTER,
+      consumeRequest({ topic: 'spread', from, stopAtEnd: true }),
+      { send: ({ records }) => !into(values).records(records), end, cancel: end },
+    );
+    await world.world.until('the first records have come', () => values.length > 0, 1_000);
+    mend();
+    for (let turn = 0; turn < 20 && !values.includes('end'); turn++) {
+      await world.world.sleep(1_000);
+      call.onDrain?.();
+    }
+    expect(values.indexOf('end')).toBe(large.length);
+  }));

@@ -111,6 +111,24 @@ describe('after a restart of all brokers, some of which have lost the end of the
     },
   );
 
+  test('a leader gives way only when its disk says why, or a restart would take its log for failed', async () => {
+    const world = new PartitionWorld();
+    await world.run(async () => {
+      await stop(world);
+      keepBatches(world, 1, 1);
+      await world.boot(1);
+      await leading(world, 1);
+      const { disk } = world.process(1);
+      disk.hang(/failed-logs/);
+      await world.boot(2, 3);
+      await world.world.sleep(1_000);
+      expect(world.state('orders')).toMatchObject({ leader: 1, offline: [] });
+      disk.unhang();
+      await world.world.until('it gives way', () => world.state('orders').leader !== 1, 1_000);
+      await whole(world);
+    });
+  });
+
   test.each(['batches', 'sectors'])(
     'three of five replicas keep their records if the leader has lost batches and the next one %s',
     async (what) => {

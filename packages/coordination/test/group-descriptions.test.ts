@@ -1,0 +1,19 @@
+import { ClassicHistory } from '@relevo/coordination/groups/classic-history';
+import type { GroupRequest } from '@relevo/coordination/groups/group-shard';
+import { expect, test } from 'vitest';
+import { Coordinator } from './coordinator.ts';
+
+test('a rebalance has no negative duration if the clock was set back during it', () => {
+  const history = new ClassicHistory();
+  history.started('a member joined', 60_000);
+  history.completed(1, new Map(), 1_000);
+  expect(history.rebalances).toMatchObject([{ startedMs: 60_000, tookMs: 0 }]);
+});
+
+test.each(['describeGroup', 'fetchOffsets'])(
+  '%s shows offsets, so a coordinator that may have been replaced must not answer it',
+  (kind) => {
+    const request = { kind, request: { groupId: 'billing' } } as GroupRequest;
+    expect(new Coordinator().shard.needsLatest(request)).toBe(true);
+  },
+);
