@@ -4,7 +4,6 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { compareNodes } from './compare.ts';
-import { runKeptSeeds } from './kept-seeds.ts';
 import { runMutations } from './mutations.ts';
 import { USAGE, readOptions } from './options.ts';
 import type { Options } from './options.ts';
@@ -19,7 +18,6 @@ async function main(args: string[]): Promise<number> {
     console.error(`${messageOf(error)}\nnpm run simulate -- --help lists the options`);
     return 2;
   }
-  if (options.kept) return (await runKeptSeeds(options)) ? 0 : 1;
   if (options.mutations || options.repin) return (await runMutations(options)) ? 0 : 1;
   if (options.compare !== undefined) return (await compareNodes(options)) ? 0 : 1;
   return (await runSeeds(options)) ? 0 : 1;

@@ -9,8 +9,9 @@ const PAGE = 'packages/simulation/MUTATIONS.md';
 
 /** Returns whether every mutation is caught. Writes each new seed at once, so it may be interrupted. */
 export async function runMutations(options: Options): Promise<boolean> {
-  const { job, isScenarioGiven, jobs, repin } = options;
+  const { job, isScenarioGiven, jobs, repin, every } = options;
   const rows = mutationRows(readFileSync(PAGE, 'utf8'))
+    .filter((_, at) => at % every === 0)
     .filter(({ mutation }) => job.mutation === undefined || mutation === job.mutation)
     .filter(({ scenario }) => !isScenarioGiven || scenario === job.scenario);
   let caught = 0;

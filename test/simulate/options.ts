@@ -27,10 +27,10 @@ export const USAGE = `npm run simulate -- [options]
   --json FILE      writes the figures
   --compare NODE   runs each seed with this Node.js binary too, and compares the trace hashes;
                    default: one seed of every scenario
-  --kept           runs the seeds that once found a bug
-  --mutations      runs each mutation with its seed from MUTATIONS.md
+  --mutations      runs each mutation with its seed from MUTATIONS.md; also --kept
   --repin          does the same, and replaces the seeds that no longer catch their mutation;
-                   --mutation, --scenario and --seeds limit the search`;
+                   --mutation, --scenario and --seeds limit the search
+  --every N        with these two: only every Nth row of the table`;
 
 export interface Options {
   readonly job: Omit<Job, 'seed'>;
@@ -43,7 +43,7 @@ export interface Options {
   readonly bail: boolean;
   readonly shrink: boolean;
   readonly verbose: boolean;
-  readonly kept: boolean;
+  readonly every: number;
   readonly mutations: boolean;
   readonly repin: boolean;
   readonly compare: string | undefined;
@@ -64,11 +64,10 @@ export function readOptions(args: string[]): Options {
       ...{ scenario: TEXT, profile: TEXT, mutation: TEXT, plan: TEXT, json: TEXT, compare: TEXT },
       ...{ seed: TEXT, seeds: TEXT, from: TEXT, minutes: TEXT, jobs: TEXT },
       ...{ bail: FLAG, shrink: FLAG, coverage: FLAG, verbose: FLAG },
-      ...{ kept: FLAG, mutations: FLAG, repin: FLAG },
+      ...{ kept: FLAG, mutations: FLAG, repin: FLAG, every: TEXT },
     },
   });
-  const { seed, profile, mutation, shrink, verbose, kept, mutations, repin, compare, json } =
-    values;
+  const { seed, profile, mutation, shrink, verbose, repin, compare, json } = values;
   const scenario = scenarioOf(values.scenario, profile);
   if (!isScenario(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
   if (mutation !== undefined && !isMutation(mutation))
@@ -88,11 +87,13 @@ export function readOptions(args: string[]): Options {
   const transcript = seed === undefined ? undefined : verbose ? 'full' : 'short';
   return {
     job: { scenario, profile, mutation, plan, transcript, hasCoverage: values.coverage },
-    ...{ seed, minutes, shrink, verbose, kept, mutations, repin, compare, json },
+    ...{ seed, minutes, shrink, verbose, repin, compare, json },
     isScenarioGiven: (values.scenario ?? profile) !== undefined,
     from: values.from === 'random' ? randomInt(1, 2 ** 31) : count('from', values.from ?? 1),
     seeds: count('seeds', values.seeds ?? seeds),
     jobs: count('jobs', values.jobs ?? availableParallelism(), JOBS_MAX),
+    mutations: values.mutations || values.kept,
+    every: count('every', values.every ?? 1),
     bail: values.bail || shrink,
     planFile: values.plan,
   };
