@@ -37,6 +37,7 @@ export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
     ...named({ 'retention.ms': '1000' }, 'AlterTopicConfigRequest.set'),
     ...named(-1, 'lastEpoch'),
     'DescribeMqttClientRequest.clientId': 'pump',
+    'DeleteMqttSessionRequest.clientId': 'pump',
     'ListMqttClientsRequest.limit': 100,
     ...named(null, 'assignment', 'headers', 'acknowledgements', 'current', 'owned'),
     ...named(null, 'ProduceRequest.transactionalId', 'DeleteTopicRequest.topicId'),

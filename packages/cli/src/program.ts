@@ -50,7 +50,7 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     load: async () => (await import('./commands/transaction.ts')).transactionCommand,
   },
   mqtt: {
-    summary: 'show MQTT clients: where they are, why they left, how far behind',
+    summary: 'show where MQTT clients are and how far behind; delete sessions',
     load: async () => (await import('./commands/mqtt.ts')).mqttCommand,
   },
   queue: {

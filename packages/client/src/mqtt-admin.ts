@@ -52,4 +52,14 @@ export class MqttAdmin {
     );
     return { ...(client as MqttClient), ...session };
   }
+
+  /**
+   * Ends the client's session as if it had expired: it loses its subscriptions and waiting messages, its will is sent,
+   * and any user may take its id. A connection is closed within a second. Rejects like `describe`.
+   */
+  async delete(clientId: string, options: AdminCallOptions = {}): Promise<void> {
+    checkCall('call of mqtt.delete', options);
+    const what = `deleting the session of the MQTT client ${JSON.stringify(text('clientId', clientId))}`;
+    await this.#calls.call(MqttAdminService.deleteMqttSession, { clientId }, what, options);
+  }
 }

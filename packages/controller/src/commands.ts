@@ -16,7 +16,7 @@ import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
-import type { SecurityRecord } from './parts/security.ts';
+import type { SecurityChange } from './parts/security.ts';
 import type { MetadataRecord } from './records.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
@@ -394,7 +394,7 @@ export interface AlterSecurity {
   readonly kind: 'alterSecurity';
   /** The same in all attempts. */
   readonly id: string;
-  readonly records: readonly SecurityRecord[];
+  readonly records: readonly SecurityChange[];
 }
 
 export type Nothing = Readonly<Record<never, never>>;

@@ -86,6 +86,9 @@ export const HTTP_LEVEL = 10;
 /** From this level on, brokers coordinate MQTT sessions, and rules may name MQTT filters. */
 export const MQTT_LEVEL = 11;
 
+/** From this level on, the metadata has deleted users and the owners of dead-letter topics, and MQTT sessions can be deleted. */
+export const OWNERS_LEVEL = 12;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
   [METADATA_VERSION, { min: 0, max: 12 }],

@@ -17,6 +17,8 @@ import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
 import type { ClusterRecord, ClusterState } from './parts/cluster.ts';
 import { COUNTER_FIELDS, COUNTER_RECORDS } from './parts/counters.ts';
 import type { CounterRecord, CountersState } from './parts/counters.ts';
+import { DELETED_USER_FIELDS, DELETED_USER_RECORDS } from './parts/deleted-users.ts';
+import type { DeletedUsersState, UserDeletion } from './parts/deleted-users.ts';
 import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
 import type { GroupSettingRecord, GroupsState } from './parts/groups.ts';
 import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
@@ -35,6 +37,7 @@ export type MetadataState = ClusterState &
   TopicsState &
   GroupsState &
   SecurityState &
+  DeletedUsersState &
   AppliedChangesState;
 
 export type MetadataRecord =
@@ -46,6 +49,7 @@ export type MetadataRecord =
   | TopicRecord
   | PartitionRecord
   | GroupSettingRecord
+  | UserDeletion
   | SecurityRecord
   | AppliedChange;
 
@@ -58,6 +62,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...BALANCER_FIELDS,
   ...TOPIC_FIELDS,
   ...GROUP_FIELDS,
+  ...DELETED_USER_FIELDS,
   ...SECURITY_FIELDS,
   ...APPLIED_CHANGE_FIELDS,
 };
@@ -71,6 +76,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
   ...GROUP_RECORDS,
+  ...DELETED_USER_RECORDS,
   ...SECURITY_RECORDS,
   ...APPLIED_CHANGE_RECORDS,
 };

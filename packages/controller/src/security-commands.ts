@@ -4,7 +4,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { AlterSecurity, Decision, Nothing } from './commands.ts';
 import { METADATA_VERSION, MQTT_LEVEL, SECURITY_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
-import type { SecurityRecord } from './parts/security.ts';
+import type { SecurityChange } from './parts/security.ts';
 import { flawOfRecord } from './records.ts';
 import { replay } from './replay.ts';
 
@@ -14,7 +14,7 @@ const ENTRIES_MAX = 200_000;
 /** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights, or could not read these records. */
 export function checkSecurityLevel(
   { features }: ClusterImage,
-  records: readonly SecurityRecord[] = [],
+  records: readonly SecurityChange[] = [],
 ): void {
   const level = levelOf(features, METADATA_VERSION);
   const [what, needed] = records.some(
@@ -46,6 +46,8 @@ export function decideAlterSecurity(
       `a cluster has at most ${ENTRIES_MAX} passwords, rules, members of roles and quotas: use prefixes and roles`,
     );
   }
+  const epoch = ([...image.deletedUsers.values()].at(-1) ?? 0) + 1;
+  const numbered = records.map((one) => (one.kind === 'userDeletion' ? { ...one, epoch } : one));
   // Half of a change could allow what a rule in its other half denies.
-  return { records: [...records, mark], atomic: true, response: {} };
+  return { records: [...numbered, mark], atomic: true, response: {} };
 }

@@ -184,6 +184,50 @@ test('a session belongs to its user, and a connection ends with the user', async
   await until('the end of the connection', () => !back.client.connected);
 });
 
+test('the sessions and wills of a deleted user end, and a new user of its name inherits none', async () => {
+  await run('acl allow * --mqtt-subscribe news --mqtt-publish last/#');
+  for (const user of ['hana', 'ivo']) await createUser(user);
+  const admin = await deviceOf('admin');
+  await admin.subscribe('last/#');
+  for (const clientId of ['tablet', 'watch', 'lamp']) {
+    const will = { topic: `last/${clientId}`, payload: 'bye', qos: 1 };
+    const device = await deviceOf('hana', { ...PERSISTENT, clientId, will });
+    await device.subscribe('news');
+    if (clientId !== 'watch') await device.client.endAsync();
+  }
+  await relevo.admin.security.deleteUser({ user: 'hana' });
+  await createUser('hana');
+  for (const [user, clientId] of [
+    ['ivo', 'tablet'],
+    ['hana', 'watch'],
+  ]) {
+    await deviceOf(user, { ...PERSISTENT, clientId });
+    expect(await relevo.admin.mqtt.describe(clientId)).toMatchObject({ user, subscriptions: [] });
+  }
+  await until('the end of the session', async () =>
+    /ended.*user was deleted/.test(await run('mqtt clients lamp')),
+  );
+  await admin.publish('last/word', 'end');
+  expect(await admin.takeThrough('last/word=end')).toHaveLength(1);
+  await expect(deviceOf('ivo', { clientId: 'watch' })).rejects.toThrow(REFUSED);
+  await run('acl revoke * --mqtt-subscribe news --mqtt-publish last/#');
+});
+
+test('relevo mqtt delete ends a session and its connection, and frees the client id', async () => {
+  await createUser('jana');
+  const session = { ...PERSISTENT, clientId: 'kiosk' };
+  const admin = await deviceOf('admin');
+  await admin.subscribe('kiosk');
+  const kiosk = await deviceOf('admin', { ...session, will: { topic: 'kiosk', payload: 'off' } });
+  await kiosk.subscribe('prices');
+  await run('mqtt delete kiosk');
+  await admin.takeThrough('kiosk=off');
+  await until('the end of the connection', () => !kiosk.client.connected);
+  await deviceOf('jana', session);
+  expect((await relevo.admin.mqtt.describe('kiosk')).subscriptions).toEqual([]);
+  expect(await run('mqtt delete nobody', 1)).toContain('there is no MQTT client');
+});
+
 test('relevo mqtt lists and describes clients, and escapes their ids', async () => {
   const clientId = 'meter-1\u202e';
   const meter = await deviceOf('admin', { ...PERSISTENT, clientId });

@@ -15,7 +15,9 @@ import type { Style } from '../style.ts';
 import { count, durationText, plural } from '../units.ts';
 
 export function mqttCommand(host: Host): Command {
-  const mqtt = new Command('mqtt').description('Show the MQTT clients of all brokers.');
+  const mqtt = new Command('mqtt').description(
+    'Show the MQTT clients of all brokers, and delete their sessions.',
+  );
   mqtt
     .command('clients')
     .description('list the clients that are connected, have a session, or have recently left')
@@ -32,6 +34,12 @@ export function mqttCommand(host: Host): Command {
     .command('describe <client-id>')
     .description('show where a client is connected, why it last left, and how far behind it is')
     .action(action(host, describe));
+  mqtt
+    .command('delete <client-id>')
+    .description(
+      "end a client's session and connection, drop its waiting messages, and free its id",
+    )
+    .action(action(host, remove));
   mqtt.commands.forEach(withClusterOptions);
   return mqtt;
 }
@@ -61,6 +69,11 @@ async function list(
 async function describe({ connect, out }: CommandContext, clientId: string): Promise<void> {
   const client = await (await connect()).admin.mqtt.describe(clientId);
   out.result(client, (shown) => clientText(shown, out.style));
+}
+
+async function remove({ connect, out }: CommandContext, clientId: string): Promise<void> {
+  await (await connect()).admin.mqtt.delete(clientId);
+  out.result({ clientId, deleted: true }, (shown) => `deleted the session of ${shown.clientId}`);
 }
 
 const clientsTable = (clients: readonly MqttClient[], style: Style): string =>

@@ -29,7 +29,9 @@ export function userCommand(host: Host): Command {
     .action(action(host, settingPassword(false)));
   user
     .command('delete <user>')
-    .description("delete a user's password, roles and rights, and end its sessions")
+    .description(
+      "delete a user's password, roles, rights, quotas and MQTT sessions, and end its connections",
+    )
     .action(action(host, remove));
   user.command('list').description('list the users with their roles').action(action(host, list));
   user.commands.forEach(withClusterOptions);

@@ -121,7 +121,7 @@ export class SecurityAdmin {
     await this.#alter({ setPasswords: await Promise.all(hashes) }, options);
   }
 
-  /** Removes its password, its places in roles, and the rules that allow it something. */
+  /** Removes its password, its places in roles, its quotas, its MQTT sessions, and the rules that allow it something. */
   async deleteUser(options: { readonly user: string } & AdminCallOptions): Promise<void> {
     checkNames('call of security.deleteUser', options, { user: true, ...CALL });
     await this.#alter({ deleteUsers: [text('user', options.user)] }, options);

@@ -4,6 +4,7 @@ import { ACTIONS, RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
+import type { UserDeletion } from './deleted-users.ts';
 import { flawOfText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
@@ -56,6 +57,9 @@ export type SecurityRecord =
   | Put<'accessRule', Acl>
   | Put<'roleMember', RoleMember>
   | Put<'clientQuota', Quota>;
+
+/** What a change of users, rights or quotas consists of. */
+export type SecurityChange = SecurityRecord | UserDeletion;
 
 export interface SecurityState {
   /** By `credentialKey`. */
@@ -137,8 +141,8 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
   },
 };
 
-export const isSecurityRecord = (record: { readonly kind: string }): record is SecurityRecord =>
-  record.kind in SECURITY_RECORDS;
+export const isSecurityRecord = (record: { readonly kind: string }): record is SecurityChange =>
+  record.kind in SECURITY_RECORDS || record.kind === 'userDeletion';
 
 /** Throws a RangeError that lists the valid words. */
 export const parseRight = ({ action, type, name }: PlainFields<Right>): Right => ({

@@ -12,7 +12,16 @@ export interface ConnectionId {
   readonly serial: number;
 }
 
-export interface StoredClient extends MqttClient {
+/** The user of a session, as it was at the latest connect. */
+export interface SessionOwner {
+  readonly user: string;
+  /** Tells the user from a deleted one of the same name. Default: 0. */
+  readonly userEpoch?: number;
+  /** Whether the cluster kept a password for it. Default: false. */
+  readonly hadPassword?: boolean;
+}
+
+export interface StoredClient extends MqttClient, SessionOwner {
   /** The latest one. Only it may change the session. */
   readonly connection: ConnectionId;
   readonly isResumed: boolean;
@@ -153,6 +162,8 @@ export interface SessionCalls {
     { readonly clientId: string },
     (SessionState & { readonly client: StoredClient; readonly will: string | undefined }) | null,
   ];
+  /** Ends the session if this is still its latest connection. False: it has a newer one. */
+  delete: [OfConnection, boolean];
   list: [MqttClientQuery, MqttClientList];
   isSubscribed: [{ readonly filter: string }, boolean];
 }

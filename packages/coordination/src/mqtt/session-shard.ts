@@ -8,7 +8,6 @@
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import type { MqttClientList, MqttClientQuery } from '@relevo/base/mqtt-clients';
-import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import { DeadlineQueue } from '../deadline-queue.ts';
 import { NOTHING } from '../shard.ts';
 import type {
@@ -34,6 +33,8 @@ import type {
   StoredClient,
   Will,
 } from './session-calls.ts';
+import { SessionOwners } from './session-owners.ts';
+import type { UserCatalog } from './session-owners.ts';
 import { Table } from './table.ts';
 import { reply } from './waiters.ts';
 
@@ -51,6 +52,8 @@ const BROKER_LOST = {
   reason: 'its broker failed, or lost contact with the cluster',
   sendsWill: true,
 };
+const USER_DELETED = { reason: 'its user was deleted', sendsWill: false, expirySeconds: 0 };
+const DELETED = { reason: 'an operator deleted its session', sendsWill: true, expirySeconds: 0 };
 
 type Request<Kind extends keyof SessionCalls> = SessionCalls[Kind][0];
 type SessionDecision = Decision<ResponseOf<SessionCalls>, Lane>;
@@ -91,9 +94,11 @@ export class SessionShard implements Shard<
   readonly #offline = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
   readonly #placeWill: PlaceWill;
+  readonly #owners: SessionOwners;
   #tickMs = 0;
 
-  constructor(placeWill: PlaceWill) {
+  constructor(placeWill: PlaceWill, users?: UserCatalog) {
+    this.#owners = new SessionOwners(users);
     this.#placeWill = placeWill;
   }
 
@@ -129,6 +134,8 @@ export class SessionShard implements Shard<
           reply(to, client ? { client, will, ...this.#stateOf(client) } : null),
         );
       }
+      case 'delete':
+        return this.#delete(request, to, now);
       case 'list':
         return this.#decision(reply(to, pageOf([...this.#clients.rows.values()], request)));
       case 'isSubscribed': {
@@ -189,7 +196,11 @@ export class SessionShard implements Shard<
     if (previous !== undefined && !isSameConnection(previous.connection, request.replaces))
       return this.#decision(reply(to, null));
     const left = previous?.state === 'connected' ? offline(previous, TAKEN_OVER, now) : previous;
-    const isResumed = !request.cleanStart && left?.state === 'offline' && !isExpired(left, now);
+    const isResumed =
+      !request.cleanStart &&
+      left?.state === 'offline' &&
+      !isExpired(left, now) &&
+      this.#owners.mayResume(request.client, left);
     const client: StoredClient = {
       ...request.client,
       state: 'connected',
@@ -212,10 +223,17 @@ export class SessionShard implements Shard<
       const message = 'there is no room for more MQTT sessions: lower mqtt.session.expiry.max.ms';
       return this.#bytes > SHARD_BYTES_MAX ? { code: 'POLICY_VIOLATION', message } : undefined;
     }
-    // Devices keep their sessions when logins are turned on.
-    if (previous.user === user || previous.user === ANONYMOUS_NAME) return undefined;
-    const message = 'the session of this client id belongs to another user: use another client id';
+    if (this.#owners.mayReplace(user, previous)) return undefined;
+    const message =
+      'the session of this client id belongs to another user: use another client id, or have it deleted with "relevo mqtt delete"';
     return { code: 'GROUP_AUTHORIZATION_FAILED', message };
+  }
+
+  #delete({ clientId, connection }: OfConnection, to: CallId, now: Now): SessionDecision {
+    const client = this.#clients.rows.get(clientId);
+    if (client === undefined || client.state === 'ended') return this.#decision(reply(to, true));
+    if (!isSameConnection(client.connection, connection)) return this.#decision(reply(to, false));
+    return this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
   #save(request: Request<'save'>, to: CallId): SessionDecision {
@@ -238,7 +256,11 @@ export class SessionShard implements Shard<
     farewell: Omit<Request<'leave'>, keyof OfConnection>,
     now: Now,
   ): Change {
-    const { reason, sendsWill, expirySeconds = client.expirySeconds } = farewell;
+    const {
+      reason,
+      sendsWill,
+      expirySeconds = client.expirySeconds,
+    } = this.#owners.isDeleted(client) ? USER_DELETED : farewell;
     return this.#age({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
   }
 
@@ -267,6 +289,8 @@ export class SessionShard implements Shard<
       const client = this.#clients.rows.get(id);
       if (client !== undefined) yield this.#age(client, now);
     }
+    for (const client of this.#owners.ofDeletedUsers(this.#clients.rows.values()))
+      yield this.#leave(client, USER_DELETED, now);
     const ended = this.#ended;
     for (
       let id;
@@ -291,6 +315,7 @@ export class SessionShard implements Shard<
   }
 
   #will(client: StoredClient): OutboxEntry[] {
+    if (this.#owners.isDeleted(client)) return [];
     const will = this.#wills.rows.get(client.clientId);
     const partition = will && this.#placeWill(will, client);
     return will === undefined || partition === undefined ? [] : [{ ...will, partition }];

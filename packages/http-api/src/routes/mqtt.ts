@@ -1,6 +1,6 @@
 import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
 import { z } from 'zod';
-import { boolean, name, number, short, string } from '../route.ts';
+import { boolean, name, nothing, number, short, string } from '../route.ts';
 import type { Route } from '../route.ts';
 
 const client = {
@@ -58,5 +58,12 @@ export const MQTT_ROUTES = {
         'Records that retention deleted before the session had read them.',
       ),
     }),
+  },
+  deleteMqttSession: {
+    method: 'DELETE',
+    path: '/v1/mqtt/clients/{clientId}',
+    summary: 'End the session of an MQTT client, and free its client id',
+    input: z.strictObject({ clientId: name }),
+    output: nothing,
   },
 } as const satisfies Record<string, Route>;

@@ -75,4 +75,5 @@ export const OPERATIONS = {
   publish: { mqttTopic: 'write', topic: 'write' },
   subscribe: { mqttTopic: 'read', topic: 'read' },
   describeMqttClients: { cluster: 'describe' },
+  deleteMqttSession: { cluster: 'alter' },
 } as const;

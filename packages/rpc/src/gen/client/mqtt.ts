@@ -657,6 +657,87 @@ function readMqttClientPosition(decoder: Decoder, end: number): MqttClientPositi
   return { topic, partition, offset, lag };
 }
 
+export interface DeleteMqttSessionRequest {
+  readonly clientId: string;
+}
+
+/** Creates a DeleteMqttSessionRequest. Missing fields get proto3's default. */
+export const deleteMqttSessionRequest = (
+  init: Partial<DeleteMqttSessionRequest> = {},
+): DeleteMqttSessionRequest => ({
+  clientId: init.clientId ?? '',
+});
+
+export const DeleteMqttSessionRequestCodec: MessageCodec<DeleteMqttSessionRequest> = messageCodec(
+  sizeDeleteMqttSessionRequest,
+  writeDeleteMqttSessionRequest,
+  readDeleteMqttSessionRequest,
+);
+
+function sizeDeleteMqttSessionRequest(message: DeleteMqttSessionRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.clientId !== '') size += 1 + encoder.stringSize(message.clientId);
+  return size;
+}
+
+function writeDeleteMqttSessionRequest(message: DeleteMqttSessionRequest, encoder: Encoder): void {
+  if (message.clientId !== '') {
+    encoder.byte(10);
+    encoder.string(message.clientId);
+  }
+}
+
+function readDeleteMqttSessionRequest(decoder: Decoder, end: number): DeleteMqttSessionRequest {
+  let clientId: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        clientId = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { clientId };
+}
+
+export interface DeleteMqttSessionResponse {}
+
+/** Creates a DeleteMqttSessionResponse. Missing fields get proto3's default. */
+export const deleteMqttSessionResponse = (): DeleteMqttSessionResponse => ({});
+
+export const DeleteMqttSessionResponseCodec: MessageCodec<DeleteMqttSessionResponse> = messageCodec(
+  sizeDeleteMqttSessionResponse,
+  writeDeleteMqttSessionResponse,
+  readDeleteMqttSessionResponse,
+);
+
+function sizeDeleteMqttSessionResponse(
+  _message: DeleteMqttSessionResponse,
+  _encoder: Encoder,
+): number {
+  return 0;
+}
+
+function writeDeleteMqttSessionResponse(
+  _message: DeleteMqttSessionResponse,
+  _encoder: Encoder,
+): void {}
+
+function readDeleteMqttSessionResponse(decoder: Decoder, end: number): DeleteMqttSessionResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
 /** Any broker serves these calls. */
 export interface MqttAdminService {
   readonly listMqttClients: Method<ListMqttClientsRequest, ListMqttClientsResponse, 'unary'>;
@@ -666,6 +747,11 @@ export interface MqttAdminService {
     DescribeMqttClientResponse,
     'unary'
   >;
+  /**
+   * Ends the session as if it had expired, and closes its connection. Fails with RESOURCE_NOT_FOUND. Needs
+   * metadata.version 12.
+   */
+  readonly deleteMqttSession: Method<DeleteMqttSessionRequest, DeleteMqttSessionResponse, 'unary'>;
 }
 export const MqttAdminService: MqttAdminService = {
   listMqttClients: {
@@ -681,5 +767,12 @@ export const MqttAdminService: MqttAdminService = {
     audience: 'client',
     request: fromClients(DescribeMqttClientRequestCodec),
     response: DescribeMqttClientResponseCodec,
+  },
+  deleteMqttSession: {
+    path: '/relevo.client.v1.MqttAdmin/DeleteMqttSession',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(DeleteMqttSessionRequestCodec),
+    response: DeleteMqttSessionResponseCodec,
   },
 };

@@ -664,7 +664,9 @@ function readDescribeSecurityResponse(decoder: Decoder, end: number): DescribeSe
 /** Removals come first. Removing what does not exist is no error. */
 export interface AlterSecurityRequest {
   readonly setPasswords: readonly PasswordHash[];
-  /** Removes their passwords, their places in roles, and the rules that allow them something. */
+  /**
+   * Removes their passwords, places in roles, quotas and MQTT sessions, and the rules that allow them something.
+   */
   readonly deleteUsers: readonly string[];
   readonly addAcls: readonly AclRule[];
   readonly removeAcls: readonly AclRule[];

@@ -173,6 +173,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'roleMember'; readonly value: RoleMember }
   | { readonly case: 'clientQuota'; readonly value: ClientQuota }
   | { readonly case: 'appliedChange'; readonly value: AppliedChange }
+  | { readonly case: 'userDeletion'; readonly value: UserDeletion }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -262,6 +263,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'appliedChange':
       size += 2 + encoder.close(encoder.open(), sizeAppliedChange(message.record.value, encoder));
+      break;
+    case 'userDeletion':
+      size += 2 + encoder.close(encoder.open(), sizeUserDeletion(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -386,6 +390,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeAppliedChange(message.record.value, encoder);
       break;
+    case 'userDeletion':
+      encoder.varint(242);
+      encoder.nested();
+      writeUserDeletion(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -479,6 +488,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 210:
         record = { case: 'appliedChange', value: readAppliedChange(decoder, decoder.end()) };
+        break;
+      case 242:
+        record = { case: 'userDeletion', value: readUserDeletion(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -2617,4 +2629,61 @@ function readAppliedChange(decoder: Decoder, end: number): AppliedChange {
   }
   decoder.close(end);
   return { id };
+}
+
+/** Needs metadata.version 12. */
+export interface UserDeletion {
+  readonly user: string;
+  /** Greater than that of every earlier deletion. */
+  readonly epoch: number;
+}
+
+/** Creates a UserDeletion. Missing fields get proto3's default. */
+export const userDeletion = (init: Partial<UserDeletion> = {}): UserDeletion => ({
+  user: init.user ?? '',
+  epoch: init.epoch ?? 0,
+});
+
+export const UserDeletionCodec: MessageCodec<UserDeletion> = messageCodec(
+  sizeUserDeletion,
+  writeUserDeletion,
+  readUserDeletion,
+);
+
+function sizeUserDeletion(message: UserDeletion, encoder: Encoder): number {
+  let size = 0;
+  if (message.user !== '') size += 1 + encoder.stringSize(message.user);
+  if (message.epoch !== 0) size += 1 + int64Size(message.epoch);
+  return size;
+}
+
+function writeUserDeletion(message: UserDeletion, encoder: Encoder): void {
+  if (message.user !== '') {
+    encoder.byte(10);
+    encoder.string(message.user);
+  }
+  if (message.epoch !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.epoch);
+  }
+}
+
+function readUserDeletion(decoder: Decoder, end: number): UserDeletion {
+  let user: string = '';
+  let epoch: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        user = decoder.string();
+        break;
+      case 16:
+        epoch = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { user, epoch };
 }

@@ -23,6 +23,10 @@ export const mqttClientsOverGrpc = ({
       const positions = details.positions.map((position) => ({ lag: undefined, ...position }));
       return { will: undefined, ...details, client: summaryOf(details), positions };
     }),
+    route(MqttAdminService.deleteMqttSession, async ({ clientId }, context) => {
+      await mqttClients.delete(grpcCaller(context), clientId);
+      return {};
+    }),
   ],
 });
 

@@ -1,4 +1,4 @@
-/** What operators see of MQTT clients, through any broker. */
+/** What operators see of MQTT clients and do with their sessions, through any broker. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
@@ -8,7 +8,8 @@ import type {
   MqttClientList,
   MqttClientQuery,
 } from '@relevo/base/mqtt-clients';
-import type { StoredClient } from '@relevo/coordination/mqtt/session-calls';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { SessionCalls, StoredClient } from '@relevo/coordination/mqtt/session-calls';
 import type { Caller } from '../caller.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
@@ -55,14 +56,9 @@ export class MqttClients {
 
   /** Rejects with RESOURCE_NOT_FOUND. */
   async describe(caller: Caller, clientId: string): Promise<MqttClientDetails> {
-    const { coordinators, connections, image } = this.#deps;
+    const { connections, image } = this.#deps;
     await this.#admit(caller);
-    const stored =
-      coordinators.topic && (await callCoordinator(this.#deps, 'read', { clientId }, clientId));
-    if (!stored) {
-      const message = `there is no MQTT client ${JSON.stringify(clientId.slice(0, 200))}: relevo mqtt clients lists them`;
-      throw new ApiError('RESOURCE_NOT_FOUND', message);
-    }
+    const stored = await this.#read(clientId);
     const { client, will } = stored;
     const [live] = await Promise.allSettled(
       client.state === 'connected'
@@ -93,6 +89,39 @@ export class MqttClients {
     };
   }
 
+  /**
+   * Ends the session as if it had expired, so a waiting will is sent. The broker of a connected device learns of it
+   * with its next heartbeat. Rejects with RESOURCE_NOT_FOUND.
+   */
+  async delete(caller: Caller, clientId: string): Promise<void> {
+    const { access, image, standing } = this.#deps;
+    access.check(caller, 'deleteMqttSession', 'cluster');
+    await standing.untilCurrent();
+    if (levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL) {
+      const message = `deleting an MQTT session needs ${METADATA_VERSION} ${OWNERS_LEVEL}: upgrade all nodes first`;
+      throw new ApiError('UNSUPPORTED_VERSION', message);
+    }
+    await access.audited(caller, 'deleteMqttSession', { clientId }, this.#delete(clientId));
+  }
+
+  /** The call names the connection, so that a late copy of it cannot end a later session. */
+  async #delete(clientId: string): Promise<void> {
+    const { connection } = (await this.#read(clientId)).client;
+    if (await callCoordinator(this.#deps, 'delete', { clientId, connection }, clientId)) return;
+    throw new ApiError('COORDINATOR_NOT_AVAILABLE', 'the client has just reconnected: try again');
+  }
+
+  async #read(clientId: string): Promise<NonNullable<SessionCalls['read'][1]>> {
+    const { coordinators } = this.#deps;
+    const stored =
+      coordinators.topic && (await callCoordinator(this.#deps, 'read', { clientId }, clientId));
+    if (!stored) {
+      const message = `there is no MQTT client ${JSON.stringify(clientId.slice(0, 200))}: relevo mqtt clients lists them`;
+      throw new ApiError('RESOURCE_NOT_FOUND', message);
+    }
+    return stored;
+  }
+
   /** Questions do not create the coordinators' topic. */
   async #admit(caller: Caller): Promise<void> {
     const { access, coordinators, standing } = this.#deps;
@@ -120,5 +149,7 @@ export class MqttClients {
 const shown = ({
   connection: _connection,
   isResumed: _isResumed,
+  userEpoch: _userEpoch,
+  hadPassword: _hadPassword,
   ...client
 }: MqttClient & Partial<StoredClient>): MqttClient => client;

@@ -30,6 +30,7 @@ import { callCoordinator, sessionLost } from './session-store.ts';
 import { CONFIRMED_MS, Session } from './session.ts';
 import type { SessionDeps } from './session.ts';
 import { isShared } from './subscriptions.ts';
+import { sessionOwner } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
 /** The time for sessions to store their state when the broker stops. */
@@ -157,7 +158,8 @@ export class Connections {
     const { clock, nodeId: broker, image, standing } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
     const user = caller === CLUSTER ? '' : userOf(caller.principal);
-    const client = { ...id, user, broker, address: caller.address, version, expirySeconds };
+    const owner = sessionOwner(image(), user);
+    const client = { ...id, ...owner, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const previous = await callCoordinator(this.#deps, 'admit', { clientId, user }, clientId);

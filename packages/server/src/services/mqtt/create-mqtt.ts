@@ -32,10 +32,11 @@ import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
 import { Shares } from './shares.ts';
+import { userCatalog } from './users.ts';
 
 export interface MqttServices {
   readonly mqtt: Pick<Connections, 'connect'>;
-  readonly mqttClients: Pick<MqttClients, 'list' | 'describe'>;
+  readonly mqttClients: Pick<MqttClients, 'list' | 'describe' | 'delete'>;
 }
 
 type Deps = CoordinatorsDeps &
@@ -63,7 +64,8 @@ export function createMqtt(
     topic: '__relevo_mqtt_sessions',
     partitions: 6,
     names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
-    newShard: () => new SessionShard((will, client) => placeWill(deps, will, client)),
+    newShard: () =>
+      new SessionShard((will, client) => placeWill(deps, will, client), userCatalog(node.image)),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
   const retained = new Coordinators<RetainedCalls, Followed>(node, {

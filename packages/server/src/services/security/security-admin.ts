@@ -2,10 +2,12 @@
 import type { Cryptography, Random } from '@relevo/base/ports';
 import type { Right } from '@relevo/base/rights';
 import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { parseRight } from '@relevo/controller/parts/security';
-import type { SecurityRecord, SecurityState } from '@relevo/controller/parts/security';
+import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
+import { flawOfRecord } from '@relevo/controller/records';
 import { checkSecurityLevel } from '@relevo/controller/security-commands';
 import type { AclMode } from '../../config/security-config.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
@@ -70,7 +72,7 @@ export class SecurityAdmin {
   async alter(
     caller: Caller,
     parts: readonly Part[],
-    decide: (state: SecurityState) => readonly SecurityRecord[],
+    decide: (state: SecurityState) => readonly SecurityChange[],
     changeId = '',
   ): Promise<void> {
     const { access, standing, image, controller, random } = this.#deps;
@@ -80,7 +82,11 @@ export class SecurityAdmin {
     checkSecurityLevel(image());
     const records = decide(image());
     checkSecurityLevel(image(), records);
-    checkCount('changes', records.length, CHANGES_MAX);
+    checkCount(
+      'changes',
+      records.filter(({ kind }) => kind !== 'userDeletion').length,
+      CHANGES_MAX,
+    );
     // An earlier attempt may have left nothing to do, but not have reached all brokers yet.
     if (records.length === 0 && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
@@ -100,7 +106,7 @@ export class SecurityAdmin {
   async setPassword(caller: Caller, user: string, password: string): Promise<void> {
     const { access, cryptography, passwords, random } = this.#deps;
     access.check(caller, 'alterRights', 'cluster');
-    const records: SecurityRecord[] = [];
+    const records: SecurityChange[] = [];
     for (const mechanism of SCRAM_MECHANISMS) {
       const salt = random.bytes(SALT_BYTES);
       const saltedPassword = await cryptography.pbkdf2(
@@ -125,16 +131,19 @@ export class SecurityAdmin {
   /** A later user of the same name inherits nothing. Denials stay, because a certificate or token may have the name too. */
   deletionOf(
     users: readonly string[],
-    { credentials, roleMembers, acls }: SecurityState,
-  ): SecurityRecord[] {
+    { credentials, roleMembers, acls, quotas }: SecurityState,
+  ): SecurityChange[] {
     for (const user of users) checkManaged(this.#deps.passwords, user);
     const principals = new Set(users.map((user) => `User:${user}`));
-    return [
-      ...[...credentials.values(), ...roleMembers.values()].filter(({ user }) =>
-        principals.has(`User:${user}`),
+    const removals = [
+      ...[...credentials.values(), ...roleMembers.values(), ...quotas.values()].filter(
+        ({ user }) => user !== undefined && principals.has(`User:${user}`),
       ),
       ...[...acls.values()].filter(({ principal, deny }) => !deny && principals.has(principal)),
     ].map(removalOf);
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) < OWNERS_LEVEL) return removals;
+    const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
+    return [...removals, ...deletions.filter((one) => flawOfRecord(one) === undefined)];
   }
 
   /** Looks only at rules, so it tells nothing about topics or groups. */
@@ -165,7 +174,7 @@ export class SecurityAdmin {
   }
 }
 
-function withoutKeys(record: SecurityRecord): object {
+function withoutKeys(record: SecurityChange): object {
   if (record.kind !== 'userCredential') return record;
   const { kind, user, mechanism, removed } = record;
   return { kind, user, mechanism, removed };

@@ -10,4 +10,5 @@ export const mqttHandlers = ({
     listening: config['listener.mqtt'].length > 0,
   }),
   describeMqttClient: ({ clientId }, { caller }) => mqttClients.describe(caller, clientId),
+  deleteMqttSession: ({ clientId }, { caller }) => mqttClients.delete(caller, clientId),
 });

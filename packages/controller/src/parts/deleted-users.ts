@@ -1,0 +1,48 @@
+/**
+ * The users that were deleted. What a user leaves outside the metadata, such as an MQTT session, is stored with the
+ * epoch of its name. A deletion raises that epoch, so a later user of the same name inherits nothing.
+ */
+import { flawOfText } from './limits.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+/** Coordinators act on a deletion within a second, so the oldest ones can be forgotten. */
+const KEPT = 50_000;
+const NAME_MAX = 1024;
+
+export interface UserDeletion {
+  readonly kind: 'userDeletion';
+  readonly user: string;
+  /** Greater than that of every earlier deletion. The controller sets it. */
+  readonly epoch: number;
+}
+
+export interface DeletedUsersState {
+  /** The epoch of each name, oldest first. */
+  readonly deletedUsers: ReadonlyMap<string, number>;
+}
+
+/** 0: no user of this name was deleted. */
+export const userEpoch = ({ deletedUsers }: DeletedUsersState, user: string): number =>
+  deletedUsers.get(user) ?? 0;
+
+export const DELETED_USER_FIELDS: FieldDefinitions<DeletedUsersState, UserDeletion> = {
+  deletedUsers: {
+    empty: new Map(),
+    snapshot: ({ deletedUsers }) =>
+      [...deletedUsers].map(([user, epoch]) => ({ kind: 'userDeletion', user, epoch })),
+  },
+};
+
+export const DELETED_USER_RECORDS: RecordDefinitions<UserDeletion, Draft<DeletedUsersState>> = {
+  userDeletion: {
+    parse: (fields) => ({ ...fields, kind: 'userDeletion' }),
+    flaw: ({ user }) => flawOfText('the name of the user', user, 1, NAME_MAX),
+    replay({ user, epoch }, { state, writable }) {
+      const users = writable(state.deletedUsers);
+      users.delete(user);
+      users.set(user, epoch);
+      if (users.size > KEPT) users.delete(users.keys().next().value ?? user);
+      state.deletedUsers = users;
+    },
+  },
+};

@@ -1,0 +1,21 @@
+/** What sessions need to know of the users in the metadata. */
+import { SCRAM_MECHANISMS } from '@relevo/base/scram';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import { credentialKey } from '@relevo/controller/parts/security';
+import type { SessionOwner } from '@relevo/coordination/mqtt/session-calls';
+import type { UserCatalog } from '@relevo/coordination/mqtt/session-owners';
+
+export const userCatalog = (image: () => ClusterImage): UserCatalog => ({
+  deleted: () => image().deletedUsers,
+  hasPassword: (user) => hasPassword(image(), user),
+});
+
+export const sessionOwner = (image: ClusterImage, user: string): SessionOwner =>
+  levelOf(image.features, METADATA_VERSION) < OWNERS_LEVEL
+    ? { user }
+    : { user, userEpoch: userEpoch(image, user), hadPassword: hasPassword(image, user) };
+
+const hasPassword = ({ credentials }: ClusterImage, user: string): boolean =>
+  SCRAM_MECHANISMS.some((mechanism) => credentials.has(credentialKey({ user, mechanism })));
