@@ -167,6 +167,7 @@ export type Mutation =
   | 'watermark-read-twice'
   | 'journal-failure-ignored'
   | 'journal-not-replayed'
+  | 'journal-released-early'
   | 'journal-unsynced'
   | 'young-log-unsynced';
 
@@ -418,6 +419,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'the connections of a silent broker never end, so their wills are not sent',
   'journal-failure-ignored': 'records count as durable although the sync of the journal has failed',
   'journal-not-replayed': 'a start does not complete the segments from the journal',
+  'journal-released-early': 'the entries of a log are released before the segment is synced',
   'journal-unsynced': 'a small append counts as durable before the journal is synced',
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',
   'watermark-below-min-isr':

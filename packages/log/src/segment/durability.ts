@@ -246,6 +246,7 @@ export class Durability {
     const mustRelease = this.#mustRelease;
     for (const segment of this.#truncated) this.#truncatedInRun.add(segment);
     this.#truncated.clear();
+    if (isMutated('journal-released-early') && this.#journaled) await journal?.release();
     await (this.#isNew && young !== undefined
       ? young.run('ends', () => this.#work())
       : this.#work());

@@ -1,54 +1,165 @@
-/** Reads what would survive a power cut, without copying it. */
-import { Buffer } from 'node:buffer';
-import { parsePartitionName } from '@relevo/log/files/file-names';
+/**
+ * What a start would recover of a log after a power cut that loses all that is not synced. The live entries of
+ * the journal complete the segments, and the log ends at the first batch that is torn or does not continue it.
+ * A real recovery at each commit would be too slow; `test/durable.test.ts` compares the two.
+ */
+import { defined } from '@relevo/base/assert';
+import { bytesEqual } from '@relevo/base/bytes';
+import {
+  COMPACTION_FILE,
+  LOG_STARTS_FILE,
+  LOG_SUFFIX,
+  METADATA_FILE,
+  TRUNCATION_FILE,
+  parsePartitionName,
+} from '@relevo/log/files/file-names';
 import { digestDirectory } from '@relevo/log/files/partition-directory';
-import { leaderEpochAt, nextOffsetAt } from '@relevo/record/batch-header';
-import type { FileNode } from '../world/disk-image.ts';
-import { partsOf } from '../world/disk-paths.ts';
-import { directoryOf, durableEnd, storedBatches } from './replica-checker.ts';
-import type { ReplicaOnDisk } from './replica-checker.ts';
+import type { Entry } from '@relevo/log/journal/entries';
+import { endOf } from '@relevo/log/journal/journal-reader';
+import { baseOffsetAt, leaderEpochAt, nextOffsetAt } from '@relevo/record/batch-header';
+import { GrowingBytes } from '../world/disk-image.ts';
+import type { DirectoryNode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
+import {
+  durableDirectory,
+  durableJournal,
+  durableText,
+  numberedFiles,
+  offsetBefore,
+  readSegment,
+  validBatches,
+} from './durable-files.ts';
+import { directoryOf } from './replica-checker.ts';
+import type { ReplicaOnDisk } from './replica-checker.ts';
 
-/** The durable files of a directory whose names match, newest first. */
-export function durableFiles(
-  disk: SimulatedDisk,
-  path: string,
-  names: RegExp,
-): [string, FileNode][] {
-  const directory = disk.image.durable(partsOf(path));
-  const found: [string, FileNode][] = [];
-  if (directory?.kind !== 'directory') return found;
-  for (const [name, node] of directory.durable) {
-    if (node.kind === 'file' && names.test(name)) found.push([name, node]);
-  }
-  return found.reverse();
+interface DurableLog {
+  readonly start: number;
+  readonly end: number;
+  /** Compaction may have removed or rewritten the batches below this offset. */
+  readonly compactedBelow: number;
+  readonly batches: readonly Uint8Array[];
 }
 
-/** Whether the replica has fsynced the batch with this header. */
+const digestDirectories = new Map<string, string>();
+const batchesOfEntries = new WeakMap<Entry, readonly Uint8Array[]>();
+
+/** Whether a restart would recover the batch with this header, unless retention or compaction has removed it. */
 export function holdsBatch(
   { disk, dataDir }: ReplicaOnDisk,
-  name: string,
+  { name, topicId }: { readonly name: string; readonly topicId: string },
   header: Uint8Array,
 ): boolean {
-  const hasHeader = ([, file]: [string, FileNode]): boolean => {
-    const { buffer, byteOffset, length } = file.durable.view();
-    return Buffer.from(buffer, byteOffset, length).lastIndexOf(header) >= 0;
-  };
-  const segments = durableFiles(disk, directoryOf(dataDir, name), /\.log$/);
-  if (
-    segments.some(hasHeader) ||
-    durableFiles(disk, dataDir, /^(journal|young-logs)/).some(hasHeader)
-  )
-    return true;
-  // A name that differs from another only in case has its other directory.
-  const log = parsePartitionName(name);
-  const other = log && `${dataDir}/${digestDirectory(log.topic, log.partition)}`;
-  if (other !== undefined && durableFiles(disk, other, /\.log$/).some(hasHeader)) return true;
-  // Retention may have deleted the batch, or compaction may have rewritten it.
-  const last = nextOffsetAt(header) - 1;
-  const stored = storedBatches(disk, dataDir, name).find(
-    ({ baseOffset, lastOffset }) => baseOffset <= last && last <= lastOffset,
+  const log = durablePartition(disk, dataDir, name);
+  if (log?.topicId !== topicId) return false;
+  const { start, batches, compactedBelow } = log;
+  const next = nextOffsetAt(header);
+  if (next <= start) return true;
+  const found = batches[batches.findLastIndex((batch) => nextOffsetAt(batch) < next) + 1];
+  if (found === undefined) return false;
+  // Compaction keeps the last batch of each leader epoch.
+  if (next <= compactedBelow) return leaderEpochAt(found) === leaderEpochAt(header);
+  return bytesEqual(found.subarray(0, header.length), header);
+}
+
+/** The offset at which the log would end after a restart. */
+export const durableEnd = (disk: SimulatedDisk, dataDir: string, name: string): number =>
+  durablePartition(disk, dataDir, name)?.end ?? 0;
+
+/** The log in a directory. Segments below `logStart` are ignored: a power cut may bring back some that were deleted. */
+export function durableLog(
+  directory: DirectoryNode | undefined,
+  logStart: number,
+  entries: readonly Entry[] = [],
+): DurableLog {
+  const segments = numberedFiles(directory, offsetBefore(LOG_SUFFIX)).filter(
+    (_, at, all) => (all[at + 1]?.[0] ?? Infinity) > logStart,
   );
-  if (stored !== undefined && leaderEpochAt(stored.bytes) !== leaderEpochAt(header)) return false;
-  return durableEnd(disk, dataDir, name) > last;
+  const gaps = /gaps below (\d+)/.exec(durableText(directory, COMPACTION_FILE) ?? '');
+  return joined(segments, entries, Number(gaps?.[1] ?? 0));
+}
+
+function durablePartition(
+  disk: SimulatedDisk,
+  dataDir: string,
+  name: string,
+): (DurableLog & { readonly topicId: string }) | undefined {
+  const root = durableDirectory(disk, dataDir);
+  if (root === undefined) return undefined;
+  const { topic, partition } = defined(parsePartitionName(name), 'the name of a partition');
+  const journaled = durableJournal(root).logs.get(name);
+  // A name that differs from another only in case has its other directory.
+  const digest = digestDirectories.get(name) ?? digestDirectory(topic, partition);
+  digestDirectories.set(name, digest);
+  const directory =
+    durableDirectory(disk, directoryOf(dataDir, name)) ??
+    durableDirectory(disk, `${dataDir}/${digest}`);
+  if (directory === undefined) {
+    if (journaled?.isYoung !== true) return undefined;
+    const { topicId, entries } = journaled;
+    return { topicId, ...joined([[0, new GrowingBytes()]], entries, 0) };
+  }
+  const topicId = /topic_id: (\S{22})/.exec(durableText(directory, METADATA_FILE) ?? '')?.[1];
+  if (topicId === undefined) return undefined;
+  const entries = journaled?.topicId === topicId && !journaled.isYoung ? journaled.entries : [];
+  const stated = durableText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
+  const logStart = /^\d+(?=\n)/.exec(stated ?? '')?.[0];
+  const log = durableLog(directory, Number(logStart ?? 0), entries);
+  // Only a log that was emptied may start later than the checkpoint says.
+  const lacksSegments =
+    log.start > Number(logStart ?? Infinity) && !directory.durable.has(TRUNCATION_FILE);
+  return lacksSegments ? undefined : { topicId, ...log };
+}
+
+function joined(
+  segments: readonly (readonly [base: number, file: GrowingBytes])[],
+  entries: readonly Entry[],
+  compactedBelow: number,
+): DurableLog {
+  const start = segments[0]?.[0] ?? 0;
+  const batches: Uint8Array[] = [];
+  let end = start;
+  for (const [at, [base, file]] of segments.entries()) {
+    if (base !== end) break;
+    const nextBase = segments[at + 1]?.[0] ?? Infinity;
+    const own = entries.filter(({ segment = 0 }) => segment === base);
+    for (const batch of replayed(file, own)) {
+      const first = baseOffsetAt(batch);
+      const next = nextOffsetAt(batch);
+      const continues = first === end || (first > end && next <= compactedBelow);
+      if (!continues || next > nextBase) break;
+      batches.push(batch);
+      end = next;
+    }
+  }
+  return { start, end, compactedBelow, batches };
+}
+
+/** The valid batches of a segment, after its entries have filled zeros and a missing end. */
+function replayed(file: GrowingBytes, entries: readonly Entry[]): readonly Uint8Array[] {
+  const stored = readSegment(file);
+  const batches = [...stored.batches];
+  let { position } = stored;
+  for (const entry of entries) {
+    if (endOf(entry) <= position) continue;
+    if (entry.position !== position || position < file.size) return filledIn(file, entries);
+    const added = batchesOfEntries.get(entry) ?? [...validBatches(entry.records)];
+    batchesOfEntries.set(entry, added);
+    for (const batch of added) {
+      batches.push(batch);
+      position += batch.length;
+    }
+  }
+  return batches;
+}
+
+/** The same on a copy, for the rare segment to which its entries do not simply append. */
+function filledIn(file: GrowingBytes, entries: readonly Entry[]): Uint8Array[] {
+  const copy = new GrowingBytes();
+  copy.copyFrom(file);
+  for (const { position, records } of entries) {
+    const present = file.view(position, position + records.length);
+    if (present.every((byte, at) => byte === 0 || byte === records[at]))
+      copy.write(records, position);
+  }
+  return [...validBatches(copy.view())];
 }

@@ -4,6 +4,7 @@ import { partitionName } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { decodeRecordKey, decodeRecordValue, recordType } from '@relevo/kafka/coordinator-record';
 import { transactionLogRecord } from '@relevo/kafka/gen/record-kinds';
+import { parentOf } from '@relevo/log/files/checkpoint-file';
 import { scanEntries } from '@relevo/log/journal/entries';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
@@ -11,6 +12,7 @@ import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
+import { partsOf } from '../world/disk-paths.ts';
 import type { World } from '../world/world.ts';
 import type { Batch, CoordinatorState, Times } from './logged.ts';
 import { storedBatches } from './replica-checker.ts';
@@ -150,6 +152,31 @@ export function watchAppends(
       },
       bad: () => world.fail(new Error(`${path}: a write is not a whole entry`)),
     });
+  });
+}
+
+/** Calls `listener` at the sync with which the journal gives up entries: by a release, or by the deletion of a file. */
+export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
+  /** By the path whose sync is awaited: whether the change is durable. */
+  const awaited = new Map<string, () => boolean>();
+  disk.writeListeners.add((path, bytes) => {
+    const file = JOURNAL.test(path) ? disk.lookup(path) : undefined;
+    if (file?.kind !== 'file') return;
+    const { size } = file.visible;
+    scanEntries(bytes, crc32c, {
+      entry: (_, { kind }) => {
+        if (kind === 'release') awaited.set(path, () => file.durable.size >= size);
+      },
+      bad: () => undefined,
+    });
+  });
+  disk.operationListeners.add((operation, path) => {
+    if (operation === 'remove' && JOURNAL.test(path))
+      awaited.set(parentOf(path), () => disk.image.durable(partsOf(path)) === undefined);
+    if (operation !== 'datasync' && operation !== 'syncDirectory') return;
+    // A sync that began before the change does not cover it.
+    if (awaited.get(path)?.() === false) listener();
+    else awaited.delete(path);
   });
 }
 

@@ -171,12 +171,13 @@ export class PartitionChecker {
 
   #electedUncleanly(ledger: Ledger, state: PartitionImage): void {
     const { replicas, count } = this.#deps;
-    const { name, headers } = ledger;
+    const { headers } = ledger;
     const heirs = replicas.filter(({ broker }) =>
       [...state.isr, ...state.elr].some((id) => id === broker),
     );
     const kept =
-      headers.findLastIndex((header) => heirs.every((heir) => holdsBatch(heir, name, header))) + 1;
+      headers.findLastIndex((header) => heirs.every((heir) => holdsBatch(heir, ledger, header))) +
+      1;
     count(
       `unclean election: ${kept < headers.length ? 'committed records are' : 'nothing is'} lost`,
     );
@@ -295,7 +296,7 @@ export class PartitionChecker {
       const replica = replicas[id];
       if (replica === undefined || damage.excuses(replica, brokers.get(id)?.directoryId ?? ''))
         continue;
-      if (!holdsBatch(replica, name, lastHeader))
+      if (!holdsBatch(replica, { name, topicId }, lastHeader))
         yield `${rule}: ${name} is committed up to ${end}, but broker ${id} lacks that on disk: ${JSON.stringify(state)}`;
     }
   }

@@ -1,11 +1,14 @@
 /** Compares what a voter believes with the disks of all voters (K1, K2, K5). */
-import { bytesEqual, utf8Decode } from '@relevo/base/bytes';
+import { bytesEqual } from '@relevo/base/bytes';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
+import { baseOffsetAt } from '@relevo/record/batch-header';
+import { crc32c } from '@relevo/record/crc32c';
 import type { QuorumView } from '@relevo/server/metadata/cluster-description';
-import { batchesIn } from './replica-checker.ts';
+import { STATE_FILE, decodeCheckpointFile, isReadable } from '@relevo/server/quorum/quorum-files';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 import type { Damage } from './damage.ts';
-import { durableFiles } from './durable.ts';
+import { durableDirectory, durableText, numberedFiles, offsetBefore } from './durable-files.ts';
+import { durableLog } from './durable.ts';
 
 interface StoredVote {
   readonly term: number;
@@ -151,9 +154,9 @@ export class QuorumChecker {
 const votersOf = ({ voters }: QuorumView): number[] => voters.map(({ id }) => id);
 
 function storedVote({ disk, dataDir }: ReplicaOnDisk): StoredVote {
-  const file = durableFiles(disk, `${dataDir}/${QUORUM_DIRECTORY}`, /^quorum-state$/)[0]?.[1];
-  if (file === undefined || file.durable.size === 0) return { term: 0, vote: null };
-  const { term, vote } = JSON.parse(utf8Decode(file.durable.view())) as StoredVote;
+  const text = durableText(durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`), STATE_FILE);
+  if (text === undefined || text === '') return { term: 0, vote: null };
+  const { term, vote } = JSON.parse(text) as StoredVote;
   return { term, vote };
 }
 
@@ -161,10 +164,15 @@ function storedEntry(
   { disk, dataDir }: ReplicaOnDisk,
   index: number,
 ): Uint8Array | 'snapshot' | undefined {
-  const directory = `${dataDir}/${QUORUM_DIRECTORY}`;
-  const snapshots = durableFiles(disk, directory, /\.checkpoint$/);
-  if (snapshots.some(([name]) => Number.parseInt(name, 10) >= index)) return 'snapshot';
-  return durableFiles(disk, directory, /\.log$/)
-    .flatMap(([name, file]) => batchesIn(file.durable.view(), name))
-    .find(({ baseOffset }) => baseOffset === index)?.bytes;
+  const directory = durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`);
+  const [covered = 0, snapshot] =
+    numberedFiles(directory, offsetBefore('.checkpoint')).at(-1) ?? [];
+  // A voter does not start with a torn snapshot, or with a gap after it.
+  if (snapshot && !isReadable(() => decodeCheckpointFile(snapshot.view(), crc32c)))
+    return undefined;
+  if (covered >= index) return 'snapshot';
+  const { start, batches } = durableLog(directory, covered + 1);
+  return start > covered + 1
+    ? undefined
+    : batches.findLast((batch) => baseOffsetAt(batch) === index);
 }

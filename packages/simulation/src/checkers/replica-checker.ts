@@ -2,13 +2,12 @@
 import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
-import { parseOffsetFileName, parsePartitionName } from '@relevo/log/files/file-names';
+import { parsePartitionName } from '@relevo/log/files/file-names';
 import { partitionDirectory } from '@relevo/log/files/partition-directory';
 import type { Entry } from '@relevo/log/journal/entries';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/record/crc32c';
 import type { TreeNode } from '../world/disk-image.ts';
-import { partsOf } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 const BATCH_LENGTH_AT = 8;
@@ -29,7 +28,7 @@ interface StoredBatch {
 export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
   const directory = directoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) {
-    const entries = journalEntries(disk.lookup(dataDir), 'visible', name);
+    const entries = journalEntries(disk.lookup(dataDir), name);
     return entries.filter(({ kind }) => kind === 'young').flatMap(batchesOfEntry);
   }
   const files = disk.list(directory).filter((entry) => entry.name.endsWith('.log'));
@@ -37,19 +36,15 @@ export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string
 }
 
 /** The live entries of a log in the journal of a data directory. */
-function journalEntries(
-  root: TreeNode | undefined,
-  version: 'visible' | 'durable',
-  name: string,
-): Entry[] {
+function journalEntries(root: TreeNode | undefined, name: string): Entry[] {
   if (root?.kind !== 'directory') return [];
-  const files = [...root[version]].flatMap(([path, node]) => {
+  const files = [...root.visible].flatMap(([path, node]) => {
     const number = journalNumber(path);
     return node.kind === 'file' && number !== undefined ? { number, path, node } : [];
   });
   const reader = new JournalReader(crc32c);
   for (const { number, path, node } of files.sort((a, b) => a.number - b.number))
-    reader.read(number, path, node[version].view());
+    reader.read(number, path, node.visible.view());
   return reader.logs.get(name)?.entries ?? [];
 }
 
@@ -75,24 +70,6 @@ export function batchesIn(bytes: Uint8Array, file: string): StoredBatch[] {
     at = end;
   }
   return batches;
-}
-
-/** The offset after the last whole batch that would survive a power cut of this disk. */
-export function durableEnd(disk: SimulatedDisk, dataDir: string, name: string): number {
-  const directory = disk.image.durable(partsOf(directoryOf(dataDir, name)));
-  let end = 0;
-  const files = directory?.kind === 'directory' ? [...directory.durable] : [];
-  for (const [fileName, node] of files.sort(([a], [b]) => (a < b ? -1 : 1))) {
-    if (node.kind !== 'file' || !fileName.endsWith('.log')) continue;
-    // Retention may have left only an empty segment.
-    if (end === 0) end = parseOffsetFileName(fileName)?.offset ?? 0;
-    for (const batch of batchesIn(node.durable.view(), fileName)) end = batch.lastOffset + 1;
-  }
-  const kind = directory === undefined ? 'young' : 'append';
-  const entries = journalEntries(disk.image.durable(partsOf(dataDir)), 'durable', name);
-  for (const batch of entries.filter((each) => each.kind === kind).flatMap(batchesOfEntry))
-    end = Math.max(end, batch.lastOffset + 1);
-  return end;
 }
 
 export interface ReplicaOnDisk {

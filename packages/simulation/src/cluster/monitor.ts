@@ -4,7 +4,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Damage } from '../checkers/damage.ts';
 import { ImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';
-import { watchAppends } from '../checkers/log-recorder.ts';
+import { watchAppends, watchReleases } from '../checkers/log-recorder.ts';
 import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
 import { checkMoves } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
@@ -25,6 +25,7 @@ export class Monitor {
   readonly #cluster: SimulatedCluster;
   readonly #damage: Damage;
   #hasTruncated = false;
+  #hasReleased = false;
 
   constructor(cluster: SimulatedCluster, damage: Damage, readsLogs: boolean) {
     const { world } = cluster;
@@ -95,6 +96,8 @@ export class Monitor {
     if (this.#damage.olderCopies.has(id) && this.#cluster.serves(id))
       this.#report([`L6: broker ${id} serves with an older copy of its data directory`]);
     this.partitions.afterEvent(id);
+    if (this.#hasReleased) this.#report(this.partitions.checkReplicas('P6'));
+    this.#hasReleased = false;
     if (!this.#hasTruncated) return;
     this.#hasTruncated = false;
     this.#report([...this.quorum.checkDisks(), ...this.partitions.checkReplicas('P5')]);
@@ -106,6 +109,7 @@ export class Monitor {
     watchAppends(this.#world, disk, (name, bytes) =>
       this.#report(this.partitions.written(broker, name, bytes)),
     );
+    watchReleases(disk, () => (this.#hasReleased = true));
     disk.operationListeners.add((operation, path, error) => {
       if (!path.endsWith('.log')) return;
       if (operation === 'open') failed.delete(path);

@@ -5,7 +5,7 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Sent } from '../checkers/history.ts';
-import { durableEnd } from '../checkers/replica-checker.ts';
+import { durableEnd } from '../checkers/durable.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { check, report, simulate } from '../cluster/run.ts';
 import type { RunOptions, Scenario } from '../cluster/run.ts';

@@ -12,8 +12,11 @@ export const SECTOR_BYTES = 512;
 export class GrowingBytes {
   #buffer: Uint8Array = new Uint8Array(0);
   size = 0;
+  /** Counts the changes other than appends, so that a reader knows whether what it has read still holds. */
+  rewrites = 0;
 
   write(bytes: Uint8Array, position: number): void {
+    if (position < this.size) this.rewrites++;
     this.grow(position + bytes.length);
     this.#buffer.set(bytes, position);
   }
@@ -30,6 +33,7 @@ export class GrowingBytes {
 
   truncate(size: number): void {
     if (size > this.size) return this.grow(size);
+    this.rewrites++;
     this.#buffer.fill(0, size, this.size);
     this.size = size;
   }
@@ -40,6 +44,7 @@ export class GrowingBytes {
   }
 
   copyFrom(other: GrowingBytes): void {
+    this.rewrites++;
     this.#buffer = other.#buffer.slice(0, other.size);
     this.size = other.size;
   }

@@ -1,0 +1,104 @@
+/**
+ * Reads the files that would survive a power cut, without copying them. The checkers ask at every commit,
+ * so a file that has only grown is read on from where the last call ended.
+ */
+import { utf8Decode } from '@relevo/base/bytes';
+import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
+import { BATCH_OVERHEAD, sizeInBytesAt } from '@relevo/record/batch-header';
+import { crc32c } from '@relevo/record/crc32c';
+import { verifyCrc } from '@relevo/record/validate';
+import type { DirectoryNode, GrowingBytes } from '../world/disk-image.ts';
+import { partsOf } from '../world/disk-paths.ts';
+import type { SimulatedDisk } from '../world/simulated-disk.ts';
+
+/** How far a file has been read. */
+interface Progress {
+  readonly file: GrowingBytes;
+  readonly rewrites: number;
+  position: number;
+}
+
+const segments = new WeakMap<GrowingBytes, Progress & { readonly batches: Uint8Array[] }>();
+const journals = new WeakMap<DirectoryNode, { reader: JournalReader; read: Progress[] }>();
+
+export function durableDirectory(disk: SimulatedDisk, path: string): DirectoryNode | undefined {
+  const node = disk.image.durable(partsOf(path));
+  return node?.kind === 'directory' ? node : undefined;
+}
+
+export function durableText(
+  directory: DirectoryNode | undefined,
+  name: string,
+): string | undefined {
+  const node = directory?.durable.get(name);
+  return node?.kind === 'file' ? utf8Decode(node.durable.view()) : undefined;
+}
+
+/** The files for whose names `numberOf` has a number, in the order of these numbers. */
+export function numberedFiles(
+  directory: DirectoryNode | undefined,
+  numberOf: (name: string) => number | undefined,
+): [number, GrowingBytes][] {
+  const found: [number, GrowingBytes][] = [];
+  for (const [name, node] of directory?.durable ?? []) {
+    const number = numberOf(name);
+    if (node.kind === 'file' && number !== undefined) found.push([number, node.durable]);
+  }
+  return found.sort(([one], [other]) => one - other);
+}
+
+/** For `numberedFiles`: the offset with which a name begins. */
+export const offsetBefore =
+  (suffix: string) =>
+  (name: string): number | undefined =>
+    name.endsWith(suffix) ? Number.parseInt(name, 10) : undefined;
+
+/** The batches before the first one that is incomplete or has a wrong CRC. */
+export function* validBatches(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let at = 0; at + BATCH_OVERHEAD <= bytes.length;) {
+    const size = sizeInBytesAt(bytes, at);
+    if (size < BATCH_OVERHEAD || at + size > bytes.length) return;
+    if (!verifyCrc(bytes, at, size, crc32c)) return;
+    yield bytes.subarray(at, at + size);
+    at += size;
+  }
+}
+
+/** The valid batches of a segment, and the position after them. */
+export function readSegment(file: GrowingBytes): {
+  readonly batches: readonly Uint8Array[];
+  readonly position: number;
+} {
+  const known = segments.get(file);
+  const read = known?.rewrites === file.rewrites ? known : { batches: [], ...unread(file) };
+  segments.set(file, read);
+  for (const batch of validBatches(file.view(read.position))) {
+    read.batches.push(batch);
+    read.position += batch.length;
+  }
+  return read;
+}
+
+/** The journal of a data directory, as a start would read it. */
+export function durableJournal(root: DirectoryNode): JournalReader {
+  const files = numberedFiles(root, journalNumber);
+  const known = journals.get(root);
+  // The order of the entries matters, so only the last file may have grown.
+  const goesOn = known?.read.every(
+    ({ file, rewrites, position }, at, { length }) =>
+      file === files[at]?.[1] &&
+      file.rewrites === rewrites &&
+      (position === file.size || at === length - 1),
+  );
+  const journal =
+    known && goesOn === true ? known : { reader: new JournalReader(crc32c), read: [] };
+  journals.set(root, journal);
+  for (const [at, [number, file]] of files.entries()) {
+    const read = (journal.read[at] ??= unread(file));
+    if (read.position < file.size) journal.reader.read(number, '', file.view(read.position));
+    read.position = file.size;
+  }
+  return journal.reader;
+}
+
+const unread = (file: GrowingBytes): Progress => ({ file, rewrites: file.rewrites, position: 0 });
