@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config';
+import { BriefReporter } from './test/lib/brief-reporter.ts';
 
 /** Minutes rather than seconds: real failovers and random faults at length. `npm run test:long`. */
 const LONG = '**/*.long.test.ts';
@@ -36,6 +37,7 @@ const alone = { fileParallelism: false, maxWorkers: 1, sequence: { groupOrder: 1
 export default defineConfig({
   test: {
     pool: 'forks',
+    reporters: [new BriefReporter()],
     globalSetup: ['test/lib/compile.ts'],
     projects: [
       project(
