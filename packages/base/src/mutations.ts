@@ -55,6 +55,7 @@ export type Mutation =
   | 'keys-cut-short'
   | 'late-end-ends-next'
   | 'late-grant-applied'
+  | 'late-change-lands'
   | 'late-marker-ends-next'
   | 'late-timers-stay-late'
   | 'leads-before-first-commit'
@@ -240,6 +241,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'internal-topic-too-small': 'an internal topic is created without waiting for enough brokers',
   'keys-cut-short': 'compaction compares only the beginning of the keys',
   'late-end-ends-next': 'a late request to end a transaction ends the next one',
+  'late-change-lands':
+    'a delayed admin change is carried out after a later change of the same thing',
   'late-grant-applied':
     'a delayed copy of a change of rights is applied again, after later changes',
   'late-marker-ends-next':

@@ -350,6 +350,10 @@ export interface CallContext {
   readonly principal: Principal;
   /** Tells the transport that the caller has proved to be a node: its connection is not a client's. */
   readonly onProved?: () => void;
+  /** Whether the caller has given up, or its connection has broken. */
+  readonly isCancelled?: () => boolean;
+  /** For calls of clients: when their headers were read, on the monotonic clock. */
+  readonly arrivedMs?: number;
 }
 
 export type UnaryHandler<Request, Response> = (

@@ -397,6 +397,22 @@ export interface AlterSecurity {
   readonly records: readonly SecurityChange[];
 }
 
+export interface ClaimChange {
+  readonly kind: 'claimChange';
+  readonly subjects: readonly string[];
+  /** Changes with the same digest may pass each other. */
+  readonly digest: number;
+  /** The change may follow the claims up to this sequence number. */
+  readonly after: number;
+}
+
+export interface ClaimChangeAnswer {
+  /** The last claim that is in the way; 0: none. */
+  readonly conflict: number;
+  /** The last claim of all: without a conflict, this one. */
+  readonly sequence: number;
+}
+
 export type Nothing = Readonly<Record<never, never>>;
 
 /** All commands with their answers. */
@@ -418,6 +434,7 @@ export interface Commands {
   readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
   readonly alterBrokerSettings: { command: AlterBrokerSettings; answer: Nothing };
   readonly alterSecurity: { command: AlterSecurity; answer: Nothing };
+  readonly claimChange: { command: ClaimChange; answer: ClaimChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
   readonly alterMoves: { command: AlterMoves; answer: AlterMovesAnswer };

@@ -18,6 +18,7 @@ import {
 import type { AnswerOf, ClusterDefaults, CommandKind, CommandOf, Decision } from './commands.ts';
 import { decideRemoval } from './broker-removal.ts';
 import { decideAlterBrokerSettings } from './broker-setting-commands.ts';
+import { decideClaim } from './claims.ts';
 import { decideFinalizeFeatures } from './feature-commands.ts';
 import { decideElectFirst } from './first-elections.ts';
 import { decideAlterGroupConfig } from './group-commands.ts';
@@ -61,6 +62,7 @@ const DECIDERS: Deciders = {
   alterGroupConfig: decideAlterGroupConfig,
   alterBrokerSettings: decideAlterBrokerSettings,
   alterSecurity: decideAlterSecurity,
+  claimChange: decideClaim,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,
   alterMoves: decideAlterMoves,

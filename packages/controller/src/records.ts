@@ -13,6 +13,8 @@ import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-se
 import type { BrokerSettingRecord, BrokerSettingsState } from './parts/broker-settings.ts';
 import { BROKER_FIELDS, BROKER_RECORDS } from './parts/brokers.ts';
 import type { BrokerRecord, BrokersState } from './parts/brokers.ts';
+import { CLAIM_FIELDS, CLAIM_RECORDS } from './parts/claims.ts';
+import type { ChangeClaim, ClaimsState } from './parts/claims.ts';
 import { CLUSTER_FIELDS, CLUSTER_RECORDS } from './parts/cluster.ts';
 import type { ClusterRecord, ClusterState } from './parts/cluster.ts';
 import { COUNTER_FIELDS, COUNTER_RECORDS } from './parts/counters.ts';
@@ -38,6 +40,7 @@ export type MetadataState = ClusterState &
   GroupsState &
   SecurityState &
   DeletedUsersState &
+  ClaimsState &
   AppliedChangesState;
 
 export type MetadataRecord =
@@ -51,6 +54,7 @@ export type MetadataRecord =
   | GroupSettingRecord
   | UserDeletion
   | SecurityRecord
+  | ChangeClaim
   | AppliedChange;
 
 /** In the order of the snapshot: a part comes after the parts that its records refer to. */
@@ -64,6 +68,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...GROUP_FIELDS,
   ...DELETED_USER_FIELDS,
   ...SECURITY_FIELDS,
+  ...CLAIM_FIELDS,
   ...APPLIED_CHANGE_FIELDS,
 };
 
@@ -78,6 +83,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...GROUP_RECORDS,
   ...DELETED_USER_RECORDS,
   ...SECURITY_RECORDS,
+  ...CLAIM_RECORDS,
   ...APPLIED_CHANGE_RECORDS,
 };
 

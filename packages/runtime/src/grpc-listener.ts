@@ -288,7 +288,9 @@ class ServerCall extends GrpcStream<unknown, unknown> {
         const header = (name: string): string | undefined => metadata.get(name)[0]?.toString();
         this.#userAgent = header('user-agent');
         const told = { authorization: header('authorization'), clientId: header('client-id') };
-        this.#guard(() => this.#admit({ ...this.#context, ...told }));
+        this.#guard(() =>
+          this.#admit({ ...this.#context, ...told, isCancelled: () => this.finished }),
+        );
       },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveHalfClose: () => this.onPeerEnd(),

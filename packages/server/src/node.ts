@@ -16,6 +16,7 @@ import {
   quorumLeadership,
 } from './controller/create-controller.ts';
 import { metadataOverGrpc } from './doors/grpc/grpc-door.ts';
+import { ChangeOrder } from './lifecycle/change-order.ts';
 import { ControllerClient } from './lifecycle/controller-client.ts';
 import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycle.ts';
 import { DiskProof } from './lifecycle/disk-proof.ts';
@@ -84,7 +85,8 @@ function assemble(config: NodeConfig, opened: Opened, options: StartOptions): As
   const lifecycle = config['process.roles'].includes('broker')
     ? createLifecycle(config, { ...measured, client, diskProof, onFatal: refused })
     : undefined;
-  const controllerAdmin = new ControllerAdminClient(client);
+  const order = new ChangeOrder(deps);
+  const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
   const standing = new Standing({ ...deps, controller: controllerAdmin, lifecycle });
 
   // Services for clients.
@@ -133,6 +135,7 @@ function assemble(config: NodeConfig, opened: Opened, options: StartOptions): As
       stop: () => known.close(),
     },
     { name: 'disk proof', stop: () => diskProof.close() },
+    { name: 'order of changes', start: () => order.start(), stop: () => order.stop() },
     { name: 'controller client', stop: () => client.close() },
     revocations,
     // The listeners open before the quorum starts, because the voters must reach each other, and

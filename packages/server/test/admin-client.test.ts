@@ -5,6 +5,7 @@ import type { Ports } from '@relevo/base/ports';
 import { deleteTopicResponse } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
 import { ControllerAdminClient } from '@relevo/server/lifecycle/admin-client';
+import { ChangeOrder } from '@relevo/server/lifecycle/change-order';
 import { ControllerClient } from '@relevo/server/lifecycle/controller-client';
 import { MetadataPublisher } from '@relevo/server/metadata/metadata-publisher';
 import { World } from '@relevo/simulation/world';
@@ -31,11 +32,13 @@ async function deletion(disturb: (world: World, call: number) => void): Promise<
         return Promise.resolve(deleteTopicResponse({ topicId: TOPIC_ID }));
       }),
     ]);
+    const publisher = new MetadataPublisher(broker);
     const client = new ControllerClient(
-      { ...broker, publisher: new MetadataPublisher(broker) },
+      { ...broker, publisher },
       { controllers: () => ['controller:1'], sessionTimeoutMs: 1500 },
     );
-    const admin = new ControllerAdminClient(client);
+    const deps = { ...broker, image: () => publisher.image() };
+    const admin = new ControllerAdminClient(client, { ...deps, order: new ChangeOrder(deps) });
     const ask = (): Promise<string> =>
       admin.deleteTopic('t').then(
         () => 'done',

@@ -307,7 +307,7 @@ test('bad input changes nothing; can-stop names what would become unavailable', 
   await staged({ brokers: 3, first: 3, partitions: 30 }, async (stage) => {
     const canStop = (brokerId: number) =>
       stage.dial(0).call(BalancerService.canStop, { brokerId }, CALL);
-    const { index } = stage.image;
+    const { topicsById, decommissioning, balancer } = stage.image;
     const unknown = {
       code: 'BROKER_ID_NOT_REGISTERED',
       message: expect.stringContaining('0, 1, 2'),
@@ -320,7 +320,7 @@ test('bad input changes nothing; can-stop names what would become unavailable', 
       'not a valid limit',
     );
     expect(await stage.rebalance(0, { execute: true })).toMatchObject({ moves: [], notes: [] });
-    expect(stage.image.index).toBe(index);
+    expect(stage.image).toMatchObject({ topicsById, decommissioning, balancer });
 
     expect(await canStop(1)).toEqual({ canStop: true, reasons: [] });
     await stage.cluster.stop(2);

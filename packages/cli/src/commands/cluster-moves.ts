@@ -203,11 +203,11 @@ async function cancel(
 ): Promise<void> {
   const { admin } = await context.connect();
   await checkPartitions(admin, topic, numbers);
-  const { moves: running } = await admin.moves.list({ topics: [topic] });
-  const partitions = running.filter(
-    ({ partition }) => numbers.length === 0 || numbers.includes(partition),
-  );
-  const cancelled = partitions.length === 0 ? [] : await admin.moves.cancel({ partitions });
+  // It names those that do not move too: the request for their move may still be on its way.
+  const wanted =
+    numbers.length > 0 ? new Set(numbers) : (await admin.describeTopic(topic)).partitions.keys();
+  const partitions = [...wanted].sort((a, b) => a - b).map((partition) => ({ topic, partition }));
+  const cancelled = await admin.moves.cancel({ partitions });
   context.out.result({ cancelled }, () =>
     cancelled.length === 0
       ? 'nothing to cancel: no such move is running'

@@ -46,6 +46,7 @@ import type { SecurityRouteDeps } from './admin-security.ts';
 import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './admin-moves.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
+import { orderedChangeRoute } from './ordered-changes.ts';
 
 export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
   readonly removeBroker: ControllerService['removeBroker'];
@@ -66,7 +67,7 @@ export class ControllerAdmin {
   }
 
   routes(): Route[] {
-    return [
+    const routes = [
       route(methods.createTopic, (request) => this.#createTopic(request)),
       route(methods.deleteTopic, (request) => this.#deleteTopic(request)),
       route(methods.createPartitions, (request) => this.#createPartitions(request)),
@@ -100,6 +101,7 @@ export class ControllerAdmin {
       ...moveRoutes(this.#deps),
       ...this.#deps.balancer.routes(),
     ];
+    return [...routes, orderedChangeRoute(routes, this.#deps.execute)];
   }
 
   async #createTopic({

@@ -3,12 +3,18 @@
  * repeat. If the answer to an earlier attempt was lost, that attempt may have been carried out and
  * be the reason why a later one is refused ("the topic does not exist"): such a refusal is reported
  * as an unknown outcome.
+ *
+ * A client's change names its subjects, and is dropped if a later change of one has overtaken it (K9).
  */
+import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { Method } from '@relevo/base/ports';
+import { isMutated } from '@relevo/base/mutations';
+import type { Method, Ports } from '@relevo/base/ports';
+import { subjectsOf } from '@relevo/controller/claims';
+import type { SubjectPath } from '@relevo/controller/claims';
 import type {
   AlterBrokerSettings,
   AlterGroupConfig,
@@ -20,6 +26,8 @@ import type {
   ElectPreferredAnswer,
   MoveOutcome,
 } from '@relevo/controller/commands';
+import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
 import {
   alterTopicConfigRequest,
   createPartitionsRequest,
@@ -43,13 +51,16 @@ import type {
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { encodeRecords } from '../metadata/record-codec.ts';
-import type { ControllerClient } from './controller-client.ts';
+import type { Arrival, ChangeOrder } from './change-order.ts';
+import { securityPaths, settingPaths } from './change-subjects.ts';
+import type { AttemptOptions, ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
 /** How long a call waits for an active controller. */
 const DEADLINE_MS = 10_000;
 /** Limit of one attempt; creating a large topic takes tens of milliseconds. */
 const TRY_MS = 5000;
+const LIMITS = { deadlineMs: DEADLINE_MS, tryMs: TRY_MS };
 /** Describing the cluster changes nothing and takes milliseconds. Without a controller, the caller has its own answer. */
 const DESCRIBE_LIMITS = { deadlineMs: 4000, tryMs: 1000 };
 /** A plan for 100,000 replicas takes seconds, and a second attempt would begin it again. The SDK waits 15 s. */
@@ -68,11 +79,35 @@ export interface MorePartitions {
 /** It is one entry of the metadata log. */
 const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
+export interface AdminClientDeps extends Pick<Ports, 'crc32c'> {
+  readonly image: () => ClusterImage;
+  readonly order: ChangeOrder;
+}
+
+interface Claim {
+  /** Empty: the call changes nothing. */
+  readonly about: readonly SubjectPath[];
+  /** Changes with the same intent may pass each other. Default: only equal requests may. */
+  readonly intent?: string;
+}
+
+const NO_CLAIM: Claim = { about: [] };
+
 export class ControllerAdminClient {
   readonly #client: ControllerClient;
+  readonly #deps: AdminClientDeps;
+  /** Undefined: the calls are the broker's own, and claim nothing. */
+  readonly #arrival: (() => Arrival) | undefined;
 
-  constructor(client: ControllerClient) {
+  constructor(client: ControllerClient, deps: AdminClientDeps, arrival?: () => Arrival) {
     this.#client = client;
+    this.#deps = deps;
+    this.#arrival = arrival;
+  }
+
+  /** For the changes that a client's request asks for. */
+  for({ arrival }: { readonly arrival?: (() => Arrival) | undefined }): ControllerAdminClient {
+    return new ControllerAdminClient(this.#client, this.#deps, arrival);
   }
 
   async createTopic({
@@ -85,36 +120,47 @@ export class ControllerAdminClient {
       ...topic,
       assignment: assignment.map((replicas) => replicaAssignment({ replicas })),
     });
-    const answer = await this.#call(methods.createTopic, { request, topicId, internal });
+    const claim = { about: topic.validateOnly ? [] : [['topics', topic.name]], intent: 'create' };
+    const answer = await this.#call(methods.createTopic, { request, topicId, internal }, claim);
     return { ...answer, topicId: uuid(answer.topicId) };
   }
 
   /** `topicId`: the id that the topic must have; undefined: any. */
   async deleteTopic(name: string, topicId?: Uuid): Promise<Uuid> {
     const request = deleteTopicRequest({ name, topicId: topicId ?? '' });
-    return uuid((await this.#call(methods.deleteTopic, request)).topicId);
+    const about = ['topics', 'partitions', 'replicas', 'settings/topic'].map((part) => [
+      part,
+      name,
+    ]);
+    const claim = { about, intent: 'delete' };
+    return uuid((await this.#call(methods.deleteTopic, request, claim)).topicId);
   }
 
   createPartitions({ assignment, ...what }: MorePartitions): Promise<CreatePartitionsAnswer> {
     const chosen = assignment.map((replicas) => replicaAssignment({ replicas }));
     const request = createPartitionsRequest({ ...what, assignment: chosen });
-    return this.#call(methods.createPartitions, request);
+    const claim = { about: [['partitions', what.topic]], intent: 'grow' };
+    return this.#call(methods.createPartitions, request, claim);
   }
 
   async alterTopicConfig(change: Omit<AlterTopicConfig, 'kind'>): Promise<void> {
-    await this.#call(methods.alterTopicConfig, alterTopicConfigRequest(change));
+    const about = settingPaths(['topic', change.topic], change);
+    await this.#call(methods.alterTopicConfig, alterTopicConfigRequest(change), { about });
   }
 
   /** Returns an index of the metadata log that includes the change. */
   async alterGroupConfig({ group, ...change }: Omit<AlterGroupConfig, 'kind'>): Promise<number> {
-    return (await this.#call(methods.alterGroupConfig, { groupId: group, ...change })).index;
+    const about = settingPaths(['group', group], change);
+    return (await this.#call(methods.alterGroupConfig, { groupId: group, ...change }, { about }))
+      .index;
   }
 
   /** Returns an index of the metadata log that includes the change. */
   async alterBrokerSettings(
     change: Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset' | 'validateOnly'>,
   ): Promise<number> {
-    return (await this.#call(methods.alterBrokerSettings, change)).index;
+    const about = change.validateOnly ? [] : settingPaths(['node', change.brokerId], change);
+    return (await this.#call(methods.alterBrokerSettings, change, { about })).index;
   }
 
   async alterSecurity(id: string, change: AlterSecurity['records']): Promise<void> {
@@ -125,11 +171,18 @@ export class ControllerAdminClient {
         `a change has at most ${SECURITY_CHANGE_BYTES_MAX} bytes: use several requests`,
       );
     }
-    await this.#call(methods.alterSecurity, { id, records });
+    const intent = change.every((one) => one.kind === 'userDeletion' || one.removed)
+      ? 'remove'
+      : id;
+    await this.#call(
+      methods.alterSecurity,
+      { id, records },
+      { about: securityPaths(change), intent },
+    );
   }
 
   describeCluster(): Promise<ClusterDescription> {
-    return this.#call(methods.describeCluster, describeClusterRequest(), DESCRIBE_LIMITS);
+    return this.#call(methods.describeCluster, describeClusterRequest(), NO_CLAIM, DESCRIBE_LIMITS);
   }
 
   /** `topic` empty: all topics; `partitions` empty: all of the topic. */
@@ -138,7 +191,7 @@ export class ControllerAdminClient {
     partitions: readonly number[],
   ): Promise<ElectPreferredAnswer> {
     const request = electPreferredLeadersRequest({ topic, partitions });
-    const { results } = await this.#call(methods.electPreferredLeaders, request);
+    const { results } = await this.#call(methods.electPreferredLeaders, request, NO_CLAIM);
     return {
       results: results.map(({ error, leader, ...rest }) => ({
         ...rest,
@@ -149,12 +202,14 @@ export class ControllerAdminClient {
   }
 
   async alterMoves(request: AlterMovesRequest): Promise<readonly MoveOutcome[]> {
-    const { results } = await this.#call(methods.alterMoves, request);
+    const about = request.partitions.map(({ topic, partition }) => ['replicas', topic, partition]);
+    const { results } = await this.#call(methods.alterMoves, request, { about });
     return results.map((result) => ({ ...result, error: errorCodeOf(result.error) }));
   }
 
   setReplicationFactor(request: SetReplicationFactorRequest): Promise<MovePlan> {
-    return this.#call(methods.setReplicationFactor, request);
+    const about = [['replicas', request.topic]];
+    return this.#call(methods.setReplicationFactor, request, { about });
   }
 
   listMoves(topics: readonly string[]): Promise<ListMovesResponse> {
@@ -162,27 +217,32 @@ export class ControllerAdminClient {
   }
 
   rebalance(request: RebalanceRequest): Promise<MovePlan> {
-    return this.#call(methods.rebalance, request, PLAN_LIMITS);
+    const about = request.execute || request.cancel ? [['rebalance']] : [];
+    return this.#call(methods.rebalance, request, { about }, PLAN_LIMITS);
   }
 
   decommissionBroker(request: DecommissionBrokerRequest): Promise<MovePlan> {
-    return this.#repeated(methods.decommissionBroker, request);
+    return this.#send(methods.decommissionBroker, request, claimOfNode(request.brokerId));
   }
 
   canStop(request: CanStopRequest): Promise<CanStopResponse> {
-    return this.#repeated(methods.canStop, request);
+    return this.#send(methods.canStop, request, NO_CLAIM);
   }
 
   async unregisterBroker(id: BrokerId): Promise<void> {
-    await this.#call(methods.unregisterBroker, unregisterBrokerRequest({ brokerId: id }));
+    await this.#call(
+      methods.unregisterBroker,
+      unregisterBrokerRequest({ brokerId: id }),
+      claimOfNode(id),
+    );
   }
 
   async addVoter(voter: AddVoterRequest): Promise<void> {
-    await this.#call(methods.addVoter, voter);
+    await this.#call(methods.addVoter, voter, claimOfNode(voter.nodeId));
   }
 
   async removeVoter(voter: RemoveVoterRequest): Promise<void> {
-    await this.#call(methods.removeVoter, voter);
+    await this.#call(methods.removeVoter, voter, claimOfNode(voter.nodeId));
   }
 
   /** The index in the metadata log up to which everything was committed before the call. */
@@ -192,28 +252,67 @@ export class ControllerAdminClient {
   }
 
   /** For calls whose refusals an earlier attempt cannot have caused. */
-  async #repeated<Request, Response>(
+  async #send<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
+    { about, intent }: Claim,
+    limits: AttemptOptions = LIMITS,
   ): Promise<Response> {
-    const limits = { deadlineMs: DEADLINE_MS, tryMs: TRY_MS };
-    return (await this.#client.attempt(method, request, limits)).response;
+    const { order, crc32c } = this.#deps;
+    const arrival = this.#arrival;
+    const { path } = method;
+    const options = { ...limits, path };
+    if (arrival === undefined || about.length === 0 || !(await this.#hasClaims(path)))
+      return this.#client.call(method, request, options);
+    const bytes = method.request.encode(request).slice();
+    const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
+    const change = { path, request: bytes, subjects: subjectsOf(about), digest };
+    // The first round presumes nothing. By its end, a cancellation that came right behind the request has been read.
+    for (let after = 0; ;) {
+      const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
+      if (answer.conflict === 0) {
+        order.forwarded(answer.sequence);
+        return method.response.decode(answer.response);
+      }
+      if (!order.mayFollow(arrival(), answer.conflict)) throw overtaken();
+      after = answer.sequence;
+    }
+  }
+
+  async #hasClaims(path: string): Promise<boolean> {
+    if (isMutated('late-change-lands') || isMutated('late-grant-applied')) return false;
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
+    // A broker that has just started or is cut off may not know the level.
+    const options = { ...LIMITS, path };
+    const { features } = await this.#client.call(methods.describeCluster, {}, options);
+    return features.some(({ name, level }) => name === METADATA_VERSION && level >= CLAIMS_LEVEL);
   }
 
   async #call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    limits: typeof DESCRIBE_LIMITS = { deadlineMs: DEADLINE_MS, tryMs: TRY_MS },
+    claim: Claim,
+    limits: AttemptOptions = LIMITS,
   ): Promise<Response> {
     let wasTried = false;
-    const onTry = (attempt: number): void => void (wasTried = attempt > 0);
+    const onTry = (attempt: number): void => void (wasTried ||= attempt > 0);
     try {
-      return (await this.#client.attempt(method, request, { ...limits, onTry })).response;
+      return await this.#send(method, request, claim, { ...limits, onTry });
     } catch (error) {
       throw wasTried ? unsure(error) : error;
     }
   }
 }
+
+const claimOfNode = (id: number): Claim => ({ about: [['nodes', id]] });
+
+/** Clients that still wait retry after this code. An earlier attempt may have been carried out. */
+const overtaken = (): ApiError =>
+  new ApiError(
+    'REQUEST_TIMED_OUT',
+    'the request was delayed, and another change of the same thing has overtaken it: check the present state ' +
+      'before you retry',
+  );
 
 /** Refusals that an earlier attempt of the same call may have caused. */
 const MAY_BE_OWN_DOING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([

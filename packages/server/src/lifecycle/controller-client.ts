@@ -44,6 +44,8 @@ export interface AttemptOptions {
   readonly deadlineMs: number;
   /** Limit of one attempt; default: a third of a session. */
   readonly tryMs?: number;
+  /** The method that errors name, if the request only wraps a call of it. */
+  readonly path?: string;
   /**
    * Called before each attempt, starting with 0. From 1 on, an earlier attempt may have been
    * carried out.
@@ -154,7 +156,8 @@ export class ControllerClient {
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, random);
       await new Promise<void>((resume) => timers.after(waitMs, resume));
     }
-    const name = method.path.slice(method.path.lastIndexOf('/') + 1);
+    const { path = method.path } = options;
+    const name = path.slice(path.lastIndexOf('/') + 1);
     if (this.#closed) throw new ApiError('SHUTTING_DOWN', `${name}: this broker is stopping`);
     throw new ApiError(
       'REQUEST_TIMED_OUT',

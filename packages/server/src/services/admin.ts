@@ -145,7 +145,7 @@ export class Admin {
     const { replicationFactor } = topic;
     const wanted = replicationFactor > 0 ? replicationFactor : defaults.replicationFactor;
     const creation = this.#whenRegistered(wanted, () =>
-      controller.createTopic({ ...topic, topicId, assignment, internal: false }),
+      controller.for(caller).createTopic({ ...topic, topicId, assignment, internal: false }),
     );
     const answer = await access.audited(caller, 'createTopic', topic, creation);
     count(topic.validateOnly ? 0 : answer.partitions);
@@ -175,7 +175,7 @@ export class Admin {
       caller,
       'deleteTopic',
       { name },
-      controller.deleteTopic(name, id),
+      controller.for(caller).deleteTopic(name, id),
     );
     count(partitions);
     await this.untilImage((image) => !image.topicsById.has(deleted));
@@ -217,7 +217,7 @@ export class Admin {
     const known = image.topicsByName.get(name);
     const count = this.#deps.access.beginMutation(caller);
     const creation = this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
-      this.#deps.controller.createPartitions(what),
+      this.#deps.controller.for(caller).createPartitions(what),
     );
     const answer = await this.#deps.access.audited(caller, 'createPartitions', what, creation);
     count(answer.partitions - (known?.partitions.length ?? 0));
@@ -244,7 +244,7 @@ export class Admin {
         caller,
         'alterTopicSettings',
         change,
-        this.#deps.controller.alterTopicConfig(change),
+        this.#deps.controller.for(caller).alterTopicConfig(change),
       );
       return;
     }
@@ -349,7 +349,7 @@ export class Admin {
       caller,
       'unregisterBroker',
       { broker: id },
-      this.#deps.controller.unregisterBroker(brokerId(id)),
+      this.#deps.controller.for(caller).unregisterBroker(brokerId(id)),
     );
     await this.untilImage((image) => !image.brokers.has(brokerId(id)));
   }
@@ -365,7 +365,7 @@ export class Admin {
       caller,
       'addVoter',
       voter,
-      this.#deps.controller.addVoter(voter),
+      this.#deps.controller.for(caller).addVoter(voter),
     );
   }
 
@@ -376,7 +376,7 @@ export class Admin {
       caller,
       'removeVoter',
       voter,
-      this.#deps.controller.removeVoter(voter),
+      this.#deps.controller.for(caller).removeVoter(voter),
     );
   }
 

@@ -20,7 +20,7 @@ export class Balancing {
     const changes = request.execute || request.cancel;
     this.#deps.access.check(caller, changes ? 'alterCluster' : 'describeCluster', 'cluster');
     await untilMovesLevel(this.#deps);
-    const plan = this.#deps.controller.rebalance(request);
+    const plan = this.#deps.controller.for(caller).rebalance(request);
     return changes ? this.#deps.access.audited(caller, 'rebalance', request, plan) : plan;
   }
 
@@ -35,7 +35,7 @@ export class Balancing {
       caller,
       'decommissionBroker',
       request,
-      this.#deps.controller.decommissionBroker(request),
+      this.#deps.controller.for(caller).decommissionBroker(request),
     );
   }
 

@@ -22,7 +22,7 @@ export interface BrokerSettingsDeps {
   readonly access: Access;
   readonly settings: NodeSettings;
   readonly image: () => ClusterImage;
-  readonly controller: Pick<ControllerAdminClient, 'alterBrokerSettings'>;
+  readonly controller: Pick<ControllerAdminClient, 'for'>;
   readonly admin: Pick<Admin, 'untilImage'>;
   readonly standing: Pick<Standing, 'untilCurrent'>;
 }
@@ -88,7 +88,7 @@ export class BrokerSettings {
       caller,
       'alterBrokerSettings',
       change,
-      controller.alterBrokerSettings(change),
+      controller.for(caller).alterBrokerSettings(change),
     );
     await admin.untilImage(({ index }) => index >= changedAt);
   }

@@ -3,6 +3,7 @@ import type { ApiError } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Principal } from '@relevo/base/ports';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import type { Arrival } from '../lifecycle/change-order.ts';
 
 /**
  * Who asks for an operation. A door makes one per connection or stream, and passes it as the first
@@ -22,6 +23,8 @@ export interface Caller {
   readonly protocol: string;
   /** Its client does not know THROTTLING_QUOTA_EXCEEDED, so the door makes it wait instead. */
   readonly waitsForQuota?: boolean;
+  /** For a single request that may change metadata. It is not passed on to other brokers. */
+  readonly arrival?: (() => Arrival) | undefined;
 }
 
 export const userOf = (principal: Principal): string =>

@@ -55,7 +55,7 @@ export class Moves {
       caller,
       'alterMoves',
       wanted,
-      this.#deps.controller.alterMoves(wanted),
+      this.#deps.controller.for(caller).alterMoves(wanted),
     );
   }
 
@@ -70,7 +70,7 @@ export class Moves {
       caller,
       'setReplicationFactor',
       wanted,
-      this.#deps.controller.setReplicationFactor(wanted),
+      this.#deps.controller.for(caller).setReplicationFactor(wanted),
     );
   }
 

@@ -1,10 +1,10 @@
 /** Drills of replicas that move. Broker 0 is the only controller. */
+import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Channel } from '@relevo/base/ports';
 import { MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { check } from '../cluster/run.ts';
-import { WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -12,29 +12,28 @@ import type { Drill, DrillScript } from './drill.ts';
 const PATIENT = { 'broker.session.timeout.ms': '20000' };
 const CANCEL: readonly number[] = [];
 
-type Move = (replicas: readonly number[]) => Promise<ErrorCode>;
+type Move = (replicas: readonly number[], through?: number) => Promise<ErrorCode>;
 
 export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'removed-and-added': { ...withMoves(removedAndAdded), settings: PATIENT },
   'early-new-replica': { ...withMoves(earlyNewReplica), settings: PATIENT },
   'interrupted-deletion': withMoves(interruptedDeletion),
   'late-cancel': withMoves(lateCancel),
+  'late-move': withMoves(lateMove),
 };
 
-/** Asks the controller's own broker, which no drill cuts off from it. */
+/** By default it asks the controller's own broker, which no drill cuts off from it. */
 function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScript {
   return {
     hasOneVoter: true,
     run: async (drill) => {
-      const channel = await new Promise<Channel>((resolve) =>
-        drill.world
-          .process('operator')
-          .boot(({ transport }) => resolve(transport.dial(addressOf(0)))),
-      );
-      await run(drill, async (replicas) => {
+      const { transport } = await drill.world.boot('operator');
+      const channels = drill.cluster.addresses.map((address) => transport.dial(address));
+      await run(drill, async (replicas, through = 0) => {
         const request = alterMovesRequest({
           partitions: [{ topic: TOPIC, partition: 0, replicas }],
         });
+        const channel = defined(channels[through], 'the broker');
         const answer = await channel.call(MovesService.alterMoves, request, {
           deadlineMs: WITHIN_MS,
         });
@@ -101,5 +100,19 @@ async function lateCancel(drill: Drill, move: Move): Promise<void> {
   check((await move(CANCEL)) !== 'NONE', 'M1: a cancel has removed the only complete copy');
   await drill.boot(1, 2);
   await drill.until('the move is done', () => drill.partition.replicas.length === 2);
+  await drill.untilWhole();
+}
+
+/** A move lies in the socket of a frozen broker while the operator cancels it through another one. */
+async function lateMove(drill: Drill, move: Move): Promise<void> {
+  const frozen = drill.cluster.process(2);
+  await drill.createTopic([1]);
+  frozen.pause();
+  const late = Promise.allSettled([move([0], 2)]);
+  await drill.world.sleep(drill.prng.integer(500, 3_000));
+  await move(CANCEL);
+  frozen.resume();
+  await late;
+  check(drill.partition.replicas.join() === '1', 'K9: a move has started after its cancellation');
   await drill.untilWhole();
 }

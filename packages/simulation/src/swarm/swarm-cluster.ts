@@ -38,6 +38,8 @@ export class SwarmCluster extends CheckedCluster {
   readonly dead: Set<number> = new Set();
   /** Those of them that a leader has asked for in its log. */
   readonly requested: Set<number> = new Set();
+  /** Partitions whose last move had a limit and an unknown outcome. It may start until another one succeeds. */
+  readonly unsureLimits: Set<string> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
   readonly #plan: SwarmPlan;

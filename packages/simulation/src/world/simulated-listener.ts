@@ -167,6 +167,7 @@ class ServerSession implements PacketHandler {
       authorization,
       listener: listener.name,
       principal: ANONYMOUS,
+      isCancelled: () => !this.#calls.has(id) && !this.#streams.has(id),
     };
     try {
       const admitted = route.admit?.(context) ?? context;

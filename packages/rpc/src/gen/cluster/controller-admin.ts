@@ -15,6 +15,7 @@ import {
   mapEntrySize,
   messageCodec,
   readMapEntry,
+  uint32Size,
   writeMapEntry,
 } from '../../wire.ts';
 import {
@@ -80,6 +81,168 @@ import {
   SetReplicationFactorRequestCodec,
 } from '../client/moves.ts';
 import type { Method } from '@relevo/base/ports';
+
+export interface OrderedChange {
+  /** The method, and its encoded request. */
+  readonly path: string;
+  readonly request: Uint8Array;
+  /** See packages/controller/src/claims.ts. */
+  readonly subjects: readonly string[];
+  /** Changes with the same digest may pass each other. */
+  readonly digest: number;
+  /** The change may follow the claims up to this sequence number. */
+  readonly after: number;
+}
+
+/** Creates a OrderedChange. Missing fields get proto3's default. */
+export const orderedChange = (init: Partial<OrderedChange> = {}): OrderedChange => ({
+  path: init.path ?? '',
+  request: init.request ?? NO_BYTES,
+  subjects: init.subjects ?? [],
+  digest: init.digest ?? 0,
+  after: init.after ?? 0,
+});
+
+export const OrderedChangeCodec: MessageCodec<OrderedChange> = messageCodec(
+  sizeOrderedChange,
+  writeOrderedChange,
+  readOrderedChange,
+);
+
+function sizeOrderedChange(message: OrderedChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.path !== '') size += 1 + encoder.stringSize(message.path);
+  if (message.request.length > 0) size += 1 + bytesSize(message.request);
+  for (const item of message.subjects) size += 1 + encoder.stringSize(item);
+  if (message.digest !== 0) size += 1 + uint32Size(message.digest);
+  if (message.after !== 0) size += 1 + int64Size(message.after);
+  return size;
+}
+
+function writeOrderedChange(message: OrderedChange, encoder: Encoder): void {
+  if (message.path !== '') {
+    encoder.byte(10);
+    encoder.string(message.path);
+  }
+  if (message.request.length > 0) {
+    encoder.byte(18);
+    encoder.bytes(message.request);
+  }
+  for (const item of message.subjects) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
+  if (message.digest !== 0) {
+    encoder.byte(32);
+    encoder.uint32(message.digest);
+  }
+  if (message.after !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.after);
+  }
+}
+
+function readOrderedChange(decoder: Decoder, end: number): OrderedChange {
+  let path: string = '';
+  let request: Uint8Array = NO_BYTES;
+  const subjects: string[] = [];
+  let digest: number = 0;
+  let after: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        path = decoder.string();
+        break;
+      case 18:
+        request = decoder.bytes();
+        break;
+      case 26:
+        subjects.push(decoder.string());
+        break;
+      case 32:
+        digest = decoder.uint32();
+        break;
+      case 40:
+        after = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { path, request, subjects, digest, after };
+}
+
+export interface OrderedChangeResponse {
+  /** The last claim that is in the way. 0: none, and the call was carried out. */
+  readonly conflict: number;
+  /** The last claim of all: without a conflict, that of this change. */
+  readonly sequence: number;
+  readonly response: Uint8Array;
+}
+
+/** Creates a OrderedChangeResponse. Missing fields get proto3's default. */
+export const orderedChangeResponse = (
+  init: Partial<OrderedChangeResponse> = {},
+): OrderedChangeResponse => ({
+  conflict: init.conflict ?? 0,
+  sequence: init.sequence ?? 0,
+  response: init.response ?? NO_BYTES,
+});
+
+export const OrderedChangeResponseCodec: MessageCodec<OrderedChangeResponse> = messageCodec(
+  sizeOrderedChangeResponse,
+  writeOrderedChangeResponse,
+  readOrderedChangeResponse,
+);
+
+function sizeOrderedChangeResponse(message: OrderedChangeResponse, _encoder: Encoder): number {
+  let size = 0;
+  if (message.conflict !== 0) size += 1 + int64Size(message.conflict);
+  if (message.sequence !== 0) size += 1 + int64Size(message.sequence);
+  if (message.response.length > 0) size += 1 + bytesSize(message.response);
+  return size;
+}
+
+function writeOrderedChangeResponse(message: OrderedChangeResponse, encoder: Encoder): void {
+  if (message.conflict !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.conflict);
+  }
+  if (message.sequence !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.sequence);
+  }
+  if (message.response.length > 0) {
+    encoder.byte(26);
+    encoder.bytes(message.response);
+  }
+}
+
+function readOrderedChangeResponse(decoder: Decoder, end: number): OrderedChangeResponse {
+  let conflict: number = 0;
+  let sequence: number = 0;
+  let response: Uint8Array = NO_BYTES;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        conflict = decoder.int64();
+        break;
+      case 16:
+        sequence = decoder.int64();
+        break;
+      case 26:
+        response = decoder.bytes();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { conflict, sequence, response };
+}
 
 export interface SecurityChange {
   /** A MetadataBatch with records of users, rights and quotas. */
@@ -434,6 +597,10 @@ function readAlterGroupConfigResponse(decoder: Decoder, end: number): AlterGroup
 }
 
 export interface ControllerAdminService {
+  /**
+   * Carries out one of the other calls, unless a later change has overtaken it. Needs metadata.version 12.
+   */
+  readonly changeInOrder: Method<OrderedChange, OrderedChangeResponse, 'unary'>;
   readonly createTopic: Method<NamedTopicCreation, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
   readonly createPartitions: Method<CreatePartitionsRequest, CreatePartitionsResponse, 'unary'>;
@@ -470,6 +637,13 @@ export interface ControllerAdminService {
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;
 }
 export const ControllerAdminService: ControllerAdminService = {
+  changeInOrder: {
+    path: '/relevo.cluster.v1.ControllerAdmin/ChangeInOrder',
+    kind: 'unary',
+    audience: 'cluster',
+    request: OrderedChangeCodec,
+    response: OrderedChangeResponseCodec,
+  },
   createTopic: {
     path: '/relevo.cluster.v1.ControllerAdmin/CreateTopic',
     kind: 'unary',

@@ -174,6 +174,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'clientQuota'; readonly value: ClientQuota }
   | { readonly case: 'appliedChange'; readonly value: AppliedChange }
   | { readonly case: 'userDeletion'; readonly value: UserDeletion }
+  | { readonly case: 'changeClaim'; readonly value: ChangeClaim }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -266,6 +267,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'userDeletion':
       size += 2 + encoder.close(encoder.open(), sizeUserDeletion(message.record.value, encoder));
+      break;
+    case 'changeClaim':
+      size += 2 + encoder.close(encoder.open(), sizeChangeClaim(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -395,6 +399,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeUserDeletion(message.record.value, encoder);
       break;
+    case 'changeClaim':
+      encoder.varint(218);
+      encoder.nested();
+      writeChangeClaim(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -491,6 +500,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 242:
         record = { case: 'userDeletion', value: readUserDeletion(decoder, decoder.end()) };
+        break;
+      case 218:
+        record = { case: 'changeClaim', value: readChangeClaim(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -2686,4 +2698,71 @@ function readUserDeletion(decoder: Decoder, end: number): UserDeletion {
   }
   decoder.close(end);
   return { user, epoch };
+}
+
+/** An admin change is about to be decided. Needs metadata.version 12. */
+export interface ChangeClaim {
+  readonly sequence: number;
+  readonly subject: string;
+  readonly digest: number;
+}
+
+/** Creates a ChangeClaim. Missing fields get proto3's default. */
+export const changeClaim = (init: Partial<ChangeClaim> = {}): ChangeClaim => ({
+  sequence: init.sequence ?? 0,
+  subject: init.subject ?? '',
+  digest: init.digest ?? 0,
+});
+
+export const ChangeClaimCodec: MessageCodec<ChangeClaim> = messageCodec(
+  sizeChangeClaim,
+  writeChangeClaim,
+  readChangeClaim,
+);
+
+function sizeChangeClaim(message: ChangeClaim, encoder: Encoder): number {
+  let size = 0;
+  if (message.sequence !== 0) size += 1 + int64Size(message.sequence);
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.digest !== 0) size += 1 + uint32Size(message.digest);
+  return size;
+}
+
+function writeChangeClaim(message: ChangeClaim, encoder: Encoder): void {
+  if (message.sequence !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.sequence);
+  }
+  if (message.subject !== '') {
+    encoder.byte(18);
+    encoder.string(message.subject);
+  }
+  if (message.digest !== 0) {
+    encoder.byte(24);
+    encoder.uint32(message.digest);
+  }
+}
+
+function readChangeClaim(decoder: Decoder, end: number): ChangeClaim {
+  let sequence: number = 0;
+  let subject: string = '';
+  let digest: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        sequence = decoder.int64();
+        break;
+      case 18:
+        subject = decoder.string();
+        break;
+      case 24:
+        digest = decoder.uint32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { sequence, subject, digest };
 }

@@ -8,6 +8,8 @@ export const grpcCaller = ({
   address,
   origin,
   clientId = '',
+  arrivedMs,
+  isCancelled,
 }: CallContext): Caller => ({
   principal,
   listener,
@@ -15,4 +17,7 @@ export const grpcCaller = ({
   host: canonicalHost(origin.host),
   clientId,
   protocol: 'grpc',
+  ...(arrivedMs !== undefined && {
+    arrival: () => ({ atMs: arrivedMs, isAbandoned: isCancelled?.() === true }),
+  }),
 });

@@ -25,7 +25,8 @@ import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
 /** A call that would have to wait longer for its quota is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
 
-export type GuardDeps = SecurityServices & Pick<Ports, 'timers' | 'cryptography' | 'random'>;
+export type GuardDeps = SecurityServices &
+  Pick<Ports, 'clock' | 'timers' | 'cryptography' | 'random'>;
 
 /** The routes of one listener. Those of the cluster have a guard of their own. */
 export function guardedRoutes(
@@ -55,7 +56,8 @@ class Guard {
 
   around(route: Route): Route {
     const { path } = route.method;
-    const admit: Route['admit'] = (context) => {
+    const admit: Route['admit'] = (asked) => {
+      const context = { ...asked, arrivedMs: this.#deps.clock.monotonicMs() };
       const login = this.#door.loginOf(context);
       return login instanceof Promise
         ? login.then((found) => this.#admit(path, context, found))

@@ -103,12 +103,14 @@ export class Requests {
   ): Promise<void> {
     const { config, sessions } = this.#deps;
     const { headers } = request;
+    const atMs = this.#deps.clock.monotonicMs();
     const from = {
       listener: httpListenerName(config),
       address: `${host}:${request.socket.remotePort ?? 0}`,
       host: canonicalHost(host),
       clientId: headers['client-id']?.toString() ?? '',
       protocol: 'http',
+      arrival: () => ({ atMs, isAbandoned: request.socket.destroyed }),
     };
     const applicant = { caller: { principal: ANONYMOUS, ...from }, security: this.#security, tls };
     const login = await this.#logIn(route, applicant, headers.authorization);

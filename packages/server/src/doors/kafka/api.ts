@@ -55,6 +55,7 @@ export interface KafkaClient {
 export const kafkaCaller = (
   { listener, peer, login, host = '' }: KafkaClient,
   clientId: string,
+  arrival?: Caller['arrival'],
 ): Caller => ({
   principal: login?.principal ?? ANONYMOUS,
   listener,
@@ -62,6 +63,7 @@ export const kafkaCaller = (
   host,
   clientId,
   protocol: 'kafka',
+  arrival,
 });
 
 export interface KafkaCall {

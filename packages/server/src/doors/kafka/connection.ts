@@ -359,7 +359,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
     if (api.isPipelined === true && this.#areProducersHeld) return false;
     const isAmongItsKind = api.isPipelined === true && this.#queue[this.#started - 1]?.api === api;
     if (this.#unanswered > 0 && !isAmongItsKind) return false;
-    const caller = this.#admit(next.header);
+    const caller = this.#admit(next);
     if (caller === undefined) return false;
     this.#started += 1;
     this.#unanswered += 1;
@@ -368,8 +368,11 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
   }
 
   /** Undefined: the request must wait for a quota, or the connection was closed. */
-  #admit({ apiKey, version, clientId }: RequestHeader): Caller | undefined {
-    const asking = kafkaCaller(this.client, clientId ?? '');
+  #admit({ header: { apiKey, version, clientId }, arrivedMs }: Pending): Caller | undefined {
+    const asking = kafkaCaller(this.client, clientId ?? '', () => ({
+      atMs: arrivedMs,
+      isAbandoned: this.#isGone,
+    }));
     if (LOGIN_APIS.has(apiKey)) return asking;
     try {
       const caller = this.#login.admit(

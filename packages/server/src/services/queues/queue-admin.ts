@@ -148,7 +148,12 @@ export class QueueAdmin {
       checkNotOwnTopic(set, topics);
     }
     const change = { group, set, unset, validateOnly };
-    await this.#access.audited(caller, 'alterGroupSettings', change, this.#settings.change(change));
+    await this.#access.audited(
+      caller,
+      'alterGroupSettings',
+      change,
+      this.#settings.change(change, caller),
+    );
     return this.#settings.known(group);
   }
 
@@ -290,7 +295,8 @@ export class QueueAdmin {
       const isKnown = exists || deletesSettings || (await this.#offsets(group)).length > 0;
       if (!isKnown) throw unknownGroup(group);
       await this.#access.audited(caller, 'deleteGroup', { group }, this.#deps.shares.delete(group));
-      if (deletesSettings) await this.#settings.change({ group, set: new Map(), unset: 'others' });
+      if (deletesSettings)
+        await this.#settings.change({ group, set: new Map(), unset: 'others' }, caller);
       return 'delete';
     });
   }

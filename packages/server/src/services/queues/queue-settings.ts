@@ -9,11 +9,12 @@ import type { ShareGroupConfig } from '../../config/share-group-config.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { Admin } from '../admin.ts';
+import type { Caller } from '../caller.ts';
 import { SETTINGS_MAX, checkCount } from '../request-limits.ts';
 
 export interface QueueSettingsDeps {
   readonly image: () => ClusterImage;
-  readonly controller: Pick<ControllerAdminClient, 'alterGroupConfig'>;
+  readonly controller: Pick<ControllerAdminClient, 'for'>;
   readonly admin: Pick<Admin, 'untilImage'>;
   readonly standing: Pick<Standing, 'untilCurrent'>;
 }
@@ -57,8 +58,9 @@ export class QueueSettings {
   /**
    * Makes the whole change or nothing. Resolves when this broker has it; others may lag behind. A change without an
    * effect writes nothing. Rejects with INVALID_CONFIG for an unknown setting or an invalid value.
+   * `operator`: who has asked for it with an admin call. Then it fences earlier changes, also without an effect.
    */
-  async change(wanted: QueueSettingsChange): Promise<void> {
+  async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
     const { image, controller, admin, standing } = this.#deps;
     const { group, set, unset = [], onlyIfUnset = false } = wanted;
     await standing.untilCurrent();
@@ -67,8 +69,8 @@ export class QueueSettings {
     checkCount('settings', set.size + reset.length, SETTINGS_MAX);
     const change = { group, set, unset: reset, onlyIfUnset };
     const { records } = decideAlterGroupConfig(image(), change);
-    if (wanted.validateOnly === true || records.length === 0) return;
-    const changedAt = await controller.alterGroupConfig(change);
+    if (wanted.validateOnly === true || (records.length === 0 && operator === undefined)) return;
+    const changedAt = await controller.for(operator ?? {}).alterGroupConfig(change);
     await admin.untilImage(({ index }) => index >= changedAt);
   }
 }

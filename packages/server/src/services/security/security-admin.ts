@@ -42,7 +42,7 @@ export interface SecurityAdminDeps {
   readonly authorizer: AclAuthorizer;
   readonly passwords: Passwords;
   readonly image: () => ClusterImage;
-  readonly controller: Pick<ControllerAdminClient, 'alterSecurity'>;
+  readonly controller: Pick<ControllerAdminClient, 'alterSecurity' | 'for'>;
   readonly standing: Pick<Standing, 'untilCurrent'>;
 }
 
@@ -87,10 +87,14 @@ export class SecurityAdmin {
       records.filter(({ kind }) => kind !== 'userDeletion').length,
       CHANGES_MAX,
     );
+    // A revocation that finds nothing must still fence a grant that is on its way.
+    const claims =
+      records.length > 0 ||
+      (!parts.includes('quotas') && access.holdsOnCluster(caller, 'alterRights'));
     // An earlier attempt may have left nothing to do, but not have reached all brokers yet.
-    if (records.length === 0 && changeId === '') return;
+    if (!claims && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
-    const outcome = controller.alterSecurity(id, records);
+    const outcome = (claims ? controller.for(caller) : controller).alterSecurity(id, records);
     for (let at = 0; at < records.length; at += CHANGES_PER_EVENT) {
       void access.audited(
         caller,

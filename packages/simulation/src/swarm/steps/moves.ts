@@ -1,4 +1,6 @@
 /** An operator moves replicas of any topic, also of the internal ones. Calls may fail, because faults go on meanwhile. */
+import { partitionName } from '@relevo/base/ids';
+import { RelevoError } from '@relevo/client/errors';
 import type { MoveTarget } from '@relevo/client/moves-admin';
 import type { PartitionImage } from '@relevo/controller/image';
 import { targetOf } from '@relevo/controller/moves';
@@ -13,8 +15,6 @@ import type { Action, StepContext, Swarm } from './step-context.ts';
 const LIMITS = [0, 200, 200, 20_000];
 const FACTOR_MAX = 5;
 const LIFT_EVERY_MS = 250;
-/** A call that has timed out can still start its move. Limits are lifted once more after this time. */
-const LATE_CALL_MS = 20_000;
 
 interface Placed extends MoveTarget {
   readonly state: PartitionImage;
@@ -70,24 +70,25 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
 
 /** A limit may be below the write rate. This lifts all limits until the returned function is called. */
 export function liftLimits(swarm: Swarm): () => Promise<void> {
-  const lift = mayFail(() =>
-    start(
-      swarm,
-      placed(swarm).filter(({ state }) => (state.move?.bytesPerSecond ?? 0) > 0),
-    ),
-  );
+  const { cluster, world } = swarm;
+  const limited = (): Placed[] =>
+    placed(swarm).filter(
+      (one) => (one.state.move?.bytesPerSecond ?? 0) > 0 || cluster.unsureLimits.has(nameOf(one)),
+    );
   const stop = repeat(async () => {
-    await lift(swarm);
-    await swarm.world.sleep(LIFT_EVERY_MS);
+    await mayFail(() => start(swarm, limited()))(swarm);
+    await world.sleep(LIFT_EVERY_MS);
   });
-  return () => {
-    void swarm.world.sleep(LATE_CALL_MS).then(() => lift(swarm));
-    return stop();
+  return async () => {
+    await cluster.until(() => limited().map((one) => `the limit of ${nameOf(one)} is not lifted`));
+    await stop();
   };
 }
 
+const nameOf = ({ topic, partition }: MoveTarget): string => partitionName(topic, partition);
+
 async function start(
-  { client }: Swarm,
+  { client, cluster }: Swarm,
   targets: readonly MoveTarget[],
   bytesPerSecond = 0,
 ): Promise<'skipped' | void> {
@@ -97,7 +98,21 @@ async function start(
     partition,
     replicas,
   }));
-  await client.admin.moves.start({ partitions, bytesPerSecond, ...CALL });
+  const names = partitions.map(nameOf);
+  const fenced = names.filter((name) => cluster.unsureLimits.has(name));
+  try {
+    await client.admin.moves.start({ partitions, bytesPerSecond, ...CALL });
+  } catch (error) {
+    if (
+      bytesPerSecond > 0 &&
+      error instanceof RelevoError &&
+      error.outcomeUnknown &&
+      cluster.outdated.size === 0
+    )
+      for (const name of names) cluster.unsureLimits.add(name);
+    throw error;
+  }
+  for (const name of fenced) cluster.unsureLimits.delete(name);
 }
 
 /** All partitions, with the replicas that they have or are moving to. */

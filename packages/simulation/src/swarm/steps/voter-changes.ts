@@ -1,4 +1,5 @@
 /** An operator adds and removes controllers, as `deploy/README.md` describes it. */
+import { RelevoError } from '@relevo/client/errors';
 import type { VoterChange } from '../swarm-plan.ts';
 import { awaitService, mayFail, roll } from './operations.ts';
 import { exclusive } from './step-context.ts';
@@ -7,10 +8,10 @@ import type { Action, StepContext } from './step-context.ts';
 /** With fewer voters, one damaged disk would end the quorum. */
 const VOTERS_MIN = 3;
 const ATTEMPTS = 5;
-/** A permanent cut ends only after the steps, and may leave no majority until then. */
+/** A permanent cut ends only after the steps, and may prevent the change until then. So the step ends, and the operator goes on trying. */
 const ADD_WITHIN_MS = 60_000;
-/** A broker tries this long to reach the controller with a change, even if the caller has given up. */
-const FORWARDING_MS = 10_000;
+/** Before the upgrade, the settings alone make a voter. */
+const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
 
@@ -33,22 +34,27 @@ async function addVoter(context: StepContext): Promise<'skipped' | void> {
   await giveVote(context, added);
 }
 
+const giveVote = (context: StepContext, id: number): Promise<void> =>
+  new Promise((resolve) => {
+    void addUntilConfirmed(context, id).then(resolve);
+    void context.world.sleep(ADD_WITHIN_MS).then(resolve);
+  });
+
 /** The settings are not enough for a node that was removed before. */
-async function giveVote(context: StepContext, id: number): Promise<void> {
-  const { client, world } = context;
-  const add = mayFail(() => client.admin.addVoter(id, CALL));
-  for (const untilMs = world.nowMs + ADD_WITHIN_MS; world.nowMs < untilMs;) {
-    // A removal with an unknown outcome may still be committed, so the controller must confirm the vote.
-    await add(context);
-    const isVoter: Action = async () =>
-      (await client.admin.describeCluster(CALL)).voters.some(
-        (voter) => voter.id === id && voter.silentForMs >= 0,
-      )
-        ? undefined
-        : 'skipped';
-    if ((await mayFail(isVoter)(context)) !== 'skipped') return;
+async function addUntilConfirmed(context: StepContext, id: number): Promise<void> {
+  const { client, cluster, world } = context;
+  const add = mayFail(async () => {
+    // Only an answer proves that no removal with an unknown outcome can follow.
+    await client.admin.addVoter(id, CALL).catch((error: unknown) => {
+      if (!(error instanceof RelevoError) || !NOTHING_TO_ADD.includes(error.code)) throw error;
+    });
+    const { voters } = await client.admin.describeCluster(CALL);
+    return voters.some((voter) => voter.id === id && voter.silentForMs >= 0)
+      ? undefined
+      : 'skipped';
+  });
+  while (cluster.voters.includes(id) && (await add(context)) === 'skipped')
     await world.sleep(PAUSE_MS);
-  }
 }
 
 /** Adds a voter first if too few would remain. If the removal fails, the node becomes a voter again. */
@@ -83,7 +89,6 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
     if (await succeeds(context, remove)) return roll(context, (id) => cluster.reconfigure(id));
     await change(before);
   }
-  await context.world.sleep(FORWARDING_MS);
   await giveVote(context, removed);
   return 'skipped';
 }

@@ -1,0 +1,66 @@
+/**
+ * Optimistic concurrency control for admin changes (K9). Before a change is decided, it claims its
+ * subjects: paths such as `replicas/orders/3/`, each of which includes all paths below it. The claim
+ * fails if another change has claimed one of them since the sequence number that it names.
+ *
+ * The claim stays also if the change is then refused or has no effect. So "cancel the move" fences a
+ * move that has not arrived yet.
+ */
+import { ApiError } from '@relevo/base/errors';
+import type { ClaimChange, ClaimChangeAnswer, Decision } from './commands.ts';
+import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
+import type { ClusterImage } from './image.ts';
+import { CLAIMS_KEPT } from './parts/claims.ts';
+import type { ChangeClaim } from './parts/claims.ts';
+import { flawOfRecord } from './records.ts';
+
+/** A change with more subjects claims their common prefix. */
+const SUBJECTS_MAX = 100;
+const SUBJECT_LENGTH_MAX = 300;
+
+export type SubjectPath = readonly (string | number)[];
+
+/** The subjects may include more than the paths do, but never less. */
+export function subjectsOf(paths: readonly SubjectPath[]): string[] {
+  const subjects = new Set(
+    paths.map((path) => `${path.join('/')}/`.slice(0, SUBJECT_LENGTH_MAX).replace(/[^ -~]/g, '?')),
+  );
+  if (subjects.size <= SUBJECTS_MAX) return [...subjects];
+  let [prefix = ''] = subjects;
+  for (const subject of subjects) while (!subject.startsWith(prefix)) prefix = prefix.slice(0, -1);
+  return [prefix];
+}
+
+export const overlaps = (subjects: readonly string[], other: string): boolean =>
+  subjects.some((subject) => subject.startsWith(other) || other.startsWith(subject));
+
+export function decideClaim(
+  image: ClusterImage,
+  command: ClaimChange,
+): Decision<ClaimChangeAnswer> {
+  if (levelOf(image.features, METADATA_VERSION) < CLAIMS_LEVEL)
+    throw new ApiError('UNSUPPORTED_VERSION', `claims need ${METADATA_VERSION} ${CLAIMS_LEVEL}`);
+  const { subjects, digest, after } = command;
+  const sequence = image.lastClaim + 1;
+  const records = subjects.map((subject): ChangeClaim => ({
+    kind: 'changeClaim',
+    sequence,
+    subject,
+    digest,
+  }));
+  if (records.length > SUBJECTS_MAX || records.some((one) => flawOfRecord(one) !== undefined))
+    throw new ApiError('INVALID_REQUEST', 'the subjects of the change are invalid');
+  const conflict = lastConflict(image, command);
+  return conflict > after
+    ? { records: [], atomic: true, response: { conflict, sequence: image.lastClaim } }
+    : { records, atomic: true, response: { conflict: 0, sequence } };
+}
+
+function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
+  const [oldest] = claims.values();
+  // Claims that are forgotten may have had any subject.
+  let last = claims.size < CLAIMS_KEPT ? 0 : (oldest?.sequence ?? 0);
+  for (const claim of claims.values())
+    if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;
+  return last;
+}

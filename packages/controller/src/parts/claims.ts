@@ -1,0 +1,47 @@
+/** What the latest admin changes were about. `../claims.ts` has the rules. Needs metadata.version 12. */
+import { assert } from '@relevo/base/assert';
+import { COUNTER_MAX, flawOfText } from './limits.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+/** Twice the number of topics that one Kafka request can create. */
+export const CLAIMS_KEPT = 10_000;
+
+export interface ChangeClaim {
+  readonly kind: 'changeClaim';
+  /** Counts the changes. All claims of one change have the same. */
+  readonly sequence: number;
+  readonly subject: string;
+  readonly digest: number;
+}
+
+export interface ClaimsState {
+  /** The last claim of each subject, oldest first. */
+  readonly claims: ReadonlyMap<string, ChangeClaim>;
+  /** The highest sequence number; 0: there is no claim. */
+  readonly lastClaim: number;
+}
+
+export const CLAIM_FIELDS: FieldDefinitions<ClaimsState, ChangeClaim> = {
+  claims: { empty: new Map(), snapshot: ({ claims }) => [...claims.values()] },
+  lastClaim: { empty: 0, snapshot: () => [] },
+};
+
+export const CLAIM_RECORDS: RecordDefinitions<ChangeClaim, Draft<ClaimsState>> = {
+  changeClaim: {
+    parse: ({ sequence, subject, digest }) => ({ kind: 'changeClaim', sequence, subject, digest }),
+    flaw: ({ sequence, subject }) =>
+      sequence > 0 && sequence <= COUNTER_MAX
+        ? flawOfText('the subject of the change', subject, 0)
+        : `the sequence number ${sequence} is out of range`,
+    replay(claim, { state, writable }) {
+      assert(claim.sequence >= state.lastClaim, 'claims are in order');
+      const claims = writable(state.claims);
+      claims.delete(claim.subject);
+      claims.set(claim.subject, claim);
+      const [oldest = ''] = claims.keys();
+      if (claims.size > CLAIMS_KEPT) claims.delete(oldest);
+      state.claims = claims;
+      state.lastClaim = claim.sequence;
+    },
+  },
+};

@@ -1,0 +1,43 @@
+import { decideClaim, subjectsOf } from '@relevo/controller/claims';
+import { CLAIMS_LEVEL, METADATA_VERSION } from '@relevo/controller/features';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
+import { CLAIMS_KEPT } from '@relevo/controller/parts/claims';
+import { replay } from '@relevo/controller/replay';
+import { expect, test } from 'vitest';
+
+function conflictOf(
+  claimed: readonly string[],
+  subject: string,
+  { digest = 2, after = 0 } = {},
+): number {
+  const empty = { ...EMPTY_IMAGE, features: new Map([[METADATA_VERSION, CLAIMS_LEVEL]]) };
+  const records = claimed.map((one, at) => ({
+    kind: 'changeClaim' as const,
+    sequence: at + 1,
+    subject: one,
+    digest: 1,
+  }));
+  const { image } = replay(empty, records, empty);
+  return decideClaim(image, { kind: 'claimChange', subjects: [subject], digest, after }).response
+    .conflict;
+}
+
+test('a subject conflicts with those above and below it, unless the change is the same or knows of them', () => {
+  const claimed = ['a/1/', 'b/'];
+  expect(['a/', 'a/1/', 'a/10/', 'b/1/'].map((one) => conflictOf(claimed, one))).toEqual([
+    1, 1, 0, 2,
+  ]);
+  expect(conflictOf(claimed, 'a/', { digest: 1 })).toBe(0);
+  expect(conflictOf(claimed, 'a/', { after: 1 })).toBe(0);
+});
+
+test('a change that is older than all kept claims conflicts', () => {
+  const claimed = Array.from({ length: CLAIMS_KEPT + 5 }, (_, at) => `${at}/`);
+  expect(conflictOf(claimed, '0/')).toBe(6);
+  expect(conflictOf(claimed, '0/', { after: 6 })).toBe(0);
+});
+
+test('very many subjects are claimed by their common prefix', () => {
+  const paths = Array.from({ length: 5000 }, (_, partition) => ['replicas', 'orders', partition]);
+  expect(subjectsOf(paths)).toEqual(['replicas/orders/']);
+});

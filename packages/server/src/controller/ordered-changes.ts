@@ -1,0 +1,52 @@
+/** Carries out an admin call once it has claimed its subjects (K9). */
+import { ApiError } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { CallContext, Route } from '@relevo/base/ports';
+import { overlaps } from '@relevo/controller/claims';
+import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
+import type {
+  OrderedChange,
+  OrderedChangeResponse,
+} from '@relevo/rpc/gen/cluster/controller-admin';
+import type { ControllerService } from './controller-service.ts';
+
+/** `routes`: the calls that a change may contain. */
+export function orderedChangeRoute(
+  routes: readonly Route[],
+  execute: ControllerService['execute'],
+): Route {
+  const running = new Map<Promise<unknown>, OrderedChange>();
+
+  async function carryOut(
+    { path, request: bytes, ...claim }: OrderedChange,
+    context: CallContext,
+  ): Promise<OrderedChangeResponse> {
+    const inner = routes.find(({ method }) => method.path === path);
+    if (inner?.kind !== 'unary') throw new ApiError('INVALID_REQUEST', 'this is no admin call');
+    const request = decoded(inner, bytes);
+    const claimed = await execute({ kind: 'claimChange', ...claim });
+    if (claimed.conflict > 0) return { ...claimed, response: new Uint8Array() };
+    const response = await inner.handler(request, context);
+    return { ...claimed, response: inner.method.response.encode(response) };
+  }
+
+  return route(methods.changeInOrder, (change, context) => {
+    // A call may wait after its claim, for a plan or for the quorum. A later one must not overtake it there.
+    const earlier = [...running].flatMap(([done, { subjects, digest }]) =>
+      digest !== change.digest && subjects.some((one) => overlaps(change.subjects, one))
+        ? [done]
+        : [],
+    );
+    const answer = Promise.allSettled(earlier).then(() => carryOut(change, context));
+    running.set(answer, change);
+    return answer.finally(() => running.delete(answer));
+  });
+}
+
+function decoded({ method }: Route, bytes: Uint8Array): unknown {
+  try {
+    return method.request.decode(bytes);
+  } catch (cause) {
+    throw new ApiError('INVALID_REQUEST', `the request of ${method.path} is malformed`, { cause });
+  }
+}
