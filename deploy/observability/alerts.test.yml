@@ -877,6 +877,22 @@ tests:
         eval_time: 23m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: RelevoTlsFilesRefused, but not while the files arrive one by one
+    interval: 1m
+    input_series:
+      - series: 'relevo_tls_files_refused{job="relevo", instance="a"}'
+        values: '1x2 0x5 1x10 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoTlsFilesRefused", alertstate="firing"}) or vector(0)
+        eval_time: 2m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoTlsFilesRefused", alertstate="firing"}) or vector(0)
+        eval_time: 18m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoTlsFilesRefused", alertstate="firing"}) or vector(0)
+        eval_time: 23m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: RelevoAuditWaiting, but not during a failover
     interval: 1m
     input_series:

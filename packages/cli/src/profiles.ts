@@ -134,11 +134,11 @@ export function credentialsFor(
   const own = bootstrap.split(',').map((address) => address.trim());
   if (!addresses.every((address) => own.includes(address))) return {};
   const file = profilesFile(env) ?? '';
-  // Windows has access lists instead of modes.
+  // Windows has access lists instead of modes. Kubernetes mounts a secret so that the group may read it.
   if (
     SECRETS.some((name) => name in settings) &&
     process.platform !== 'win32' &&
-    (statSync(file).mode & 0o077) !== 0
+    (statSync(file).mode & 0o037) !== 0
   ) {
     throw new CommandError(
       `${file} has a secret, and others have access to it: protect it with chmod 600`,

@@ -54,11 +54,16 @@ test('a password is not printed, also not from a broken file', async () => {
   expect(JSON.stringify(outcomes)).not.toContain('sesame');
 });
 
-test.skipIf(process.platform === 'win32')('only the owner may read a password', async () => {
-  expect(statSync(profiles()).mode & 0o777).toBe(0o600);
-  chmodSync(profiles(), 0o644);
-  await expect(loginOf()).rejects.toThrow('chmod 600');
-});
+test.skipIf(process.platform === 'win32')(
+  'only the owner and the group may read a password',
+  async () => {
+    expect(statSync(profiles()).mode & 0o777).toBe(0o600);
+    chmodSync(profiles(), 0o440);
+    await expect(loginOf()).resolves.toBeDefined();
+    chmodSync(profiles(), 0o644);
+    await expect(loginOf()).rejects.toThrow('chmod 600');
+  },
+);
 
 test('a token file is read again, also as PowerShell writes it', async () => {
   writeFileSync(join(home, 'token'), 'first\n');

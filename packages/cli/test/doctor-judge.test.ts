@@ -36,6 +36,17 @@ const DEFAULT_LISTENER = { interBrokerListener: 'default', clusterListeners: ['d
 
 const cases: readonly (readonly [string, Change, Expected])[] = [
   [
+    'TLS files that are not used',
+    { node: only(2, { tlsRefusal: 'node.pem expired' }) },
+    {
+      check: 'certificates',
+      status: 'warn',
+      subject: 'node 2',
+      found: /node.pem expired/,
+      change: /before the next restart/,
+    },
+  ],
+  [
     'an expired CA',
     { node: only(2, { certificates: [{ kind: 'ca', expiresMs: 1 }] }) },
     {

@@ -17,6 +17,8 @@ export interface CertificateOptions {
   readonly days?: number;
   /** Default: only if it has no issuer. */
   readonly isAuthority?: boolean;
+  /** Default: both. */
+  readonly purposes?: readonly ('serverAuth' | 'clientAuth')[];
 }
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
@@ -34,6 +36,7 @@ export async function createCertificate(
     hosts = [],
     isAuthority = issuer === undefined,
     days = isAuthority ? 3650 : 825,
+    purposes = ['serverAuth', 'clientAuth'],
   } = options;
   const { publicKey, privateKey } = await webcrypto.subtle.generateKey(ALGORITHM, true, [
     'sign',
@@ -58,7 +61,7 @@ export async function createCertificate(
       await x509.AuthorityKeyIdentifierExtension.create(parent?.publicKey ?? publicKey),
       ...(isAuthority
         ? []
-        : [new x509.ExtendedKeyUsageExtension([purpose.serverAuth, purpose.clientAuth])]),
+        : [new x509.ExtendedKeyUsageExtension(purposes.map((name) => purpose[name]))]),
       ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
     ],
   });

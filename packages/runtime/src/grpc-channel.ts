@@ -89,7 +89,7 @@ export class GrpcClientChannel implements Channel {
       };
       const deadline = Date.now() + Math.max(0, options.deadlineMs);
       const body = Frame.encode(method.request, request);
-      this.#start(method.path, NOTHING, method.response, events, { deadline, body });
+      this.#start(method, NOTHING, method.response, events, { deadline, body });
     });
   }
 
@@ -99,14 +99,14 @@ export class GrpcClientChannel implements Channel {
     events: StreamEvents<Response>,
   ): MessageStream<never> {
     const body = Frame.encode(method.request, request);
-    return this.#start(method.path, NOTHING, method.response, events, { body });
+    return this.#start(method, NOTHING, method.response, events, { body });
   }
 
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
   ): MessageStream<Request> {
-    return this.#start(method.path, method.request, method.response, events, {});
+    return this.#start(method, method.request, method.response, events, {});
   }
 
   close(): void {
@@ -118,7 +118,7 @@ export class GrpcClientChannel implements Channel {
   }
 
   #start<In, Out>(
-    path: string,
+    { path, audience }: Pick<Method<Out, In>, 'path' | 'audience'>,
     encoder: Codec<Out>,
     decoder: Codec<In>,
     events: StreamEvents<In>,
@@ -132,6 +132,10 @@ export class GrpcClientChannel implements Channel {
         this.#discardIfFailed();
       },
       connected: () => this.#stopConnectTimer(),
+      // A certificate is judged once per connection, so mending it or the peer's CAs helps only on a new one.
+      unauthorized: () => {
+        if (audience !== 'client' && this.#options.tls !== undefined) this.#discard();
+      },
     });
     this.#streams.add(stream);
     if (this.#closed) {
@@ -221,6 +225,8 @@ interface ClientStreamOptions {
   readonly released: (stream: ClientStream<unknown, unknown>) => void;
   /** The server has sent headers. */
   readonly connected: () => void;
+  /** The call has ended with CLUSTER_AUTHORIZATION_FAILED. */
+  readonly unauthorized: () => void;
 }
 
 class ClientStream<In, Out> extends GrpcStream<In, Out> {
@@ -309,6 +315,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
 
   #onStatus(status: StatusObject): void {
     const error = fromGrpcStatus(status, this.#options.address);
+    if (error?.code === 'CLUSTER_AUTHORIZATION_FAILED') this.#options.unauthorized();
     if (error === undefined) this.onPeerEnd();
     else this.finish(error);
   }

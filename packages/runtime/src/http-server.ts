@@ -17,8 +17,8 @@ export interface HttpServerOptions {
   readonly metrics: PromMetrics;
   /** Why the process should be restarted; undefined if it is healthy. */
   readonly unhealthy: () => string | undefined;
-  /** Why it should not get requests now; undefined if it is ready. */
-  readonly unready: () => string | undefined;
+  /** Why it should not get requests now; undefined if it is ready. `/readyz?exclude=disk` leaves that check out. */
+  readonly unready: (excluded?: 'disk') => string | undefined;
   /** Problems that need attention although the process is ready. `/readyz` lists the first 20. */
   readonly warnings?: () => readonly string[];
   /** Rejects if the caller may not see metrics and warnings, which name topics. Default: all may. */
@@ -78,11 +78,11 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   });
   const probe = (
     path: string,
-    problem: () => string | undefined,
+    problem: HttpServerOptions['unready'],
     warningsOf: () => readonly string[] = () => [],
   ): void => {
-    app.get(path, async (request, reply) => {
-      const reason = problem();
+    app.get<{ Querystring: { exclude?: unknown } }>(path, async (request, reply) => {
+      const reason = problem(request.query.exclude === 'disk' ? 'disk' : undefined);
       const warnings = warningsOf().slice(0, WARNINGS_MAX);
       const more =
         warnings.length === 0 || (await refusalOf(request)) !== undefined ? {} : { warnings };

@@ -2,18 +2,26 @@
  * Verifies JSON Web Tokens with the keys of an identity provider. The keys are loaded at the first
  * login, so a broker starts while the provider is down, and they stay in use while it is down later.
  */
+import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import type { IncomingMessage } from 'node:http';
+import { text as textOf } from 'node:stream/consumers';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Logger, TokenClaims, TokenVerifier } from '@relevo/base/ports';
 import { savedText } from '@relevo/base/saved-text';
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
+import { certificatesIn, pemText } from './tls-files.ts';
 
 export interface JwtOptions {
   /** http, https or file. */
   readonly jwksUrl: string;
+  /** A PEM file with the CAs that are trusted for `jwksUrl`. Empty: those of Node.js. */
+  readonly caFile: string;
   readonly issuer: string;
   /** A token needs one of these. */
   readonly audience: readonly string[];
+  /** The claim that is compared with `audience`. */
+  readonly audienceClaim: string;
   /** Keys of this age are loaded again. */
   readonly refreshMs: number;
 }
@@ -32,22 +40,25 @@ export class JwtVerifier implements TokenVerifier {
   #triedMs = -Infinity;
   #loading: Promise<void> | undefined;
 
+  /** Throws an Error that says what is wrong with `caFile`. */
   constructor(options: JwtOptions, logger: Logger) {
+    if (options.caFile !== '') authoritiesIn(options.caFile);
     this.#options = options;
     this.#logger = logger;
   }
 
   async verify(token: string): Promise<TokenClaims> {
-    const { jwtVerify } = await import('jose');
-    const { issuer, audience } = this.#options;
+    const { jwtVerify, errors } = await import('jose');
+    const { issuer, audience, audienceClaim } = this.#options;
     try {
       const { payload } = await jwtVerify<TokenClaims>(token, this.#keyFor, {
         issuer,
-        audience: [...audience],
         requiredClaims: ['exp'],
         clockTolerance: CLOCK_SKEW_SECONDS,
       });
-      return payload;
+      const named: unknown[] = [payload[audienceClaim]].flat();
+      if (audience.some((one) => named.includes(one))) return payload;
+      throw new errors.JWTClaimValidationFailed('wrong audience', payload, audienceClaim);
     } catch (error) {
       if (error instanceof ApiError) throw error;
       throw new ApiError('SASL_AUTHENTICATION_FAILED', `the token ${flawOf(error, this.#options)}`);
@@ -78,7 +89,7 @@ export class JwtVerifier implements TokenVerifier {
         const cause = error instanceof Error ? (error.cause ?? error) : error;
         this.#logger.warn('cannot load the keys of the identity provider', {
           reason: messageOf(cause),
-          do: 'check sasl.oauthbearer.jwks.endpoint.url; keys that were loaded before stay in use',
+          do: 'check sasl.oauthbearer.jwks.endpoint.url, and sasl.oauthbearer.jwks.endpoint.ca.location for a private CA; keys that were loaded before stay in use',
         });
       })
       .finally(() => (this.#loading = undefined));
@@ -90,15 +101,16 @@ export class JwtVerifier implements TokenVerifier {
     const waitMs = this.#triedMs + LOAD_INTERVAL_MS - performance.now();
     if (waitMs > 0) await new Promise((resolve) => setTimeout(resolve, waitMs));
     this.#triedMs = performance.now();
-    const text = await textAt(new URL(this.#options.jwksUrl));
+    const text = await textAt(new URL(this.#options.jwksUrl), this.#options.caFile);
     // `createLocalJWKSet` checks the structure.
     this.#keys = createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
     this.#loadedMs = performance.now();
   }
 }
 
-async function textAt(url: URL): Promise<string> {
+async function textAt(url: URL, caFile: string): Promise<string> {
   if (url.protocol === 'file:') return savedText(await readFile(url));
+  if (caFile !== '') return textWithCa(url, authoritiesIn(caFile));
   const response = await fetch(url, {
     signal: AbortSignal.timeout(LOAD_TIMEOUT_MS),
     redirect: 'error',
@@ -107,16 +119,36 @@ async function textAt(url: URL): Promise<string> {
   return response.text();
 }
 
+/** `fetch` has no option for CAs. */
+async function textWithCa(url: URL, ca: string[]): Promise<string> {
+  const { get } = await import('node:https');
+  const options = {
+    ca,
+    headers: { 'user-agent': 'relevo' },
+    signal: AbortSignal.timeout(LOAD_TIMEOUT_MS),
+  };
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    get(url, options, resolve).on('error', reject);
+  });
+  const text = await textOf(response);
+  if (response.statusCode === 200) return text;
+  throw new Error(`it answered with HTTP status ${response.statusCode}`);
+}
+
+const authoritiesIn = (file: string): string[] =>
+  certificatesIn(pemText(readFileSync(file)), file).map(String);
+
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
 
 /** Quotes nothing of the token. */
-function flawOf(error: unknown, { issuer, audience }: JwtOptions): string {
+function flawOf(error: unknown, { issuer, audience, audienceClaim }: JwtOptions): string {
   const claim = error instanceof Error && 'claim' in error ? String(error.claim) : undefined;
   const code = codeOf(error);
   if (code === 'ERR_JWT_EXPIRED') return 'has expired: get a new one';
   if (claim === 'iss') return `is from another issuer than ${issuer}`;
-  if (claim === 'aud') return `is for another audience than ${audience.join(' or ')}`;
+  if (claim === audienceClaim)
+    return `is for another audience than ${audience.join(' or ')}, by its claim "${claim}" (sasl.oauthbearer.audience.claim.name)`;
   if (claim === 'nbf') return 'is not valid yet: check the clocks';
   if (claim !== undefined) return `has no valid claim "${claim}"`;
   if (code === 'ERR_JWS_INVALID' || code === 'ERR_JWT_INVALID')

@@ -9,12 +9,12 @@ import type { ListenPortsOptions } from './listen-ports.ts';
 import { NodeTls } from './node-tls.ts';
 import type { PortTls } from './shared-port.ts';
 import { NodeSockets } from './sockets.ts';
-import type { TlsFiles } from './tls-files.ts';
+import type { TlsSettings } from './tls-files.ts';
 
 export interface NetworkOptions extends Omit<ListenPortsOptions, 'tls'> {
   readonly tls?:
     | {
-        readonly files: TlsFiles;
+        readonly settings: TlsSettings;
         readonly listeners: readonly (Omit<PortTls, 'node'> & { readonly address: string })[];
         /** Connections to other nodes use it. */
         readonly isDialed: boolean;
@@ -29,6 +29,8 @@ export interface Network {
   readonly listenPorts: ListenPorts;
   readonly tokens: TokenVerifier | undefined;
   readonly certificates: () => readonly CertificateExpiry[];
+  /** Why the TLS files on disk are not the ones in use; undefined: they are. */
+  readonly tlsRefusal: () => string | undefined;
   /** Stops looking for new certificates. */
   readonly closeTls: () => void;
 }
@@ -38,7 +40,7 @@ export function createNetwork(
   { tls, jwt, ...options }: NetworkOptions,
   deps: Pick<GrpcTransportOptions, 'logger' | 'clients' | 'describe'>,
 ): Network {
-  const node = tls && new NodeTls(tls.files, deps.logger);
+  const node = tls && new NodeTls(tls.settings, deps.logger);
   const secured = node && tls.listeners.map((one) => [one.address, { ...one, node }] as const);
   const listenPorts = new ListenPorts({ ...options, tls: new Map(secured) });
   return {
@@ -51,6 +53,7 @@ export function createNetwork(
     listenPorts,
     tokens: jwt && new JwtVerifier(jwt, deps.logger),
     certificates: () => node?.expiry() ?? [],
+    tlsRefusal: () => node?.refusal,
     closeTls: () => node?.close(),
   };
 }

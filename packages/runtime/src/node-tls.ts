@@ -1,22 +1,18 @@
 /**
- * The TLS of a node, for connections in both directions. The files are polled, because watching misses
- * the swapped links of Kubernetes' secrets. New contents count when two polls agree and the key fits
- * the certificate. Open connections stay, unless their peer's CA was dropped.
+ * The TLS of a node, for connections in both directions. When its files change, open connections
+ * stay, unless their peer's CA was dropped.
  */
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
-import { createSecureContext, createServer } from 'node:tls';
-import type { SecureContext, Server, TLSSocket } from 'node:tls';
-import { messageOf } from '@relevo/base/errors';
+import { createServer } from 'node:tls';
+import type { Server, TLSSocket } from 'node:tls';
 import type { CertificateExpiry, Logger, TlsPeer } from '@relevo/base/ports';
 import { tlsConnect } from './tls-connect.ts';
 import type { TlsConnect } from './tls-connect.ts';
-import { pathsOf, tlsMaterial } from './tls-files.ts';
-import type { TlsFiles, TlsMaterial } from './tls-files.ts';
+import { endOf, isSignedBy, subjectOf } from './tls-files.ts';
+import type { TlsMaterial, TlsSettings } from './tls-files.ts';
+import { TlsRenewal } from './tls-renewal.ts';
 
-const POLL_MS = 250;
 const CHAIN_MAX = 10;
 /** Failed handshakes are logged at most this often. */
 const FAILURE_LINE_MS = 10_000;
@@ -30,39 +26,30 @@ interface Verified {
 }
 
 export class NodeTls {
-  readonly #files: TlsFiles;
+  readonly #files: TlsRenewal;
   readonly #logger: Logger;
   /** They do handshakes, and do not listen. */
   readonly #servers: { readonly asking: Server; readonly plain: Server };
   /** By the addresses of the connection. */
   readonly #handshakes = new Map<string, Accepted>();
   readonly #verified = new Set<Verified>();
-  readonly #timer: NodeJS.Timeout;
-  #material: TlsMaterial;
-  #context: SecureContext;
-  /** The contents of the files at the last poll, and when they were last used or refused. */
-  #polled: string;
-  #handled: string;
   #nextLineMs = 0;
 
   /** Throws an Error that says what is wrong with the files. */
-  constructor(files: TlsFiles, logger: Logger) {
-    this.#files = files;
+  constructor(settings: TlsSettings, logger: Logger) {
+    this.#files = new TlsRenewal(settings, logger, (before) => this.#renewed(before));
     this.#logger = logger;
-    const contents = pathsOf(files).map((path) => readFileSync(path));
-    this.#polled = this.#handled = contents.join();
-    this.#material = tlsMaterial(files, contents);
-    this.#context = createSecureContext(this.#material.options);
     this.#servers = { asking: this.#server(true), plain: this.#server(false) };
-    this.#timer = setTimeout(
-      () => void this.#poll().then(() => this.#timer.refresh()),
-      POLL_MS,
-    ).unref();
+  }
+
+  /** Why the files on disk are not the ones in use; undefined: they are. */
+  get refusal(): string | undefined {
+    return this.#files.refusal;
   }
 
   /** A bundle may keep expired CAs, so only the one that has signed this node's certificate counts. */
   expiry(): CertificateExpiry[] {
-    const { chain, authorities } = this.#material;
+    const { chain, authorities } = this.#files.material;
     const issuers = authorities.filter(({ publicKey }) => chain.at(-1)?.verify(publicKey));
     const own = { kind: 'certificate', expiresMs: Math.min(...chain.map(endOf)) };
     return issuers.length === 0
@@ -81,13 +68,13 @@ export class NodeTls {
   }
 
   readonly connect: TlsConnect = async (socket, host) => {
-    const secure = await tlsConnect({ secureContext: this.#context })(socket, host);
+    const secure = await tlsConnect({ secureContext: this.#files.material.context })(socket, host);
     this.#track(secure, () => secure.destroy());
     return secure;
   };
 
   close(): void {
-    clearTimeout(this.#timer);
+    this.#files.close();
   }
 
   #server(requestCert: boolean): Server {
@@ -98,7 +85,7 @@ export class NodeTls {
       rejectUnauthorized: false,
       ALPNProtocols: ['http/1.1', 'h2', 'mqtt'],
     };
-    const server = createServer({ ...this.#material.options, ...options }, (secure) => {
+    const server = createServer({ ...this.#files.material.options, ...options }, (secure) => {
       const accepted = this.#handshakes.get(addressesOf(secure));
       secure.on('error', () => secure.destroy());
       if (accepted === undefined) secure.destroy();
@@ -147,63 +134,25 @@ export class NodeTls {
     secure.once('close', () => this.#verified.delete(verified));
   }
 
-  async #poll(): Promise<void> {
-    const contents = await Promise.all(pathsOf(this.#files).map((path) => readFile(path))).catch(
-      messageOf,
-    );
-    const before = this.#polled;
-    this.#polled = String(contents);
-    if (this.#polled !== before || this.#polled === this.#handled) return;
-    this.#handled = this.#polled;
-    try {
-      if (typeof contents === 'string') throw new Error(contents);
-      this.#use(tlsMaterial(this.#files, contents));
-      this.#logger.info('loaded the changed TLS files', {
-        validTo: this.#material.chain[0]?.validTo,
-      });
-    } catch (error) {
-      this.#logger.warn('the changed TLS files are not used until they are complete', {
-        reason: messageOf(error),
-      });
-    }
-  }
-
-  #use(material: TlsMaterial): void {
-    this.#context = createSecureContext(material.options);
+  #renewed(before: TlsMaterial): void {
+    const { material } = this.#files;
     for (const server of Object.values(this.#servers)) server.setSecureContext(material.options);
     const kept = new Set(material.authorities.map(({ fingerprint256 }) => fingerprint256));
-    const hasDropped = this.#material.authorities.some(
-      ({ fingerprint256 }) => !kept.has(fingerprint256),
-    );
-    this.#material = material;
+    const hasDropped = before.authorities.some(({ fingerprint256 }) => !kept.has(fingerprint256));
     if (!hasDropped) return;
     // Running handshakes still use the dropped CA.
     this.#handshakes.clear();
     const verdicts = new Map<string, boolean>();
     for (const { chain, distrust } of this.#verified) {
       const key = Buffer.concat(chain).toString('latin1');
-      if (!verdicts.has(key)) verdicts.set(key, isSignedBy(chain, material.authorities));
+      if (!verdicts.has(key)) {
+        const links = chain.map((raw) => new X509Certificate(raw));
+        verdicts.set(key, isSignedBy(links, material.authorities));
+      }
       if (verdicts.get(key) === false) distrust();
     }
   }
 }
 
-const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
-
 const addressesOf = ({ remoteAddress, remotePort, localAddress, localPort }: Socket): string =>
   `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
-
-/** As in RFC 2253, like Kafka. Node.js escapes the parts in that way, but lists them backwards, one per line. */
-const subjectOf = ({ subject = '' }: Partial<X509Certificate>): string =>
-  subject.split('\n').toReversed().join(',').replaceAll(' + ', '+');
-
-function isSignedBy(chain: readonly Buffer[], authorities: readonly X509Certificate[]): boolean {
-  let below: X509Certificate | undefined;
-  for (const raw of chain) {
-    const link = new X509Certificate(raw);
-    if (below !== undefined && !(link.ca && below.verify(link.publicKey))) return false;
-    if (authorities.some(({ publicKey }) => link.verify(publicKey))) return true;
-    below = link;
-  }
-  return false;
-}

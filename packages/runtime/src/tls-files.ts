@@ -1,7 +1,11 @@
 /** Reads and checks the PEM files of a node. */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
+import { createSecureContext } from 'node:tls';
+import type { SecureContext, SecureContextOptions } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
 import { savedText } from '@relevo/base/saved-text';
+import { algorithmOptions } from './tls-algorithms.ts';
+import type { TlsAlgorithms } from './tls-algorithms.ts';
 
 export interface TlsFiles {
   /** The node's certificate, followed by those of intermediate CAs. */
@@ -12,35 +16,56 @@ export interface TlsFiles {
   readonly ca: string;
 }
 
+export interface TlsSettings extends TlsAlgorithms {
+  readonly files: TlsFiles;
+  /** Empty: the key is not encrypted. */
+  readonly keyPassword: string;
+  /** The hosts that the node advertises for its listeners with TLS. */
+  readonly hosts: readonly string[];
+  /** The subjects by which nodes know each other. Empty: they do not ask for certificates. */
+  readonly nodeSubjects: readonly string[];
+}
+
 export interface TlsMaterial {
+  /** The bytes of the files, in the order of `pathsOf`. */
+  readonly contents: readonly Uint8Array[];
+  /** The node's own certificate, with which `chain` begins. */
+  readonly leaf: X509Certificate;
   readonly chain: readonly X509Certificate[];
   readonly authorities: readonly X509Certificate[];
-  /** For `createSecureContext`. */
-  readonly options: { readonly cert: string; readonly key: string; readonly ca?: string };
+  readonly options: SecureContextOptions;
+  readonly context: SecureContext;
 }
 
 export const pathsOf = ({ certificate, key, ca }: TlsFiles): string[] =>
   ca === '' ? [certificate, key] : [certificate, key, ca];
 
 /** `contents`: in the order of `pathsOf`. Throws an Error that names the file and says what to do. */
-export function tlsMaterial(files: TlsFiles, contents: readonly Uint8Array[]): TlsMaterial {
-  const [cert = '', key = '', ca] = contents.map((bytes) =>
-    savedText(bytes, { lenient: true })
-      .replaceAll(/\s*[\r\n]\s*/g, '\n')
-      // `cat` joins files that lack a last line feed.
-      .replaceAll(/\uFEFF?-----BEGIN /g, '\n-----BEGIN '),
-  );
+export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array[]): TlsMaterial {
+  const { files, keyPassword: passphrase } = settings;
+  const [cert = '', key = '', ca] = contents.map(pemText);
   const chain = certificatesIn(cert, files.certificate);
-  if (chain[0]?.checkPrivateKey(keyIn(key, files.key)) !== true) {
+  const [leaf] = chain;
+  if (leaf?.checkPrivateKey(keyIn(key, passphrase, files.key)) !== true) {
     throw new Error(
       `the key in ${files.key} does not belong to the first certificate in ${files.certificate}`,
     );
   }
   const authorities = ca === undefined ? [] : certificatesIn(ca, files.ca);
-  return { chain, authorities, options: { cert, key, ...(ca !== undefined && { ca }) } };
+  const algorithms = algorithmOptions(settings, leaf.publicKey.asymmetricKeyType ?? '');
+  const options = { cert, key, passphrase, ...(ca !== undefined && { ca }), ...algorithms };
+  return { contents, leaf, chain, authorities, options, context: createSecureContext(options) };
 }
 
-function certificatesIn(text: string, file: string): X509Certificate[] {
+export const pemText = (bytes: Uint8Array): string =>
+  savedText(bytes, { lenient: true })
+    .replaceAll(/\s*[\r\n]\s*/g, '\n')
+    // `cat` joins files that lack a last line feed.
+    .replaceAll(/\uFEFF?-----BEGIN /g, '\n-----BEGIN ')
+    // In OpenSSL's traditional format, an empty line ends the headers of an encrypted key.
+    .replace(/^DEK-Info:.*\n/m, '$&\n');
+
+export function certificatesIn(text: string, file: string): X509Certificate[] {
   const blocks = text
     .split(/(?=-----BEGIN )/)
     .filter((block) => block.startsWith('-----BEGIN CERT'));
@@ -56,13 +81,34 @@ function certificatesIn(text: string, file: string): X509Certificate[] {
   }
 }
 
-function keyIn(key: string, file: string): ReturnType<typeof createPrivateKey> {
+function keyIn(key: string, passphrase: string, file: string): ReturnType<typeof createPrivateKey> {
   try {
-    return createPrivateKey({ key, passphrase: '' });
+    return createPrivateKey({ key, passphrase });
   } catch (cause) {
-    const advice = '`openssl pkey -in FILE` removes a password';
-    throw new Error(`${file} is not a whole PEM file with an unencrypted private key: ${advice}`, {
-      cause,
-    });
+    const advice = passphrase === '' ? 'set ssl.key.password' : 'ssl.key.password does not open it';
+    const message = /ENCRYPTED.*-----END [A-Z ]+KEY-----/s.test(key)
+      ? `the key in ${file} is encrypted: ${advice}`
+      : `${file} is not a whole PEM file with a private key`;
+    throw new Error(message, { cause });
   }
+}
+
+export const startOf = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
+export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
+
+/** As in RFC 2253, like Kafka. Node.js escapes the parts in that way, but lists them backwards, one per line. */
+export const subjectOf = ({ subject = '' }: Partial<X509Certificate>): string =>
+  subject.split('\n').toReversed().join(',').replaceAll(' + ', '+');
+
+export function isSignedBy(
+  chain: readonly X509Certificate[],
+  authorities: readonly X509Certificate[],
+): boolean {
+  let below: X509Certificate | undefined;
+  for (const link of chain) {
+    if (below !== undefined && !(link.ca && below.verify(link.publicKey))) return false;
+    if (authorities.some(({ publicKey }) => link.verify(publicKey))) return true;
+    below = link;
+  }
+  return false;
 }

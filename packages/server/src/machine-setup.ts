@@ -1,11 +1,13 @@
 /** What the configuration of a node asks of its machine: secrets from files, ports with TLS, and HTTP. */
 import { readFileSync, statSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
+import { parseHostPort } from '@relevo/base/host-port';
 import { savedText } from '@relevo/base/saved-text';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import type { NetworkOptions } from '@relevo/runtime/network';
 import type { ProcessPorts } from '@relevo/runtime/ports';
+import { CLIENT_PROTOCOLS } from './config/client-protocols.ts';
 import {
   clientListeners,
   httpListenerName,
@@ -13,6 +15,7 @@ import {
   securityOf,
 } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
+import { namesIn } from './config/security-config.ts';
 import type { Node, NodeDeps } from './node-types.ts';
 import { SecretError, checkSecretMode, secretsIn } from './security/cluster-secret.ts';
 
@@ -22,22 +25,24 @@ export function readSecrets(
   warn: (warning: string) => void,
 ): Pick<NodeDeps, 'clusterSecrets' | 'adminPassword'> {
   const secrets = readSecret(config, 'cluster.secret.file');
-  const password = readSecret(config, 'sasl.admin.password.file');
-  const adminPassword = password && savedText(password).trim();
-  if (adminPassword !== undefined && !/^\P{Cc}+$/u.test(adminPassword)) {
-    throw new SecretError(
-      `${config['sasl.admin.password.file']} must have one line, with the password`,
-    );
-  }
   return {
     clusterSecrets: secrets ? secretsIn(secrets, config['cluster.secret.file'], warn) : [],
-    adminPassword,
+    adminPassword: readPassword(config, 'sasl.admin.password.file'),
   };
+}
+
+type PasswordFile = 'sasl.admin.password.file' | 'ssl.key.password.file';
+
+function readPassword(config: NodeConfig, key: PasswordFile): string | undefined {
+  const bytes = readSecret(config, key);
+  const password = bytes && savedText(bytes).trim();
+  if (password === undefined || /^\P{Cc}+$/u.test(password)) return password;
+  throw new SecretError(`${config[key]} must have one line, with the password`);
 }
 
 function readSecret(
   config: NodeConfig,
-  key: 'cluster.secret.file' | 'sasl.admin.password.file',
+  key: 'cluster.secret.file' | PasswordFile,
 ): Buffer | undefined {
   const file = config[key];
   if (file === '') return undefined;
@@ -62,9 +67,11 @@ export const networkOptions = (config: NodeConfig): NetworkOptions => ({
   jwt: mechanismsOf(config).includes('OAUTHBEARER')
     ? {
         jwksUrl: config['sasl.oauthbearer.jwks.endpoint.url'],
+        caFile: config['sasl.oauthbearer.jwks.endpoint.ca.location'],
         refreshMs: config['sasl.oauthbearer.jwks.endpoint.refresh.ms'],
         issuer: config['sasl.oauthbearer.expected.issuer'],
         audience: config['sasl.oauthbearer.expected.audience'],
+        audienceClaim: config['sasl.oauthbearer.audience.claim.name'],
       }
     : undefined,
 });
@@ -76,10 +83,17 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
   const http = { listener: name, address: config['listener.http'], ...securityOf(config, name) };
   const ofNodes = config['cluster.node.subjects'] === '' ? [] : config['cluster.listener.names'];
   return {
-    files: {
-      certificate,
-      key: config['ssl.key.location'] || certificate,
-      ca: config['ssl.ca.location'],
+    settings: {
+      files: {
+        certificate,
+        key: config['ssl.key.location'] || certificate,
+        ca: config['ssl.ca.location'],
+      },
+      keyPassword: readPassword(config, 'ssl.key.password.file') ?? config['ssl.key.password'],
+      protocols: config['ssl.enabled.protocols'],
+      cipherSuites: config['ssl.cipher.suites'],
+      hosts: tlsHosts(config),
+      nodeSubjects: namesIn(config['cluster.node.subjects']),
     },
     listeners: [...clientListeners(config), http]
       .filter(({ hasTls }) => hasTls)
@@ -91,6 +105,21 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
     isDialed:
       transition !== 'accept' && securityOf(config, config['inter.broker.listener.name']).hasTls,
   };
+}
+
+/** The hosts at which clients and other nodes are told to reach this node with TLS. */
+function tlsHosts(config: NodeConfig): string[] {
+  const asVoter = config['controller.quorum.voters']
+    .filter(({ id }) => id === config['node.id'])
+    .map(({ address }) => ({ address, listener: config['inter.broker.listener.name'] }));
+  const ofClients = CLIENT_PROTOCOLS.flatMap(({ registeredAddresses }) =>
+    registeredAddresses(config),
+  )
+    // A registered name begins with its protocol, as in `kafka:inside`.
+    .map(({ address, listener }) => ({ address, listener: listener.replace(/^\w+:/, '') }));
+  return [...config['advertised.grpc'], ...asVoter, ...ofClients]
+    .filter(({ listener }) => securityOf(config, listener).hasTls)
+    .flatMap(({ address }) => parseHostPort(address)?.host ?? []);
 }
 
 /** Call it when the node has started. */
@@ -111,7 +140,7 @@ export function serveHttp(
     admit: (origin, authorization) => node.admitMonitor(origin, authorization),
     others: door && (() => door(readConsoleFiles())),
     unhealthy: () => node.unhealthy(),
-    unready: () => node.unready(),
+    unready: (excluded) => node.unready(excluded),
     warnings: () => node.warnings(),
   });
 }

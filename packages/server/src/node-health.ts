@@ -25,7 +25,7 @@ export class NodeHealth {
   }
 
   /** Why the node should get no traffic now; undefined: it is ready. */
-  get unready(): string | undefined {
+  unready(excluded?: 'disk'): string | undefined {
     const why = this.#standing.cutOff;
     if (why !== undefined) {
       const trouble = this.#members?.trouble;
@@ -35,6 +35,7 @@ export class NodeHealth {
     if (recovering !== undefined) {
       return `opening logs: ${recovering.open} of ${recovering.of} are open`;
     }
+    if (excluded === 'disk') return undefined;
     const { space } = this.#directory;
     // Not unhealthy: reads still work, and a restart would not free any space.
     return space.isShort ? `appends are refused: ${space.shortage}` : undefined;

@@ -29,15 +29,15 @@ export interface Node {
    * failed.
    */
   stop(): Promise<void>;
-  /** Why it should get no traffic now; undefined: it is ready. */
-  unready(): string | undefined;
+  /** Why it should get no traffic now; undefined: it is ready. With `disk`, a lack of space does not count. */
+  unready(excluded?: 'disk'): string | undefined;
   /** Why it should be restarted; undefined: it is healthy. */
   unhealthy(): string | undefined;
   /** Undefined: this node is not a controller, or has not started. */
   quorum(): QuorumView | undefined;
   /**
-   * Problems that need an operator although the node serves, one line each: replicas whose logs
-   * cannot be used.
+   * Problems that need an operator although the node serves, one line each: TLS files and logs
+   * of replicas that cannot be used.
    */
   warnings(): readonly string[];
   /** Rejects with an ApiError unless this caller of `listener.http` may see metrics and warnings. */
@@ -60,6 +60,8 @@ export interface NodeDeps extends Ports {
   /** Undefined: OAUTHBEARER is not configured. */
   readonly tokens?: TokenVerifier | undefined;
   readonly certificates?: () => readonly CertificateExpiry[];
+  /** Why the TLS files on disk are not the ones in use; undefined: they are. */
+  readonly tlsRefusal?: () => string | undefined;
   readonly codecs: CompressionCodecs;
 }
 

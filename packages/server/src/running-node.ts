@@ -86,10 +86,10 @@ export class RunningNode implements Node {
     }
   }
 
-  unready(): string | undefined {
+  unready(excluded?: 'disk'): string | undefined {
     if (this.#stopping !== undefined) return 'the node is stopping';
     if (this.#node === undefined) return this.#starting ? 'the node is starting' : 'not started';
-    return this.#node.health.unready;
+    return this.#node.health.unready(excluded);
   }
 
   unhealthy(): string | undefined {
@@ -102,7 +102,11 @@ export class RunningNode implements Node {
 
   warnings(): readonly string[] {
     const offline = this.#node?.health.offline ?? [];
-    return offline.map(({ partition, reason }) => `${partition} is offline here: ${reason}`);
+    const refusal = this.#deps.tlsRefusal?.();
+    return [
+      ...(refusal === undefined ? [] : [`the changed TLS files are not used: ${refusal}`]),
+      ...offline.map(({ partition, reason }) => `${partition} is offline here: ${reason}`),
+    ];
   }
 
   admitMonitor(origin: Origin, authorization: string | undefined): Promise<void> {

@@ -151,6 +151,7 @@ describe('a configuration file', () => {
     const properties = [
       ...['# Kafka', 'process.roles=broker,controller', 'node.id=1', 'log.dirs=kafka-logs'],
       ...['controller.quorum.voters=1@localhost:23293', 'log.retention.hours = 24'],
+      'ssl.keystore.password=hunter2',
       ...['listeners=PLAINTEXT://:23292,\\', '  CONTROLLER://:23293', 'ssl.key.password=hunter2'],
     ].join('\r\n');
     let message = '';
@@ -161,7 +162,8 @@ describe('a configuration file', () => {
     }
     const [reason, yaml = ''] = message.split('\n\n');
     expect(reason).toContain("is in Kafka's format");
-    expect(yaml).toMatch(/^# Relevo has no ssl.key.password$/m);
+    expect(yaml).toMatch(/^# Relevo has no ssl.keystore.password$/m);
+    expect(yaml).not.toContain('hunter2');
     expect(saved(yaml)).toMatchObject({
       'node.id': 1,
       'log.dir': join(directory, 'kafka-logs'),
@@ -193,3 +195,12 @@ describe('a secret file', () => {
     expect(warnings).toEqual([expect.stringContaining('looks like UTF-16')]);
   });
 });
+
+test.each(['=123456', ': 123456', ': @123456', ': *123456'])(
+  'a mistake does not show the password: ssl.key.password%s',
+  (rest) => {
+    const file = join(directory, 'with-password');
+    writeFileSync(file, `ssl.key.password${rest}\n`);
+    expect(() => readConfig(file, {})).toThrow(/^(?!.*123456).*(hidden|single quotes)/s);
+  },
+);

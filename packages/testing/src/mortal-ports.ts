@@ -34,10 +34,8 @@ export function mortalPorts(
   life: Life,
   { config, flush, logger, isReady }: MortalPortsOptions,
 ): MortalPorts {
-  const { transport, sockets, listenPorts, tokens, certificates, closeTls } = createNetwork(
-    networkOptions(config),
-    { logger, describe: { isReady } },
-  );
+  const { transport, sockets, listenPorts, tokens, certificates, tlsRefusal, closeTls } =
+    createNetwork(networkOptions(config), { logger, describe: { isReady } });
   life.atEnd(closeTls);
   return {
     clock: new SystemClock(),
@@ -62,6 +60,7 @@ export function mortalPorts(
     },
     tokens: tokens && { verify: (token) => life.outcome(tokens.verify(token)) },
     certificates,
+    tlsRefusal,
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
 }

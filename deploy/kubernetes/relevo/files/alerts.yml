@@ -366,6 +366,16 @@ groups:
             After the expiry, neither clients nor other nodes can connect to {{ $labels.instance }}.
             Replace its PEM files now: it loads them without a restart.
 
+      - alert: RelevoTlsFilesRefused
+        expr: relevo_tls_files_refused > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} does not use its changed TLS files'
+          description: >-
+            They would not work, so {{ $labels.instance }} keeps the earlier ones. `relevo doctor`
+            says why. Correct them before the next restart, which uses them as they are.
+
       - alert: RelevoAuditWaiting
         expr: relevo_audit_waiting > 0
         for: 5m

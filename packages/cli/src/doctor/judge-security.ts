@@ -21,6 +21,15 @@ export function judgeCertificates(facts: Facts): Finding[] {
       change: `put a new one into the file of ${setting}; the node reads it without a restart`,
     });
   });
+  for (const { node } of knownNodes(facts)) {
+    if (node.tlsRefusal === '') continue;
+    findings.push(
+      trouble('warn', 'certificates', `node ${node.nodeId}`, {
+        found: `its changed TLS files are not used: ${node.tlsRefusal}`,
+        change: 'correct them before the next restart, which uses them as they are',
+      }),
+    );
+  }
   if (all.length === 0 || findings.length > 0) return findings;
   const firstMs = Math.min(...all.map(({ expiresMs }) => expiresMs));
   return [well('certificates', 'cluster', `valid until ${isoTime(firstMs)}`)];

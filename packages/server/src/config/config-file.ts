@@ -69,8 +69,17 @@ function settingsIn(file: string): unknown {
     });
     return document.toJS();
   } catch (error) {
-    throw new ConfigError(`${file} is not valid YAML: ${messageOf(error)}${hintFor(text, error)}`);
+    throw new ConfigError(
+      `${file} is not valid YAML: ${mistakeIn(text, error)}${hintFor(text, error)}`,
+    );
   }
+}
+
+/** The parser's messages quote the file, so a file with a password gets only the place. */
+function mistakeIn(text: string, error: unknown): string {
+  if (!/password["']? *[:=]/.test(text)) return messageOf(error);
+  const line = error instanceof YAMLError ? error.linePos?.[0].line : undefined;
+  return `${line === undefined ? '' : `see line ${line}; `}a password may need single quotes`;
 }
 
 /** The usual causes, which the parser's messages do not name. */

@@ -1,6 +1,7 @@
 /** Turns Kafka's server.properties into YAML, for the message that tells the user what to write instead. */
 import { stringify } from 'yaml';
 import { CONFIG_KEYS } from './node-config.ts';
+import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
 
 type Properties = ReadonlyMap<string, string>;
 
@@ -32,7 +33,8 @@ export function kafkaPropertiesAsYaml(text: string): string | undefined {
     if (LISTENER_KEYS.includes(key) || RENAMED.some(([from]) => from === key)) continue;
     if (key === 'controller.quorum.bootstrap.servers') {
       unknown.push(`# ${key} only joins a cluster: a new one needs controller.quorum.voters`);
-    } else if (CONFIG_KEYS.includes(key)) settings.set(key, value);
+    } else if (SECRET_SETTINGS.has(key)) unknown.push(`# ${key}: ${HIDDEN}; copy it yourself`);
+    else if (CONFIG_KEYS.includes(key)) settings.set(key, value);
     // Without their values, which may be passwords.
     else unknown.push(`# Relevo has no ${key}`);
   }

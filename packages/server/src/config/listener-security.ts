@@ -147,6 +147,10 @@ function tlsRules(config: Settings): Rules {
       'callers are known by their certificates, but ssl.ca.location is not set: set it to a PEM file with the CAs that sign them',
     ],
     [
+      config['ssl.key.password'] !== '' && config['ssl.key.password.file'] !== '',
+      'ssl.key.password and ssl.key.password.file are both set: remove one',
+    ],
+    [
       ofNodes.size > 1,
       'only some listeners in cluster.listener.names have TLS: give it to all or none of them',
     ],
@@ -186,6 +190,11 @@ function loginRules(config: Settings): Rules {
         securityOf(config, DEFAULT_LISTENER).login === 'none' &&
         config['listener.mqtt'].some(({ listener }) => listener === DEFAULT_LISTENER),
       'listener.mqtt would need no login, although other listeners do: write SASL_SSL://HOST:PORT, or PLAINTEXT://HOST:PORT for anonymous devices',
+    ],
+    [
+      config['sasl.oauthbearer.jwks.endpoint.ca.location'] !== '' &&
+        !config['sasl.oauthbearer.jwks.endpoint.url'].startsWith('https:'),
+      'sasl.oauthbearer.jwks.endpoint.ca.location needs an https URL in sasl.oauthbearer.jwks.endpoint.url',
     ],
     ...ofTokens.map(
       (key) =>

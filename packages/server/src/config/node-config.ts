@@ -21,7 +21,7 @@ import type { GroupConfig } from './group-config.ts';
 import { httpFields } from './http-config.ts';
 import type { HttpConfig } from './http-config.ts';
 import { securityMistakes } from './listener-security.ts';
-import { securityFields } from './security-config.ts';
+import { HIDDEN, SECRET_SETTINGS, securityFields } from './security-config.ts';
 import type { SecurityConfig } from './security-config.ts';
 import { shareCoordinatorFields } from './share-coordinator-config.ts';
 import type { ShareCoordinatorConfig } from './share-coordinator-config.ts';
@@ -228,7 +228,7 @@ export interface NodeConfig
   /**
    * A file with the secret that the nodes of the cluster use to authenticate each other: one or two
    * secrets, one per line. The node authenticates itself with the first, and accepts both from
-   * others. Only the owner may have access to the file. Default: none.
+   * others. Only its owner may write it, and only its group may also read it. Default: none.
    */
   readonly 'cluster.secret.file': string;
   /**
@@ -553,7 +553,7 @@ function wrongValues(
     found.add(
       value === undefined
         ? `${key} is not set: set it to ${REQUIRED[key]}`
-        : `${key} (${JSON.stringify(value)}): ${message}`,
+        : `${key} (${SECRET_SETTINGS.has(key) ? HIDDEN : JSON.stringify(value)}): ${message}`,
     );
   }
   return found;

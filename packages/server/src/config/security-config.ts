@@ -1,4 +1,4 @@
-/** The settings of TLS, logins and rights. They have Kafka's names if Kafka has them. Secrets are in files of their own. */
+/** The settings of TLS, logins and rights. They have Kafka's names if Kafka has them. */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { z } from 'zod';
 import { principalRules } from './principal-rules.ts';
@@ -19,6 +19,9 @@ const mechanism = z
   .string()
   .toUpperCase()
   .pipe(z.enum([...SCRAM_MECHANISMS, 'PLAIN', 'OAUTHBEARER'], MECHANISM_ERROR));
+const VERSION_ERROR =
+  'must be TLSv1.2, TLSv1.3, or both with a comma between them; older versions are not supported';
+const SUITE_ERROR = 'must be names of cipher suites, separated by commas';
 const RANGE_ERROR = 'must be IP addresses or ranges, for example 192.0.2.7,198.51.100.0/24';
 const range = z.union([z.ipv4(), z.ipv6(), z.cidrv4(), z.cidrv6()], { error: RANGE_ERROR });
 
@@ -39,7 +42,17 @@ export const securityFields: Fields<SecurityConfig> = {
   'security.stale.metadata.max.ms': milliseconds(1000).default(30_000),
   'ssl.certificate.location': file,
   'ssl.key.location': file,
+  'ssl.key.password': text().default(''),
+  'ssl.key.password.file': file,
   'ssl.ca.location': file,
+  'ssl.enabled.protocols': list(
+    z.enum(['TLSv1.2', 'TLSv1.3'], VERSION_ERROR),
+    VERSION_ERROR,
+  ).default([]),
+  'ssl.cipher.suites': list(z.string().min(1, SUITE_ERROR), SUITE_ERROR)
+    // OpenSSL and librdkafka separate them by colons.
+    .transform((names) => names.flatMap((name) => name.split(':')))
+    .default([]),
   'ssl.client.auth': oneOf('none', 'requested', 'required').default('none'),
   'ssl.principal.mapping.rules': text()
     .refine(
@@ -57,12 +70,14 @@ export const securityFields: Fields<SecurityConfig> = {
       'must be an https, http or file URL without a user',
     )
     .default(''),
+  'sasl.oauthbearer.jwks.endpoint.ca.location': file,
   'sasl.oauthbearer.jwks.endpoint.refresh.ms': milliseconds(1000).default(300_000),
   'sasl.oauthbearer.expected.issuer': text().default(''),
   'sasl.oauthbearer.expected.audience': list(
     z.string().min(1, 'must not be empty'),
     'must be names, separated by commas',
   ).default([]),
+  'sasl.oauthbearer.audience.claim.name': text().default('aud'),
   'sasl.oauthbearer.sub.claim.name': text().default('sub'),
   'sasl.oauthbearer.roles.claim.name': text().default(''),
   'connections.max.reauth.ms': milliseconds(0).default(0),
@@ -87,7 +102,13 @@ export const SECURITY_FILES = [
   'ssl.key.location',
   'ssl.ca.location',
   'sasl.admin.password.file',
+  'ssl.key.password.file',
+  'sasl.oauthbearer.jwks.endpoint.ca.location',
 ] as const;
+
+/** Descriptions and messages show `HIDDEN` in place of the values of these settings. */
+export const SECRET_SETTINGS: ReadonlySet<string> = new Set(['ssl.key.password']);
+export const HIDDEN = '[hidden]';
 
 export interface SecurityConfig {
   /**
@@ -107,8 +128,16 @@ export interface SecurityConfig {
   readonly 'security.stale.metadata.max.ms': number;
   /** A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes. Default: none. */
   readonly 'ssl.certificate.location': string;
-  /** A PEM file with the node's private key, without a password. Default: the file of the certificate. */
+  /** A PEM file with the node's private key. Default: the file of the certificate. */
   readonly 'ssl.key.location': string;
+  /** The password of that key, if it is encrypted. It is never shown. Default: none. */
+  readonly 'ssl.key.password': string;
+  /** A file with that password, in place of `ssl.key.password`. It is read at the start. Default: none. */
+  readonly 'ssl.key.password.file': string;
+  /** The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both. Default: both. */
+  readonly 'ssl.enabled.protocols': readonly ('TLSv1.2' | 'TLSv1.3')[];
+  /** The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if none is for it. Default: those of Node.js. */
+  readonly 'ssl.cipher.suites': readonly string[];
   /** A PEM file with the CAs that sign the certificates of nodes and clients. Default: the public CAs that Node.js trusts. */
   readonly 'ssl.ca.location': string;
   /** Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous. Default: none. */
@@ -122,18 +151,22 @@ export interface SecurityConfig {
   readonly 'cluster.node.subjects': string;
   /** How clients of SASL listeners may log in. Default: SCRAM-SHA-256, SCRAM-SHA-512, PLAIN, and OAUTHBEARER if it is configured. */
   readonly 'sasl.enabled.mechanisms'?: readonly Mechanism[] | undefined;
-  /** A file with the password of the user `admin`, who may do everything. Only the owner may have access to it. Default: none. */
+  /** A file with the password of the user `admin`, who may do everything. Only its owner may write it, and only its group may also read it. Default: none. */
   readonly 'sasl.admin.password.file': string;
   /** Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither. Default: false. */
   readonly 'sasl.plaintext.secrets.allowed': boolean;
   /** Where the identity provider publishes the keys that sign its tokens. Default: none. */
   readonly 'sasl.oauthbearer.jwks.endpoint.url': string;
+  /** A PEM file with the CAs that are trusted for that URL, and for nothing else. Default: the public CAs that Node.js trusts. */
+  readonly 'sasl.oauthbearer.jwks.endpoint.ca.location': string;
   /** How often these keys are loaded again. A token with an unknown key loads them at once. Default: 300,000. */
   readonly 'sasl.oauthbearer.jwks.endpoint.refresh.ms': number;
   /** The claim `iss` that tokens must have. Required for OAUTHBEARER. Default: none. */
   readonly 'sasl.oauthbearer.expected.issuer': string;
-  /** The claim `aud` of a token must have one of these. Required for OAUTHBEARER. Default: none. */
+  /** The audience of a token must have one of these. Required for OAUTHBEARER. Default: none. */
   readonly 'sasl.oauthbearer.expected.audience': readonly string[];
+  /** The claim with the audience. Amazon Cognito's access tokens need `client_id`. Default: aud. */
+  readonly 'sasl.oauthbearer.audience.claim.name': string;
   /** The claim with the name of the user. Default: sub. */
   readonly 'sasl.oauthbearer.sub.claim.name': string;
   /** The claim with the roles of the user, for example `groups` or `realm_access.roles`. Default: none. */

@@ -13,6 +13,7 @@ import { aclModeOf } from './listener-security.ts';
 import { CONFIG_KEYS, resolveConfig } from './node-config.ts';
 import type { NodeConfig, Voter } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
+import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
 import { BROKER_SETTING_MEANINGS } from './setting-meanings.ts';
 
 export interface SourcedValue {
@@ -80,7 +81,12 @@ export function describeSettings(
 }
 
 const textsOf = (config: NodeConfig): ReadonlyMap<string, string> =>
-  new Map(Object.entries(config).map(([name, value]: [string, Value]) => [name, textOf(value)]));
+  new Map(
+    Object.entries(config).map(([name, value]: [string, Value]) => [
+      name,
+      SECRET_SETTINGS.has(name) && value !== '' ? HIDDEN : textOf(value),
+    ]),
+  );
 
 type Item = string | ListenerAddress | Voter;
 type Value = number | boolean | Item | readonly Item[] | undefined;

@@ -16,7 +16,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'cluster.listener.names':
     'The listeners that serve the internal services (controllers and replication); all others serve clients only.',
   'cluster.secret.file':
-    'A file with the secret that the nodes of the cluster use to authenticate each other: one or two secrets, one per line. The node authenticates itself with the first, and accepts both from others. Only the owner may have access to the file.',
+    'A file with the secret that the nodes of the cluster use to authenticate each other: one or two secrets, one per line. The node authenticates itself with the first, and accepts both from others. Only its owner may write it, and only its group may also read it.',
   'cluster.auth.required':
     'Whether callers of the internal services must authenticate. `auto` is for the rolling restart that introduces a secret: authentication becomes mandatory as soon as all nodes support it.',
   'controller.quorum.voters':
@@ -183,8 +183,15 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'A node that cannot confirm its metadata with the controllers for this long may have missed a revocation. It then serves only the admin of `sasl.admin.password.file`.',
   'ssl.certificate.location':
     "A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes.",
-  'ssl.key.location': "A PEM file with the node's private key, without a password.",
+  'ssl.key.location': "A PEM file with the node's private key.",
+  'ssl.key.password': 'The password of that key, if it is encrypted. It is never shown.',
+  'ssl.key.password.file':
+    'A file with that password, in place of `ssl.key.password`. It is read at the start.',
   'ssl.ca.location': 'A PEM file with the CAs that sign the certificates of nodes and clients.',
+  'ssl.enabled.protocols':
+    'The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both.',
+  'ssl.cipher.suites':
+    "The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if none is for it.",
   'ssl.client.auth':
     'Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous.',
   'ssl.principal.mapping.rules':
@@ -193,17 +200,21 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     "The subjects of the nodes' certificates, separated by semicolons. Only callers with one of them may use the internal services.",
   'sasl.enabled.mechanisms': 'How clients of SASL listeners may log in.',
   'sasl.admin.password.file':
-    'A file with the password of the user `admin`, who may do everything. Only the owner may have access to it.',
+    'A file with the password of the user `admin`, who may do everything. Only its owner may write it, and only its group may also read it.',
   'sasl.plaintext.secrets.allowed':
     'Whether passwords and tokens are accepted on connections without TLS. SCRAM sends neither.',
   'sasl.oauthbearer.jwks.endpoint.url':
     'Where the identity provider publishes the keys that sign its tokens.',
+  'sasl.oauthbearer.jwks.endpoint.ca.location':
+    'A PEM file with the CAs that are trusted for that URL, and for nothing else.',
   'sasl.oauthbearer.jwks.endpoint.refresh.ms':
     'How often these keys are loaded again. A token with an unknown key loads them at once.',
   'sasl.oauthbearer.expected.issuer':
     'The claim `iss` that tokens must have. Required for OAUTHBEARER.',
   'sasl.oauthbearer.expected.audience':
-    'The claim `aud` of a token must have one of these. Required for OAUTHBEARER.',
+    'The audience of a token must have one of these. Required for OAUTHBEARER.',
+  'sasl.oauthbearer.audience.claim.name':
+    "The claim with the audience. Amazon Cognito's access tokens need `client_id`.",
   'sasl.oauthbearer.sub.claim.name': 'The claim with the name of the user.',
   'sasl.oauthbearer.roles.claim.name':
     'The claim with the roles of the user, for example `groups` or `realm_access.roles`.',

@@ -9,8 +9,8 @@ import { markedEncoding, savedText, unmarkedUtf16 } from '@relevo/base/saved-tex
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;
 const SECRETS_MAX = 2;
-/** The permission bits of group and others; none of them may be set. */
-const MODE_OF_OTHERS = 0o077;
+/** None of these permission bits may be set. The group may read, which Kubernetes' `fsGroup` always allows. */
+const MODE_OF_OTHERS = 0o037;
 
 /** Why a secret cannot be used. The message never contains the secret. */
 export class SecretError extends Error {
@@ -64,11 +64,11 @@ export function secretsOf(text: string, file: string): readonly Uint8Array[] {
   return lines.map(utf8Encode);
 }
 
-/** Throws if anybody but the owner may read or write the file. */
+/** Throws if anybody but the owner may write the file, or anybody outside its group may read it. */
 export function checkSecretMode(mode: number, file: string, what = "the cluster's secret"): void {
   if ((mode & MODE_OF_OTHERS) === 0) return;
   throw new SecretError(
     `${file} contains ${what}, but other users can read or change it ` +
-      `(mode ${(mode & 0o777).toString(8).padStart(4, '0')}); run chmod 600 ${file}`,
+      `(mode ${(mode & 0o777).toString(8).padStart(4, '0')}); run chmod 600 ${file}, or mount it with defaultMode: 0440 in Kubernetes`,
   );
 }

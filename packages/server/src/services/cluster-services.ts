@@ -22,7 +22,7 @@ export interface ClusterServicesDeps
   extends
     Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>,
     LogDirsDeps,
-    Pick<NodeDeps, 'certificates'> {
+    Pick<NodeDeps, 'certificates' | 'tlsRefusal'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly standing: Standing;
@@ -61,6 +61,7 @@ export function createClusterServices(
       voters: deps.known.voters(),
       unready: deps.unready(),
       membership: health.membership,
+      tlsRefusal: deps.tlsRefusal?.() ?? '',
       certificates: deps.certificates?.() ?? [],
       aclMode: deps.access.mode,
       offline: health.offline,

@@ -19,6 +19,7 @@ export interface NodeState {
   readonly damaged: NodeState['offline'];
   readonly repairedSegments: number;
   readonly certificates: readonly CertificateExpiry[];
+  readonly tlsRefusal: string;
   readonly aclMode: string;
 }
 
@@ -72,6 +73,7 @@ export const describeNode = (
       ? state.membership
       : 'certificate',
   certificates: state.certificates,
+  tlsRefusal: state.tlsRefusal,
   aclMode: state.aclMode,
   securityTransition: config['security.transition'],
   offlineReplicas: listed(state.offline),

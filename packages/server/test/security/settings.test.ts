@@ -53,6 +53,8 @@ test.each([
     { 'sasl.oauthbearer.jwks.endpoint.url': 'https://login.example' },
     /expected.issuer.*\n.*expected.audience/,
   ],
+  [{ 'ssl.enabled.protocols': 'TLSv1.2,TLSv1.1' }, 'older versions are not supported'],
+  [{ 'sasl.oauthbearer.jwks.endpoint.ca.location': 'c' }, 'needs an https URL'],
   [{ 'super.users': 'User:a,User:b' }, 'semicolons'],
   [{ 'ssl.principal.mapping.rules': 'RULE:(/x/' }, 'must be rules'],
 ])('%j is refused', (change, reason) => {

@@ -792,6 +792,8 @@ export interface NodeDescription {
   readonly insecureListeners: readonly string[];
   /** Empty: the node has no TLS. */
   readonly certificates: readonly CertificateExpiry[];
+  /** Why the TLS files on the node's disk are not the ones in use. Empty: they are. */
+  readonly tlsRefusal: string;
   /** The current values of acl.mode and security.transition. */
   readonly aclMode: string;
   readonly securityTransition: string;
@@ -818,6 +820,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   repairedSegments: init.repairedSegments ?? 0,
   insecureListeners: init.insecureListeners ?? [],
   certificates: init.certificates ?? [],
+  tlsRefusal: init.tlsRefusal ?? '',
   aclMode: init.aclMode ?? '',
   securityTransition: init.securityTransition ?? '',
 });
@@ -852,6 +855,7 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   for (const item of message.insecureListeners) size += 2 + encoder.stringSize(item);
   for (const item of message.certificates)
     size += 2 + encoder.close(encoder.open(), sizeCertificateExpiry(item, encoder));
+  if (message.tlsRefusal !== '') size += 2 + encoder.stringSize(message.tlsRefusal);
   if (message.aclMode !== '') size += 2 + encoder.stringSize(message.aclMode);
   if (message.securityTransition !== '') size += 2 + encoder.stringSize(message.securityTransition);
   return size;
@@ -936,6 +940,10 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.nested();
     writeCertificateExpiry(item, encoder);
   }
+  if (message.tlsRefusal !== '') {
+    encoder.varint(202);
+    encoder.string(message.tlsRefusal);
+  }
   if (message.aclMode !== '') {
     encoder.varint(162);
     encoder.string(message.aclMode);
@@ -966,6 +974,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let repairedSegments: number = 0;
   const insecureListeners: string[] = [];
   const certificates: CertificateExpiry[] = [];
+  let tlsRefusal: string = '';
   let aclMode: string = '';
   let securityTransition: string = '';
   while (decoder.at < end) {
@@ -1028,6 +1037,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 154:
         certificates.push(readCertificateExpiry(decoder, decoder.end()));
         break;
+      case 202:
+        tlsRefusal = decoder.string();
+        break;
       case 162:
         aclMode = decoder.string();
         break;
@@ -1059,6 +1071,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     repairedSegments,
     insecureListeners,
     certificates,
+    tlsRefusal,
     aclMode,
     securityTransition,
   };

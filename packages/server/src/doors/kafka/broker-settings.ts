@@ -7,6 +7,7 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { registeredKafkaAddresses } from '../../config/kafka-config.ts';
 import { DEFAULT_LISTENER } from '../../config/listener-addresses.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
+import { SECRET_SETTINGS } from '../../config/security-config.ts';
 import { textOf } from '../../config/setting-descriptions.ts';
 import type { DescribedBrokerSetting, SourcedValue } from '../../config/setting-descriptions.ts';
 import type { PresentSettings, WholeValues } from '../../services/setting-changes.ts';
@@ -101,18 +102,19 @@ export const levelChange =
 
 function entryOf(setting: Omit<DescribedBrokerSetting, 'brokers' | 'note'>): ConfigEntry {
   const { name, value, source, scope, sources, meaning } = setting;
+  const isSensitive = SECRET_SETTINGS.has(name);
   return {
     name,
-    value: orNull(value),
+    value: isSensitive ? null : orNull(value),
     readOnly: scope === 'restart',
     configSource: BROKER_SOURCE[source],
-    isSensitive: false,
+    isSensitive,
     synonyms: sources.map((one) => ({
       name,
-      value: orNull(one.value),
+      value: isSensitive ? null : orNull(one.value),
       source: BROKER_SOURCE[one.source],
     })),
-    configType: typeOf(value),
+    configType: isSensitive ? TYPE.password : typeOf(value),
     documentation: meaning,
   };
 }

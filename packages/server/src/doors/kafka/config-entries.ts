@@ -34,13 +34,14 @@ export const BROKER_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', n
   logger: 6,
 };
 
-export const TYPE: Readonly<Record<DescribedSetting['type'], number>> = {
+export const TYPE: Readonly<Record<DescribedSetting['type'] | 'password', number>> = {
   boolean: 1,
   text: 2,
   int: 3,
   long: 5,
   double: 6,
   list: 7,
+  password: 9,
 };
 
 /** The settings of brokers that are the defaults of topics, where they are not called `log.…`. */

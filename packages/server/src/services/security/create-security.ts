@@ -103,6 +103,11 @@ export function createSecurity(
         labels: { kind },
       })),
   );
+  metrics.measure(
+    'relevo_tls_files_refused',
+    '1 while the node keeps its earlier TLS files, because the changed ones would not work.',
+    () => [{ value: deps.tlsRefusal?.() === undefined ? 0 : 1 }],
+  );
   let seen = { image: image(), mode: current.mode };
   const revocations: Component = {
     name: 'logins and rights',

@@ -1,0 +1,72 @@
+/** Turns Kafka's `ssl.enabled.protocols` and `ssl.cipher.suites` into options of Node.js. */
+import { createSecureContext } from 'node:tls';
+import type { SecureContextOptions } from 'node:tls';
+
+const VERSIONS = ['TLSv1.2', 'TLSv1.3'] as const;
+type TlsVersion = (typeof VERSIONS)[number];
+
+/** An empty list stands for the defaults of Node.js. */
+export interface TlsAlgorithms {
+  readonly protocols: readonly TlsVersion[];
+  /** With the names of IANA, which Java uses, or of OpenSSL. */
+  readonly cipherSuites: readonly string[];
+}
+
+/** Java lists this signal among its suites. OpenSSL sends it by itself. */
+const RENEGOTIATION_SIGNAL = 'TLS_EMPTY_RENEGOTIATION_INFO_SCSV';
+
+/** As in Java, a version is off if none of the suites is for it. Throws if no handshake could succeed. */
+export function algorithmOptions(
+  { protocols, cipherSuites }: TlsAlgorithms,
+  keyType: string,
+): SecureContextOptions {
+  if (protocols.length === 0 && cipherSuites.length === 0) return {};
+  const suites = cipherSuites.filter((name) => name !== RENEGOTIATION_SIGNAL).map(openSslName);
+  const enabled = VERSIONS.filter((one) => protocols.length === 0 || protocols.includes(one));
+  const [minVersion, newer] = enabled.filter(
+    (version) => cipherSuites.length === 0 || suites.some((suite) => fits(suite, version, keyType)),
+  );
+  if (minVersion === undefined) {
+    throw new Error(
+      `none of ssl.cipher.suites works with ${enabled.join(' or ')} and the node's ${keyType.toUpperCase()} key: add one that does`,
+    );
+  }
+  return {
+    minVersion,
+    maxVersion: newer ?? minVersion,
+    ...(suites.length > 0 && { ciphers: suites.join(':'), dhparam: 'auto' }),
+  };
+}
+
+/** Only the suites of TLS 1.3 keep the prefix in OpenSSL, and they work with any key. */
+const fits = (suite: string, version: TlsVersion, keyType: string): boolean =>
+  suite.startsWith('TLS_')
+    ? version === 'TLSv1.3'
+    : version === 'TLSv1.2' && suite.includes('ECDSA') !== keyType.startsWith('rsa');
+
+function openSslName(given: string): string {
+  let name = given.toUpperCase();
+  if (name.includes('_WITH_')) {
+    name = name
+      .replaceAll(/^TLS_(RSA_WITH_)?|WITH_|CBC_|(?<=POLY1305)_SHA256/g, '')
+      .replace('AES_', 'AES')
+      .replaceAll('_', '-');
+  }
+  if (isSupported(name)) return name;
+  throw new Error(
+    `ssl.cipher.suites: ${given} is unknown or not supported: remove it. Suites have names such as ` +
+      'TLS_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 or ECDHE-RSA-AES256-GCM-SHA384',
+  );
+}
+
+/** OpenSSL skips an unknown name in a list, so each one is tried alone. */
+function isSupported(name: string): boolean {
+  // OpenSSL also takes patterns, and suites without encryption or without certificates.
+  if (!/^\w+[-_][\w-]+$/.test(name) || /NULL|PSK|SRP|^A(EC)?DH/.test(name)) return false;
+  try {
+    createSecureContext({ ciphers: name });
+    return true;
+  } catch {
+    return false;
+  }
+}

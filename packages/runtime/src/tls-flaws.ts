@@ -1,0 +1,104 @@
+/** Finds out why clients or other nodes would refuse a node that uses certain TLS files. */
+import type { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { isIP } from 'node:net';
+import { duplexPair } from 'node:stream';
+import { TLSSocket, connect } from 'node:tls';
+import { messageOf } from '@relevo/base/errors';
+import { endOf, isSignedBy, startOf, subjectOf } from './tls-files.ts';
+import type { TlsMaterial, TlsSettings } from './tls-files.ts';
+
+const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
+const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
+
+/** The reasons by the name of the failed check, the most telling first. `working` is in use now. */
+export async function flawsOf(
+  material: TlsMaterial,
+  working: TlsMaterial,
+  { files, hosts, nodeSubjects }: TlsSettings,
+): Promise<ReadonlyMap<string, string>> {
+  const { leaf, chain, authorities } = material;
+  const flaws = new Map<string, string>();
+  const add = (check: string, flaw: string): void =>
+    void flaws.set(check, `the certificate in ${files.certificate} ${flaw}`);
+  // A handshake reports one error, which hides the others if the working files have it too.
+  const error = await handshakeError(material);
+  if (error !== undefined) {
+    for (const link of chain) {
+      const name = `(${subjectOf(link)})`;
+      if (endOf(link) <= Date.now()) add('end', `${name} expired on ${link.validTo}`);
+      if (startOf(link) > Date.now()) add('start', `${name} is not valid before ${link.validFrom}`);
+    }
+    const omitted = omittedIssuer(chain, working.chain);
+    if (omitted !== undefined)
+      add('chain', `lacks its intermediate CA: append ${subjectOf(omitted)}`);
+    if (authorities.length > 0 && !isSignedBy(chain, authorities))
+      add(
+        'issuer',
+        `is not signed by a CA in ${files.ca}: add its CA there, or append its intermediate CAs to it`,
+      );
+  }
+  if (!allows(leaf, SERVER_AUTH)) add('server', 'lacks the extended key usage serverAuth');
+  if (error !== undefined) add('handshake', `fails in a handshake: ${error}`);
+  const missing = hosts.filter((host) => !isFor(leaf, host));
+  for (const host of missing) add(`host ${host}`, `does not name the host ${host}`);
+  // Only the working certificate tells which names the clients of MQTT or a load balancer use.
+  if (missing.length === hosts.length && !keepsAHost(leaf, working.leaf))
+    add('hosts', `names none of the hosts ${hostsOf(working.leaf).join(', ')}`);
+  if (nodeSubjects.length === 0) return flaws;
+  if (!allows(leaf, CLIENT_AUTH))
+    add('client', 'lacks the extended key usage clientAuth, which cluster.node.subjects needs');
+  if (!nodeSubjects.includes(subjectOf(leaf)))
+    add('subject', `has the subject ${subjectOf(leaf)}, which is not in cluster.node.subjects`);
+  return flaws;
+}
+
+/** The node connects to itself in memory, so that OpenSSL applies the rules that it applies for peers. */
+async function handshakeError({ context }: TlsMaterial): Promise<string | undefined> {
+  const [near, far] = duplexPair();
+  const client = connect({
+    socket: near,
+    secureContext: context,
+    rejectUnauthorized: true,
+    checkServerIdentity: () => undefined,
+  });
+  const server = new TLSSocket(far, { isServer: true, secureContext: context });
+  server.on('error', (error: Error) => client.destroy(error));
+  try {
+    await once(client, 'secureConnect');
+    return undefined;
+  } catch (error) {
+    return messageOf(error);
+  } finally {
+    client.destroy();
+    server.destroy();
+  }
+}
+
+/** This needs no root CA, which a node may not have. */
+const omittedIssuer = (
+  chain: readonly X509Certificate[],
+  known: readonly X509Certificate[],
+): X509Certificate | undefined =>
+  known.find(
+    ({ subject, issuer }) =>
+      subject !== issuer &&
+      chain.some((link) => link.issuer === subject) &&
+      !chain.some((link) => link.subject === subject),
+  );
+
+/** Despite its name, `keyUsage` has the extended usages. Without any, all are allowed. */
+const allows = ({ keyUsage }: Partial<X509Certificate>, usage: string): boolean =>
+  keyUsage?.includes(usage) ?? true;
+
+const isFor = (leaf: X509Certificate, host: string): boolean =>
+  isIP(host) === 0 ? leaf.checkHost(host) !== undefined : leaf.checkIP(host) !== undefined;
+
+const hostsOf = ({ subjectAltName = '' }: X509Certificate): string[] =>
+  subjectAltName.match(/(?<=DNS:|IP Address:)[^,]+/g) ?? [];
+
+/** It compares in both directions, because either certificate may have wildcards. */
+const keepsAHost = (leaf: X509Certificate, before: X509Certificate): boolean =>
+  hostsOf(before).length === 0 ||
+  hostsOf(before).some((host) => isFor(leaf, host)) ||
+  hostsOf(leaf).some((host) => isFor(before, host));

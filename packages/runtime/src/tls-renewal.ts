@@ -1,0 +1,116 @@
+/**
+ * Follows the TLS files of a node. They are polled, because watching misses the swapped links of
+ * Kubernetes' secrets. New contents count when two polls agree, and are used unless they have a flaw
+ * that the working ones do not have. At the start nothing better is at hand, so a flaw is only logged.
+ */
+import { readFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { messageOf } from '@relevo/base/errors';
+import type { Logger } from '@relevo/base/ports';
+import { pathsOf, startOf, tlsMaterial } from './tls-files.ts';
+import type { TlsMaterial, TlsSettings } from './tls-files.ts';
+import { flawsOf } from './tls-flaws.ts';
+
+const POLL_MS = 250;
+/** OpenSSL reads a coarser clock, in whole seconds. */
+const CLOCK_LAG_MS = 1000;
+
+/** In the order of `pathsOf`. A text says why that file cannot be read. */
+type Contents = readonly (Uint8Array | string)[];
+
+export class TlsRenewal {
+  readonly #settings: TlsSettings;
+  readonly #logger: Logger;
+  readonly #onChange: (before: TlsMaterial) => void;
+  readonly #timer: NodeJS.Timeout;
+  #material: TlsMaterial;
+  #refusal: string | undefined;
+  /** The contents of the files at the last poll, and when they were last used or refused. */
+  #polled: string;
+  #handled: string | undefined;
+  /** When a refused certificate becomes valid. */
+  #retryMs = Infinity;
+
+  /** Throws an Error that says what is wrong with the files. */
+  constructor(settings: TlsSettings, logger: Logger, onChange: (before: TlsMaterial) => void) {
+    this.#settings = settings;
+    this.#logger = logger;
+    this.#onChange = onChange;
+    const contents = pathsOf(settings.files).map((path) => readFileSync(path));
+    this.#polled = contents.join();
+    this.#material = tlsMaterial(settings, contents);
+    this.#timer = setTimeout(
+      () => void this.#poll().then(() => this.#timer.refresh()),
+      POLL_MS,
+    ).unref();
+  }
+
+  get material(): TlsMaterial {
+    return this.#material;
+  }
+
+  /** Why the files on disk are not the ones in use; undefined: they are. */
+  get refusal(): string | undefined {
+    return this.#refusal;
+  }
+
+  close(): void {
+    clearTimeout(this.#timer);
+  }
+
+  async #poll(): Promise<void> {
+    const paths = pathsOf(this.#settings.files);
+    const contents = await Promise.all(paths.map((path) => readFile(path).catch(messageOf)));
+    const before = this.#polled;
+    this.#polled = contents.join();
+    if (this.#polled !== before) return;
+    if (this.#polled === this.#handled && Date.now() < this.#retryMs) return;
+    this.#handled = this.#polled;
+    this.#retryMs = Infinity;
+    const refusal = await this.#adopt(contents);
+    if (refusal !== undefined) {
+      // A bad certificate must not keep a dropped CA trusted, nor a bad CA file hold up a renewal.
+      await this.#adoptHalf(contents, this.#material.contents);
+      await this.#adoptHalf(this.#material.contents, contents);
+      this.#logger.warn('the changed TLS files are not used until they are complete', {
+        reason: refusal,
+        do: 'correct them before the next restart, which uses them as they are',
+      });
+    }
+    this.#refusal = refusal;
+  }
+
+  async #adoptHalf(identity: Contents, authorities: Contents): Promise<void> {
+    const contents = [...identity.slice(0, 2), ...authorities.slice(2)];
+    const tried = [this.#polled, this.#material.contents.join()];
+    if (!tried.includes(contents.join())) await this.#adopt(contents);
+  }
+
+  /** Uses the contents, or returns why not. */
+  async #adopt(contents: Contents): Promise<string | undefined> {
+    if (!contents.every((one) => typeof one !== 'string'))
+      return contents.find((one) => typeof one === 'string');
+    const working = this.#material;
+    const isChanged = contents.join() !== working.contents.join();
+    try {
+      const next = isChanged ? tlsMaterial(this.#settings, contents) : working;
+      const starts = [...next.chain, ...next.authorities].map((one) => startOf(one) + CLOCK_LAG_MS);
+      this.#retryMs = Math.min(this.#retryMs, ...starts.filter((ms) => ms > Date.now()));
+      const flaws = await flawsOf(next, working, this.#settings);
+      if (isChanged) {
+        const known = await flawsOf(working, working, this.#settings);
+        for (const [check, reason] of flaws) if (!known.has(check)) return reason;
+        this.#material = next;
+        this.#onChange(working);
+        this.#logger.info('loaded the changed TLS files', { validTo: next.leaf.validTo });
+      }
+      if (flaws.size > 0)
+        this.#logger.warn("peers may refuse this node's certificate", {
+          reasons: [...flaws.values()],
+        });
+      return undefined;
+    } catch (error) {
+      return messageOf(error);
+    }
+  }
+}
