@@ -64,6 +64,7 @@ has_none() {
 
 "$helm" lint --strict relevo
 check plain
+has plain 'path: /readyz?exclude=disk' 'listener.http=0.0.0.0:9094'
 check five --set replicas=5 --set clusterId=orders --set antiAffinity=hard
 check outside --set external.enabled=true --set external.host=relevo.example.org
 has_none outside 'mqtt'
@@ -85,7 +86,9 @@ has_none five 'kind: Job'
 check fewer --set replicas=4 --set scaleDownFrom=6
 has fewer 'kind: Job'
 # As after --reuse-values from a chart without these values.
-check reused --set mqtt=null --set tls=null --set auth=null --set scaleDownFrom=4
+check reused --set mqtt=null --set tls=null --set auth=null --set scaleDownFrom=4 \
+  --set podSecurityContext=null,startupProbe=null,scaleDownJob=null,ipFamilies=null,ipFamilyPolicy=null
+has reused 'fsGroup: 1000' 'runAsNonRoot: true' 'failureThreshold: 150'
 has_none reused 'relevo-tls|SSL'
 tls=(--set tls.secret=orders-tls)
 logins=("${tls[@]}" --set auth.adminSecret=orders-admin)
@@ -98,6 +101,23 @@ has secure inside:SASL_SSL,outside:SASL_SSL RELEVO_PASSWORD_FILE 'audience: "rel
 check secure-job "${logins[@]}" --set scaleDownFrom=4 --show-only templates/scale-down.yaml
 has secure-job RELEVO_CA RELEVO_PASSWORD_FILE orders-tls orders-admin
 has_none secure-job tls.key
+check provider "${logins[@]}" "${oidc[@]}" --set auth.oidc.audience=app,auth.oidc.audienceClaim=client_id \
+  --set 'auth.oidc.caSecret=id-ca,extraEnv[0].name=TZ,extraEnv[0].value=UTC'
+has provider 'claim.name: "client_id"' /etc/relevo-oidc/ca.crt 'secretName: "id-ca"' 'name: TZ' RELEVO_CA
+check extras --set 'extraEnv[0].name=TZ,extraEnv[0].value=UTC,extraEnvFrom[0].secretRef.name=variables' \
+  --set 'extraVolumes[0].name=keys,extraVolumes[0].configMap.name=jwks' \
+  --set 'extraVolumeMounts[0].name=keys,extraVolumeMounts[0].mountPath=/keys' \
+  --set podSecurityContext.runAsUser=1000660000,podSecurityContext.runAsGroup=0,startupProbe.failureThreshold=900 \
+  --set scaleDownFrom=4,scaleDownJob.resources.limits.memory=300Mi
+has extras 'name: TZ' 'name: variables' 'name: jwks' 'mountPath: /keys' 'runAsUser: 1000660000' 'runAsGroup: 0' \
+  'failureThreshold: 900' 'memory: 300Mi'
+has_none extras 'runAsUser: 1000$'
+check openshift --set scaleDownFrom=4 \
+  --set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null
+has_none openshift '(runAsUser|runAsGroup|fsGroup):'
+check ipv6 --set 'ipFamilies={IPv6,IPv4},mqtt.enabled=true,external.enabled=true,external.host=2001:db8::7'
+has ipv6 'listener.http=[::]:9094' 'outside://[2001:db8::7]:' 'ipFamilyPolicy: RequireDualStack'
+has_none ipv6 '0\.0\.0\.0'
 refused 'needs tls.secret' --set auth.adminSecret=orders-admin
 refused 'issuer and audience' "${logins[@]}" "${oidc[@]}"
 refused 'must not have ssl.ca.location' "${tls[@]}" --set 'settings.ssl\.ca\.location=x'

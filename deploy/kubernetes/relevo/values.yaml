@@ -3,6 +3,9 @@ replicas: 3
 # With fewer replicas than before, a Job first decommissions the brokers that go. Helm reads the
 # number before from the namespace. If the chart is rendered elsewhere (Argo CD), set it here.
 scaleDownFrom: 0
+scaleDownJob:
+  # A namespace with a ResourceQuota needs them.
+  resources: {}
 
 image:
   repository: relevo
@@ -36,6 +39,10 @@ auth:
     jwksUrl: ''
     issuer: ''
     audience: ''
+    # The claim that is compared with audience: client_id for Amazon Cognito. Default: aud.
+    audienceClaim: ''
+    # A Secret whose key `ca.crt` has the provider's private CA. Default: the public CAs.
+    caSecret: ''
     userClaim: sub
     # The claim with the user's roles, for example groups. Default: none.
     rolesClaim: ''
@@ -47,6 +54,31 @@ clusterDomain: cluster.local
 #   log.retention.ms: 86400000
 # The chart sets names, addresses, roles and the data directory itself: do not set them here.
 settings: {}
+
+# Added to the brokers' pods, in Kubernetes' own format. A variable can set a secret setting:
+#   - name: RELEVO_SSL_KEY_PASSWORD
+#     valueFrom: { secretKeyRef: { name: orders-key, key: password } }
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# For all services. With IPv6 among the families, or a dual-stack policy, brokers listen on both
+# IPv6 and IPv4. A cluster that has only IPv6 needs [IPv6].
+ipFamilies: []
+ipFamilyPolicy: ''
+
+# For the brokers and the Job. On OpenShift, which assigns the ids, set all three to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+
+# A broker is restarted if it does not answer within periodSeconds times failureThreshold.
+startupProbe:
+  periodSeconds: 2
+  failureThreshold: 150
 
 # Listeners for clients outside the Kubernetes cluster, with node ports for each broker.
 external:
@@ -65,6 +97,7 @@ mqtt:
   enabled: false
 
 persistence:
+  # To change it later, see "Enlarge the disks" in README.md.
   size: 20Gi
   # Default: the cluster's default storage class.
   storageClass: ''

@@ -69,3 +69,39 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "relevo.mqttNodePort" -}}
 {{- .Values.external.mqttNodePort | default 31883 | int -}}
 {{- end -}}
+
+{{/* The host that brokers listen on. [::] takes IPv4 too. */}}
+{{- define "relevo.anyHost" -}}
+{{- $isDual := .Values.ipFamilyPolicy | default "" | hasSuffix "DualStack" -}}
+{{- or $isDual (has "IPv6" (.Values.ipFamilies | default list)) | ternary "[::]" "0.0.0.0" -}}
+{{- end -}}
+
+{{/* An IPv6 address needs brackets before a port. */}}
+{{- define "relevo.externalHost" -}}
+{{- $host := .Values.external.host | trimAll "[]" -}}
+{{- contains ":" $host | ternary (printf "[%s]" $host) $host -}}
+{{- end -}}
+
+{{/* Lines for the spec of a service, with their indentation. */}}
+{{- define "relevo.ipFamilies" -}}
+{{- $families := .Values.ipFamilies | default list -}}
+{{- with $families }}
+  ipFamilies: {{ toJson . }}
+{{- end }}
+{{- with .Values.ipFamilyPolicy | default (gt (len $families) 1 | ternary "RequireDualStack" "") }}
+  ipFamilyPolicy: {{ . }}
+{{- end }}
+{{- end -}}
+
+{{/* After --reuse-values the defaults of values.yaml may be missing, and runAsNonRoot with them. */}}
+{{- define "relevo.podSecurityContext" -}}
+{{- $given := .Values.podSecurityContext | default dict -}}
+{{- $context := dict "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- if not (hasKey $given "runAsNonRoot") -}}
+{{- $context = merge $context (dict "runAsNonRoot" true "runAsUser" 1000 "runAsGroup" 1000 "fsGroup" 1000) -}}
+{{- end -}}
+{{- range $key, $value := $given -}}
+{{- $context = set $context $key $value -}}
+{{- end -}}
+{{- toYaml $context -}}
+{{- end -}}

@@ -19,6 +19,12 @@ sasl.oauthbearer.expected.issuer: {{ .issuer | quote }}
 sasl.oauthbearer.expected.audience: {{ .audience | quote }}
 sasl.oauthbearer.sub.claim.name: {{ .userClaim | default "sub" | quote }}
 {{- end }}
+{{- with .audienceClaim }}
+sasl.oauthbearer.audience.claim.name: {{ . | quote }}
+{{- end }}
+{{- if .caSecret }}
+sasl.oauthbearer.jwks.endpoint.ca.location: /etc/relevo-oidc/ca.crt
+{{- end }}
 {{- with .rolesClaim }}
 sasl.oauthbearer.roles.claim.name: {{ . | quote }}
 {{- end }}
@@ -74,7 +80,7 @@ sasl.oauthbearer.roles.claim.name: {{ . | quote }}
 {{- fail "auth.adminSecret needs tls.secret: a Secret with tls.crt, tls.key and ca.crt" -}}
 {{- end -}}
 {{- with (.Values.auth).oidc -}}
-{{- if and (or .jwksUrl .issuer .audience .rolesClaim) (not (and .jwksUrl .issuer .audience ($.Values.auth).adminSecret)) -}}
+{{- if and (or .jwksUrl .issuer .audience .audienceClaim .caSecret .rolesClaim) (not (and .jwksUrl .issuer .audience ($.Values.auth).adminSecret)) -}}
 {{- fail "auth.oidc needs jwksUrl, issuer and audience, and auth.adminSecret for the chart's own commands" -}}
 {{- end -}}
 {{- end -}}

@@ -1,4 +1,5 @@
 {{- include "relevo.check" . -}}
+{{- $any := include "relevo.anyHost" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -9,14 +10,13 @@ data:
     cluster.id: {{ .Values.clusterId | default (include "relevo.name" .) | quote }}
     log.dir: /var/lib/relevo
     controller.quorum.voters: {{ include "relevo.voters" . | quote }}
-    listener.http: 0.0.0.0:9094
     {{- if .Values.external.enabled }}
-    listener.grpc: inside://0.0.0.0:9093,outside://0.0.0.0:19093
+    listener.grpc: inside://{{ $any }}:9093,outside://{{ $any }}:19093
     {{- else }}
-    listener.grpc: inside://0.0.0.0:9093
+    listener.grpc: inside://{{ $any }}:9093
     {{- end }}
     {{- if (.Values.mqtt).enabled }}
-    listener.mqtt: outside://0.0.0.0:1883
+    listener.mqtt: outside://{{ $any }}:1883
     {{- end }}
     # The internal services are only on the inside listener, for brokers that know the secret.
     inter.broker.listener.name: inside
@@ -31,7 +31,7 @@ data:
   # The settings that differ between brokers come from the pod's name.
   start.sh: |
     set -eu
-    # The mounted file is readable by the group, which brokers reject. /tmp is in memory.
+    # Older images reject the mounted file, because the group can read it. /tmp is in memory.
     (umask 077 && cat /etc/relevo-secret/cluster >/tmp/cluster-secret)
     {{- if (.Values.auth).adminSecret }}
     (umask 077 && cat /etc/relevo-admin/password >/tmp/admin-password)
@@ -46,13 +46,13 @@ data:
     roles=broker
     if [ "$ordinal" -lt 3 ]; then roles=broker,controller; fi
     advertised="inside://$HOSTNAME.{{ include "relevo.domain" . }}:9093"
-    # The image has a variable for listener.kafka, which overrides the file.
+    # The image has variables for listener.kafka and listener.http, which override the file.
     {{- if .Values.external.enabled }}
-    advertised="$advertised,outside://{{ .Values.external.host }}:$(({{ int .Values.external.firstNodePort }} + ordinal))"
-    set -- --set listener.kafka=inside://0.0.0.0:9092,outside://0.0.0.0:29092 \
-      --set "advertised.kafka=outside://{{ .Values.external.host }}:$(({{ int .Values.external.firstKafkaNodePort }} + ordinal))"
+    advertised="$advertised,outside://{{ include "relevo.externalHost" . }}:$(({{ int .Values.external.firstNodePort }} + ordinal))"
+    set -- --set "listener.kafka=inside://{{ $any }}:9092,outside://{{ $any }}:29092" \
+      --set "advertised.kafka=outside://{{ include "relevo.externalHost" . }}:$(({{ int .Values.external.firstKafkaNodePort }} + ordinal))"
     {{- else }}
-    set -- --set listener.kafka=inside://0.0.0.0:9092
+    set -- --set "listener.kafka=inside://{{ $any }}:9092"
     {{- end }}
-    exec relevo broker --config /etc/relevo/relevo.yaml \
+    exec relevo broker --config /etc/relevo/relevo.yaml --set "listener.http={{ $any }}:9094" \
       --set "node.id=$ordinal" --set "process.roles=$roles" --set "advertised.grpc=$advertised" "$@"

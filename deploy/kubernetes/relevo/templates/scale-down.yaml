@@ -28,12 +28,7 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        fsGroup: 1000
-        seccompProfile:
-          type: RuntimeDefault
+      securityContext: {{- include "relevo.podSecurityContext" . | nindent 8 }}
       {{- if (.Values.tls).secret }}
       volumes: {{- include "relevo.securityVolumes" (dict "Values" .Values "keys" (list "ca.crt")) | nindent 8 }}
       {{- end }}
@@ -47,6 +42,9 @@ spec:
           {{- if (.Values.tls).secret }}
             {{- include "relevo.securityEnv" . | nindent 12 }}
           volumeMounts: {{- include "relevo.securityMounts" . | nindent 12 }}
+          {{- end }}
+          {{- with (.Values.scaleDownJob).resources }}
+          resources: {{- toYaml . | nindent 12 }}
           {{- end }}
           command:
             - sh

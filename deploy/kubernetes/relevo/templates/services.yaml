@@ -6,6 +6,7 @@ metadata:
   name: {{ include "relevo.name" . }}-brokers
   labels: {{- include "relevo.labels" . | nindent 4 }}
 spec:
+  {{- include "relevo.ipFamilies" $ }}
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "relevo.selector" . | nindent 4 }}
@@ -20,13 +21,14 @@ spec:
       port: 9092
       targetPort: kafka
 ---
-# The address that clients connect to first: any broker that is ready.
+# The address that clients connect to first: any broker that is ready, even with a full disk.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "relevo.name" . }}
   labels: {{- include "relevo.labels" . | nindent 4 }}
 spec:
+  {{- include "relevo.ipFamilies" $ }}
   selector: {{- include "relevo.selector" . | nindent 4 }}
   ports:
     - name: grpc
@@ -50,6 +52,7 @@ metadata:
   name: {{ include "relevo.name" $ }}-outside-{{ $id }}
   labels: {{- include "relevo.labels" $ | nindent 4 }}
 spec:
+  {{- include "relevo.ipFamilies" $ }}
   type: NodePort
   externalTrafficPolicy: Cluster
   publishNotReadyAddresses: true
@@ -76,6 +79,7 @@ metadata:
   name: {{ include "relevo.name" . }}-mqtt
   labels: {{- include "relevo.labels" . | nindent 4 }}
 spec:
+  {{- include "relevo.ipFamilies" $ }}
   type: NodePort
   selector: {{- include "relevo.selector" . | nindent 4 }}
   ports:

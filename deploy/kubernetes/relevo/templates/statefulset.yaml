@@ -39,14 +39,7 @@ spec:
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+      securityContext: {{- include "relevo.podSecurityContext" . | nindent 8 }}
       {{- if or .Values.affinity (ne .Values.antiAffinity "none") }}
       affinity:
         {{- with .Values.affinity }}
@@ -82,8 +75,9 @@ spec:
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [sh, /etc/relevo/start.sh]
-          {{- if (.Values.tls).secret }}
+          {{- if or (.Values.tls).secret .Values.extraEnv }}
           env:
+            {{- if (.Values.tls).secret }}
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -92,6 +86,13 @@ spec:
             - name: RELEVO_BOOTSTRAP
               value: $(POD_NAME).{{ include "relevo.domain" . }}:9093
             {{- include "relevo.securityEnv" . | nindent 12 }}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
           ports:
             - name: grpc
@@ -123,8 +124,7 @@ spec:
             httpGet:
               path: /healthz
               port: http
-            periodSeconds: 2
-            failureThreshold: 150
+            {{- merge (dict) (.Values.startupProbe | default dict) (dict "periodSeconds" 2 "failureThreshold" 150) | toYaml | nindent 12 }}
           livenessProbe:
             httpGet:
               path: /healthz
@@ -132,9 +132,10 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # A broker with a full disk stays in the services: clients must reach it to read and to delete.
           readinessProbe:
             httpGet:
-              path: /readyz
+              path: /readyz?exclude=disk
               port: http
             periodSeconds: 2
             timeoutSeconds: 2
@@ -159,6 +160,14 @@ spec:
             {{- if (.Values.tls).secret }}
             {{- include "relevo.securityMounts" . | nindent 12 }}
             {{- end }}
+            {{- if ((.Values.auth).oidc).caSecret }}
+            - name: oidc
+              mountPath: /etc/relevo-oidc
+              readOnly: true
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         {{- if (.Values.tls).secret }}
         {{- include "relevo.securityVolumes" (dict "Values" .Values "keys" (list "tls.crt" "tls.key" "ca.crt")) | nindent 8 }}
@@ -174,6 +183,16 @@ spec:
           emptyDir:
             medium: Memory
             sizeLimit: 16Mi
+        {{- with ((.Values.auth).oidc).caSecret }}
+        - name: oidc
+          secret:
+            secretName: {{ . | quote }}
+            items:
+              - { key: ca.crt, path: ca.crt }
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
