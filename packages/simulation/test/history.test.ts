@@ -38,6 +38,12 @@ describe('the history checker', () => {
     sent.leaderEpoch = 2;
   };
 
+  test('a running consumer must get all that was acknowledged', () => {
+    const history = soundHistory();
+    history.read('slow', { partition: 0, offset: 0, value: 'v0' });
+    expect(history.check(['all'], ['slow']).map(({ kind }) => kind)).toContain('unseen');
+  });
+
   const cases: [AnomalyKind, (history: History) => void][] = [
     ['lost-write', (history) => settle(history, 'new', 'acknowledged', 6)],
     ['unsettled', (history) => settle(history, 'new', 'pending')],

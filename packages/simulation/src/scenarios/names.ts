@@ -116,7 +116,7 @@ function drawName(prng: Prng): string {
 }
 
 /** Every broker has a replica of every partition. One without records needs no directory. */
-function wrongDirectories(
+export function wrongDirectories(
   { broker, disk, dataDir }: ReplicaOnDisk,
   topics: readonly WrittenTopic[],
 ): string[] {

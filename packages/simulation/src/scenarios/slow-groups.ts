@@ -19,6 +19,7 @@ import type { Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { anyOutage } from '../faults/outages.ts';
 import { readUntil, repeat, scripted } from '../workloads/rig.ts';
+import type { Rig } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
@@ -64,14 +65,8 @@ export const slowGroupsRun: Scenario = scripted('slow groups', async ({ world, p
       check(from === next, `${name}: committed ${next}, found ${from} (G2)`);
       const end = Math.min(from + own.integer(1, isWritten ? 50 : 5), topic.end(partition));
       if (end === from) continue;
-      const partitions = [{ topic: TOPIC, partition, from: { offset: from } }];
-      await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset }) => {
-        check(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
-        return ++next >= end;
-      }).catch((error: unknown) => {
-        if (!(error instanceof RelevoError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
-        throw new Error(`${name} has missed records (G3): ${error.message}`, { cause: error });
-      });
+      await readOn(rig, name, { topic: TOPIC, partition, from, end });
+      next = end;
       await commits.commit(partition, next);
     }
   }
@@ -157,4 +152,21 @@ class Commits {
     }
     throw new Error(`no coordinator of group ${this.group} answers: ${messageOf(last)}`);
   }
+}
+
+/** Rejects unless the reader `name` gets every offset of the range. */
+export async function readOn(
+  rig: Rig,
+  name: string,
+  { from, end, ...at }: Readonly<{ topic: string; partition: number; from: number; end: number }>,
+): Promise<void> {
+  let next = from;
+  const partitions = [{ ...at, from: { offset: from } }];
+  await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset }) => {
+    check(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
+    return ++next >= end;
+  }).catch((error: unknown) => {
+    if (!(error instanceof RelevoError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
+    throw new Error(`${name} has missed records (G3): ${error.message}`, { cause: error });
+  });
 }
