@@ -2,7 +2,7 @@
 import { brokerId } from '@relevo/base/ids';
 import { targetOf } from '@relevo/controller/moves';
 import { repeat } from '../../workloads/rig.ts';
-import type { BalancerStep, WorkloadName } from '../swarm-plan.ts';
+import type { BalancerStep } from '../swarm-plan.ts';
 import { CALL, addBroker, mayFail } from './operations.ts';
 import type { Action, StepContext, Swarm } from './step-context.ts';
 
@@ -12,8 +12,6 @@ const LOOK_MS = 250;
 const NEEDED_MS = 5_000;
 /** The balancer starts by itself when no broker has come or gone for 5 s. */
 const CALM_MS = 6_000;
-/** Their clients never forget an address, and wait up to 30 s at each attempt to reach a silent host. */
-const SPEAK_KAFKA: readonly WorkloadName[] = ['kafka', 'groups', 'transactions', 'queues'];
 
 export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
   rebalance: mayFail(async ({ client }) => {
@@ -22,8 +20,8 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
   decommission: (context) => decommission(context),
   decommissionDead: (context) =>
     decommission(context, async (id) => {
-      const { cluster, plan, prng } = context;
-      const silent = prng.chance(0.5) && !plan.workloads.some((name) => SPEAK_KAFKA.includes(name));
+      const { cluster, prng } = context;
+      const silent = prng.chance(0.5);
       cluster.damage.add(id);
       cluster.absent.add(id);
       cluster.dead.add(id);

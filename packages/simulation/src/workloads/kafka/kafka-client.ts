@@ -61,6 +61,8 @@ export class KafkaClient {
   readonly #versions = new Map<number, number>();
   readonly #addresses = new Map<number, string>();
   readonly #links = new Map<string, Promise<KafkaLink>>();
+  /** The addresses to which the last attempt to connect has failed, unless metadata has named them since. */
+  readonly #unreachable = new Set<string>();
   readonly #topics = new Map<string, KnownTopic>();
   #refresh: Promise<void> | undefined;
   #isClosed = false;
@@ -148,7 +150,9 @@ export class KafkaClient {
   }
 
   #anyAddress(): string {
-    return this.prng.pick([...this.#options.bootstrap, ...this.#addresses.values()]);
+    const all = [...this.#options.bootstrap, ...this.#addresses.values()];
+    if (all.every((address) => this.#unreachable.has(address))) this.#unreachable.clear();
+    return this.prng.pick(all.filter((address) => !this.#unreachable.has(address)));
   }
 
   async #learn(topics: readonly string[]): Promise<void> {
@@ -164,7 +168,10 @@ export class KafkaClient {
   }
 
   #learned({ brokers, topics }: MetadataResponse, version: number): void {
-    for (const { nodeId, host, port } of brokers) this.#addresses.set(nodeId, `${host}:${port}`);
+    for (const { nodeId, host, port } of brokers) {
+      this.#addresses.set(nodeId, `${host}:${port}`);
+      this.#unreachable.delete(`${host}:${port}`);
+    }
     for (const { name, topicId, partitions } of topics) {
       const leaders = new Map<number, Leader>();
       const before = this.leaders(name ?? '');
@@ -181,13 +188,13 @@ export class KafkaClient {
     }
   }
 
+  /** Concurrent calls share one attempt to connect, and fail together. */
   #link(address: string): Promise<KafkaLink> {
     if (this.#isClosed) return Promise.reject(new KafkaDisconnected('the client is closed'));
     const known = this.#links.get(address);
-    const opening = (known ?? Promise.reject(new KafkaDisconnected('not connected yet'))).then(
-      (link) => (link.isOpen ? link : this.#open(address)),
-      () => this.#open(address),
-    );
+    if (known !== undefined) return known;
+    const opening = this.#open(address);
+    opening.catch(() => this.#unreachable.add(address));
     this.#links.set(address, opening);
     return opening;
   }
@@ -206,6 +213,7 @@ export class KafkaClient {
         return Math.min(Math.max(drawn, min), last);
       },
       onWrong: (error) => this.wrong(error),
+      onEnd: () => this.#links.delete(address),
     });
   }
 }

@@ -21,6 +21,8 @@ interface AnyApi {
 }
 
 const RESPONSE_BYTES_MAX = 2 ** 30;
+/** `socket.connection.setup.timeout.ms` */
+const CONNECT_TIMEOUT_MS = 3_000;
 
 /** The connection broke, or a request got no answer in time. What was asked may have been done. */
 export class KafkaDisconnected extends Error {
@@ -39,6 +41,8 @@ export interface KafkaLinkOptions {
   readonly choose: (apiKey: number, min: number, max: number) => number;
   /** The broker has broken the protocol. */
   readonly onWrong: (error: unknown) => void;
+  /** Called once, when the connection has ended or could not be made. */
+  readonly onEnd?: () => void;
 }
 
 interface Waiting {
@@ -64,8 +68,10 @@ export class KafkaLink {
     const link = new KafkaLink(options);
     const { ports, address, requestTimeoutMs } = options;
     try {
-      await ports.sockets.connect(address, requestTimeoutMs, (socket) => link.#opened(socket));
+      const timeoutMs = Math.min(requestTimeoutMs, CONNECT_TIMEOUT_MS);
+      await ports.sockets.connect(address, timeoutMs, (socket) => link.#opened(socket));
     } catch (error) {
+      link.close();
       throw new KafkaDisconnected(`${address}: cannot connect`, { cause: error });
     }
     const request = apiVersionsRequest({
@@ -191,6 +197,7 @@ export class KafkaLink {
   #end(reason: string): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
+    this.#options.onEnd?.();
     const error = new KafkaDisconnected(`${this.#options.address}: ${reason}`);
     for (const { timer, settle } of this.#waiting.splice(0)) {
       timer.cancel();

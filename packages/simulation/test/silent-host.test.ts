@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest';
+import { MetadataApi } from '@relevo/kafka/gen/apis';
+import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import { KAFKA_SETTINGS, KafkaClients } from '@relevo/simulation/kafka/kafka-clients';
+import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { World } from '@relevo/simulation/world';
+
+test('the simulated Kafka client gets past a host that is silent for ever', async () => {
+  const world = new World({ seed: 1 });
+  const cluster = new SimulatedCluster(world, { settings: () => KAFKA_SETTINGS });
+  await world.run(async () => {
+    await cluster.start();
+    const client = (await KafkaClients.start(world)).connect('a', { requestTimeoutsMs: [30_000] });
+    await client.refresh([]);
+    await cluster.process(0).kill({ unsynced: 'keep' });
+    await world.sleep(100);
+    world.network.setHostUp('broker-0', false);
+    const calls = Array.from({ length: 5 }, () => client.call(0, MetadataApi, metadataRequest()));
+    const outcomes = await world.within(
+      'the calls fail together',
+      4_000,
+      Promise.allSettled(calls),
+    );
+    for (const outcome of outcomes) expect(String(outcome.reason)).toContain('cannot connect');
+    for (let round = 0; round < 10; round++)
+      await world.within('a live broker is asked', 500, client.refresh([]));
+  });
+});
