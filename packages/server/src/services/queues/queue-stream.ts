@@ -6,13 +6,13 @@ import {
   JOB_ERROR_LENGTH_MAX,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/base/queue-headers';
-import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/work/leader-messages';
 import type { GroupHost } from '../../coordinators/group-host.ts';
+import { checkShareLevel } from '../../coordinators/share-level.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { NodeDeps } from '../../node-types.ts';
 import type { PartitionIo, Refusal } from '../../partitions/partition-io.ts';
@@ -28,7 +28,7 @@ export interface WorkerDeps extends Pick<
 > {
   readonly nodeId: number;
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'hasLease'>;
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
@@ -66,12 +66,12 @@ export const JOBS_BYTES_AIM: number = 1024 * 1024;
 
 /** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
 export function admitWorker(
-  { access, image }: WorkerDeps,
+  { access, image, standing }: WorkerDeps,
   caller: Caller,
   { group, topics }: Wanted,
 ): void {
   access.check(caller, 'takeJobs', 'group', group);
-  checkShareGroupsLevel(image());
+  checkShareLevel({ image, standing }, 'LEADER_NOT_AVAILABLE');
   checkGroupId(group);
   const { length } = topics;
   if (length === 0 || length > WORKER_TOPICS_MAX || new Set(topics).size < length) {
