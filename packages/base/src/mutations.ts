@@ -166,6 +166,9 @@ export type Mutation =
   | 'watermark-before-truncation'
   | 'watermark-below-min-isr'
   | 'watermark-read-twice'
+  | 'http-keys-forgotten'
+  | 'http-leases-ignored'
+  | 'http-stale-take-commits'
   | 'journal-failure-ignored'
   | 'journal-not-replayed'
   | 'journal-released-early'
@@ -420,6 +423,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'what a member of a shared subscription has not acknowledged goes to no other',
   'mqtt-will-dies-with-broker':
     'the connections of a silent broker never end, so their wills are not sent',
+  'http-keys-forgotten':
+    'a repeat of an unfinished request with an idempotency key uses a new producer',
+  'http-leases-ignored': 'a take gets a partition that another take has leased',
+  'http-stale-take-commits': 'a take is committed although its group has moved on',
   'journal-failure-ignored': 'records count as durable although the sync of the journal has failed',
   'journal-not-replayed': 'a start does not complete the segments from the journal',
   'journal-released-early': 'the entries of a log are released before the segment is synced',

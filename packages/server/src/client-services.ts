@@ -138,7 +138,7 @@ export function clientServices(
     records.component,
     relay,
     recordsOverGrpc(deps),
-    ...(options.components?.({ ...deps, shares, groupConsumers }) ?? []),
+    ...(options.components?.({ ...deps, shares, groupConsumers, stateless }) ?? []),
     groupCoordinators,
     sharePartitions,
     transactionCoordinators,

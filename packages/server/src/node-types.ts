@@ -13,6 +13,7 @@ import type { InternalTopics } from './coordinators/internal-topics.ts';
 import type { ProducerIds } from './services/producer-ids.ts';
 import type { GroupConsumers } from './services/relay/group-consumers.ts';
 import type { Relay } from './services/relay/relay.ts';
+import type { StatelessServices } from './services/stateless/create-stateless.ts';
 import type { ShareIo } from './shares/share-io.ts';
 import type { StartError } from './start-error.ts';
 
@@ -73,6 +74,7 @@ export interface BrokerParts {
   readonly relay: Relay;
   readonly groupConsumers: GroupConsumers;
   readonly shares: ShareIo;
+  readonly stateless: StatelessServices;
   readonly internalTopics: InternalTopics;
   readonly image: () => ClusterImage;
 }

@@ -3,7 +3,7 @@ import { drawTopic } from '../workloads/topic-plan.ts';
 import type { LoadPlan, TopicPlan } from '../workloads/topic-plan.ts';
 import { Prng } from '../world/prng.ts';
 import { PROFILES } from './profiles.ts';
-import type { ProfileName } from './profiles.ts';
+import type { Profile, ProfileName } from './profiles.ts';
 import {
   BALANCER_STEPS,
   FIVE_NODES,
@@ -48,16 +48,7 @@ const COMMON_TRIGGERS: readonly Trigger[] = [
 export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
   const prng = new Prng(seed).split(`swarm/${name}`);
   const profile = PROFILES[name];
-  // A workload with a stream of its own leaves the rest of each plan as it is.
-  const drawn = WORKLOADS.filter((each) =>
-    (['receipts', 'lossy', 'security', 'mqtt'].includes(each) ? prng.split(each) : prng).chance(
-      profile.workloads[each] ?? 0,
-    ),
-  );
-  const rivals: WorkloadName[] = drawn.filter((each) =>
-    ['transactions', 'queues', 'mqtt'].includes(each),
-  );
-  const workloads = drawn.filter((each) => rivals.indexOf(each) < 1);
+  const workloads = drawWorkloads(prng, profile);
   // Their checkers measure locks and timeouts to a few milliseconds.
   const isTimed = workloads.includes('transactions') || workloads.includes('queues');
   const kinds = profile.kinds.filter((kind) => {
@@ -143,6 +134,26 @@ export function drawReplicatedTopic(
   const minInSync = Math.min(replicationFactor, prng.pick([copiesMin, 2, 2, 3]));
   const { partitions, config } = drawTopic(prng);
   return { partitions, replicationFactor, config: { ...config, 'min.insync.replicas': minInSync } };
+}
+
+function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
+  // A workload with a stream of its own leaves the rest of each plan as it is.
+  const drawn = WORKLOADS.filter((each) =>
+    (['receipts', 'lossy', 'security', 'mqtt', 'http'].includes(each)
+      ? prng.split(each)
+      : prng
+    ).chance(profile.workloads[each] ?? 0),
+  );
+  // These take the most time, so most runs have at most one of them.
+  const large: WorkloadName[] = drawn.filter((each) =>
+    ['transactions', 'queues', 'mqtt'].includes(each),
+  );
+  const kept: WorkloadName[] = drawn.includes('http')
+    ? ['transactions', 'queues']
+    : large.slice(0, 1);
+  return WORKLOADS.filter(
+    (each) => kept.includes(each) || (drawn.includes(each) && !large.includes(each)),
+  );
 }
 
 function drawSteps(

@@ -24,6 +24,7 @@ export type ProfileName =
   | 'groups'
   | 'transactions'
   | 'queues'
+  | 'services'
   | 'receipts'
   | 'lossy'
   | 'security'
@@ -35,7 +36,7 @@ export interface Profile {
   readonly description: string;
   /** Each seed enables a few of them. */
   readonly kinds: readonly StepKind[];
-  /** The chance that a run has each workload. */
+  /** The chance that a run has each workload. `http` brings `transactions` and `queues` with it. */
   readonly workloads: Readonly<Partial<Record<WorkloadName, number>>>;
   /** The chance that voters are added or removed in a run. Default: 0. */
   readonly voterChanges?: number;
@@ -72,6 +73,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       receipts: 0.1,
       lossy: 0.2,
       mqtt: 0.08,
+      http: 0.05,
     },
     voterChanges: 0.05,
     moves: 0.25,
@@ -151,6 +153,13 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     workloads: { transactions: 1 },
   },
   queues: { description: 'a queue under all faults', kinds: ALL, workloads: { queues: 1 } },
+  services: {
+    description:
+      'transactions, a queue, and the leases and idempotency keys of HTTP, under all faults',
+    kinds: ALL,
+    workloads: { http: 1 },
+    moves: 0.25,
+  },
   receipts: {
     description: 'receipts under all faults',
     kinds: ALL,

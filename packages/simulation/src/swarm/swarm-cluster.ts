@@ -4,6 +4,7 @@ import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controlle
 import { StartError } from '@relevo/server/start-error';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { simulatedDoor } from '../workloads/http/simulated-door.ts';
 import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { secureSettings } from '../workloads/security/secure-listeners.ts';
@@ -50,13 +51,17 @@ export class SwarmCluster extends CheckedCluster {
 
   constructor(world: World, plan: SwarmPlan) {
     const ids = Array.from({ length: plan.nodes }, (_, id) => id);
-    const hasRecorder = plan.workloads.some((name) => name === 'transactions' || name === 'queues');
+    const hasRecorder = plan.workloads.some((name) =>
+      ['transactions', 'queues', 'http'].includes(name),
+    );
     super(world, {
       brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
       voters: ids.slice(-plan.voters),
       secrets: () => [CLUSTER_SECRET],
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
+      components: (_id, _ports, { stateless }) =>
+        plan.workloads.includes('http') ? [simulatedDoor(stateless)] : [],
       isRecorded: (partition) => hasRecorder && RECORDED.test(partition),
       onEnded: (id, reason) =>
         void (reason instanceof StartError && reason.kind === 'decommissioned'

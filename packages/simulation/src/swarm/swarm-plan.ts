@@ -94,6 +94,7 @@ export const WORKLOADS = [
   'lossy',
   'security',
   'mqtt',
+  'http',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];

@@ -2,10 +2,13 @@
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { COMPACTED_PARTITION, CompactedKeys } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
+import { workOverHttp } from '../workloads/http/http-clients.ts';
+import { startHttp } from '../workloads/http/http-workload.ts';
 import { startMqtt } from '../workloads/mqtt/mqtt-workload.ts';
 import { startOutsider } from '../workloads/outsider.ts';
 import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { repeat } from '../workloads/rig.ts';
+import { INPUT } from '../workloads/transactions/stage.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { startLossy } from './lossy.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
@@ -40,6 +43,12 @@ export const STARTERS: Readonly<
   security: startSecurity,
 
   mqtt: startMqtt,
+
+  http: (swarm) =>
+    startHttp(swarm, {
+      brokers: swarm.cluster.bootstrap,
+      transactional: swarm.plan.workloads.includes('transactions') ? [INPUT] : [],
+    }),
 
   compaction: async (swarm) => {
     const { world, plan, cluster, client } = swarm;
@@ -125,6 +134,7 @@ export const STARTERS: Readonly<
       prng: world.prng.split('queues'),
       brokers: cluster.bootstrap,
       hasRetention: false,
+      moreWorkers: plan.workloads.includes('http') ? { http: workOverHttp } : {},
       clockJumpMs: plan.steps.some(({ kind }) => kind === 'clockJump') ? plan.clockJumpMs : 0,
     });
     await workload.start();

@@ -5,6 +5,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 
@@ -92,7 +93,8 @@ export class GroupLeases {
         spans.some(({ partition }) => committed.get(partition)?.metadata === id)
       )
         return true;
-      if (free.length < spans.length || !spans.every((span) => isCurrent(span, committed)))
+      const isStale = !spans.every((span) => isCurrent(span, committed));
+      if (free.length < spans.length || (isStale && !isMutated('http-stale-take-commits')))
         return false;
       const offsets = spans.map(({ partition, to }) => ({
         topic,
@@ -123,7 +125,7 @@ export class GroupLeases {
     return taken.spans.filter((span) => {
       const key = keyOf(taken, span);
       this.#release(taken, span);
-      if (this.#leases.has(key)) return false;
+      if (this.#leases.has(key) && !isMutated('http-leases-ignored')) return false;
       const timer =
         leaseMs === undefined
           ? undefined

@@ -12,6 +12,7 @@ import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { TopicImage } from '@relevo/controller/image';
@@ -101,7 +102,8 @@ export class KeyedSends {
         'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
       );
     }
-    if (!isOwn) batches = batchesOf(topic, request.records, plan);
+    if (!isOwn && !isMutated('http-keys-forgotten'))
+      batches = batchesOf(topic, request.records, plan);
     if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
     if (isOwn) this.#recycle(own);
     return this.#receipts(topic, batches, plan, request);

@@ -54,13 +54,13 @@ interface QueueOptions {
   readonly hasRetention: boolean;
   /** How far wall clocks may jump. Default: drawn. */
   readonly clockJumpMs?: number;
+  /** Workers besides the usual ones, by name. */
+  readonly moreWorkers?: Readonly<Record<string, (actor: QueueActor) => Promise<void>>>;
 }
 
 export class QueueWorkload {
   /** The workers, each with the function that boots it. */
-  readonly clients: ReadonlyMap<string, () => void> = new Map(
-    Object.entries(WORKERS).map(([name, main]) => [name, () => this.#boot(name, main)]),
-  );
+  readonly clients: ReadonlyMap<string, () => void>;
   readonly faults: Faults;
   readonly #world: World;
   readonly #prng: Prng;
@@ -73,6 +73,8 @@ export class QueueWorkload {
 
   constructor(world: World, cluster: CheckedCluster, options: QueueOptions) {
     const { prng, brokers } = options;
+    const workers = Object.entries({ ...WORKERS, ...options.moreWorkers });
+    this.clients = new Map(workers.map(([name, main]) => [name, () => this.#boot(name, main)]));
     this.#hasRetention = options.hasRetention;
     this.#world = world;
     this.#prng = prng;
@@ -182,7 +184,7 @@ export class QueueWorkload {
 
   /** After `finish`: resets the queue, and checks that its jobs come again. */
   async replay(evidence: Evidence): Promise<void> {
-    for (const name of Object.keys(WORKERS))
+    for (const name of this.clients.keys())
       await this.#world.process(name).kill({ unsynced: 'keep' });
     const fault = async (): Promise<void> => {
       await this.faults.hurtBroker(this.#prng.pick(this.#cluster.ids));

@@ -62,7 +62,11 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
   stream.send(workRequest({ subscribe: subscription, credit: actor.prng.integer(1, 4) }));
 }
 
-function actionOf({ action, delayMs, result }: Decision): JobAcknowledgementAction {
+export function actionOf({
+  action,
+  delayMs,
+  result,
+}: Decision): Exclude<JobAcknowledgementAction, { case: undefined }> {
   switch (action) {
     case 'accept':
       return {

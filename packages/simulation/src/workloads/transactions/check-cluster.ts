@@ -3,7 +3,7 @@ import { storedLog } from '../../checkers/log-recorder.ts';
 import type { Logs } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeader, checkReplica } from './check-logs.ts';
-import { COMPACTED } from './stage.ts';
+import { COMPACTED, isChecked } from './stage.ts';
 
 /** Covers the drift of a broker's clock. */
 const DRIFT_MS = 5;
@@ -13,7 +13,7 @@ export const isCompacted = (partition: string): boolean =>
 
 export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator<string> {
   const expiredMs = nowMs - cluster.config(0)['producer.id.expiration.ms'] + DRIFT_MS;
-  for (const name of cluster.recorder.partitions) {
+  for (const name of cluster.recorder.partitions.filter(isChecked)) {
     const leader = cluster.leaderOf(name);
     if (leader === undefined) continue;
     const producers = leader.partitions.producers(leader.at);

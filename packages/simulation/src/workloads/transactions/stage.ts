@@ -20,6 +20,10 @@ export const partitionsOf = (...topics: readonly string[]): TopicPartition[] =>
     Array.from({ length: PARTITIONS.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
   );
 
+/** Other workloads may share the cluster. The checks of this one take every batch with a producer id for transactional. */
+export const isChecked = (partition: string): boolean =>
+  partition.startsWith('__') || PARTITIONS.has(partition.replace(/-\d+$/, ''));
+
 export const TRANSACTION_TIMEOUT_MS = 1_000;
 
 /** The SDK, or a client of the Kafka protocol with this `transaction.version`. */

@@ -22,6 +22,7 @@ import {
   OUTPUT,
   PARTITIONS,
   TRANSACTION_TIMEOUT_MS,
+  isChecked,
   partitionsOf,
 } from './stage.ts';
 import type { Actor, ClientKind, Stage } from './stage.ts';
@@ -157,7 +158,7 @@ export class TransactionWorkload {
     const cluster = this.#cluster;
     return this.#until(() => {
       const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
-      return reasons.length > 0 ? reasons : missing(cluster.logs());
+      return reasons.length > 0 ? reasons : missing(this.#logs());
     });
   }
 
@@ -189,8 +190,12 @@ export class TransactionWorkload {
     }
   }
 
+  #logs(): Logs {
+    return new Map([...this.#cluster.logs()].filter(([name]) => isChecked(name)));
+  }
+
   *#check(): Generator<string> {
-    const logs = this.#cluster.logs();
+    const logs = this.#logs();
     yield* checkLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
     yield* checkReplicas(this.#cluster, logs, this.stage.count);
     yield* checkHistory(this.stage.history, ofUsers(logs), isCompacted);

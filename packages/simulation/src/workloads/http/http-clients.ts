@@ -1,0 +1,145 @@
+/** Clients without an SDK. Each request goes to any broker, and some are sent twice at once. */
+import { ERRORS } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import type { Taken } from '@relevo/server/services/stateless/group-leases';
+import { JOBS, QUEUE, jobName } from '../queues/queue-stage.ts';
+import type { QueueActor } from '../queues/queue-stage.ts';
+import { outcomeOf, workOn } from '../queues/work.ts';
+import { pause } from '../stage.ts';
+import type { Actor } from '../stage.ts';
+import type { KeyedRequest, Take } from './http-history.ts';
+import { request } from './simulated-door.ts';
+
+const RETRY_MS = 100;
+const WAITS_MS = [0, 300, 600];
+
+export interface Reading {
+  readonly topic: string;
+  readonly takes: Take[];
+  readonly coordinatorEpoch: () => number | undefined;
+}
+
+/** Sends until the faults are over. Then it repeats each request until that succeeds. */
+export async function sendWithKeys(
+  actor: Actor,
+  topic: string,
+  requests: KeyedRequest[],
+): Promise<void> {
+  const { stage, prng } = actor;
+  const attempt = async ({ key, values, answers }: KeyedRequest): Promise<boolean> => {
+    const answer = await request(actor, 'send', { topic, key, values });
+    if (answer.code === 'NONE') answers.push(answer.output);
+    else await backOff(actor, answer);
+    return answer.code === 'NONE';
+  };
+  const send = async (keyed: KeyedRequest): Promise<void> => {
+    while (!(await attempt(keyed)));
+  };
+  const reuse = async ({ key }: KeyedRequest): Promise<void> => {
+    const answer = await request(actor, 'send', { topic, key, values: ['another body'] });
+    if (answer.code === 'NONE') throw new Error(`H1: ${key} was accepted for other records`);
+    if (answer.code !== 'INVALID_REQUEST') await backOff(actor, answer);
+  };
+  const running: Promise<unknown>[] = [];
+  while (stage.phase !== 'ending') {
+    const key = `key-${requests.length}`;
+    const values = Array.from({ length: prng.integer(1, 4) }, (_, at) => `${key}/${at}`);
+    const keyed = { key, values, answers: [] };
+    requests.push(keyed);
+    running.push(attempt(keyed));
+    if (prng.chance(0.3)) running.push(attempt(keyed));
+    const earlier = prng.pick(requests.slice(-10));
+    running.push(
+      earlier.answers.length > 0 && prng.chance(0.3) ? reuse(earlier) : attempt(earlier),
+    );
+    await pause(actor, prng.exponential(200));
+  }
+  await Promise.all([...running, ...requests.map(send)]);
+}
+
+/** During the faults, it forgets some takes, and commits others after their leases have ended. */
+export async function takeRecords(
+  actor: Actor,
+  { topic, takes, coordinatorEpoch }: Reading,
+): Promise<void> {
+  const { stage, prng } = actor;
+  for (;;) {
+    const [askedMs, epoch, leaseMs] = [
+      stage.world.nowMs,
+      coordinatorEpoch(),
+      prng.pick([100, 600]),
+    ];
+    const limit = stage.phase === 'ending' ? 100 : prng.pick([1, 3, 100]);
+    const wanted = { group: `${topic}-takers`, topic, limit, leaseMs, waitMs: prng.pick(WAITS_MS) };
+    const answer = await request(actor, 'take', { ...wanted, start: 'earliest' });
+    if (answer.code !== 'NONE') await backOff(actor, answer);
+    else if (answer.output !== undefined) {
+      const { records, taken } = answer.output;
+      const take = {
+        id: taken.id,
+        records,
+        askedMs,
+        answeredMs: stage.world.nowMs,
+        leaseMs,
+        coordinatorEpoch: epoch === coordinatorEpoch() ? epoch : undefined,
+        commitSentMs: Infinity,
+        commitConfirmedMs: Infinity,
+      };
+      takes.push(take);
+      if (stage.phase !== 'ending') {
+        if (prng.chance(0.1)) continue;
+        await pause(actor, prng.pick([0, 20, prng.between(0.5, 2) * leaseMs]));
+      }
+      if (prng.chance(0.2)) void commit(actor, take, taken);
+      await commit(actor, take, taken);
+    } else await pause(actor, RETRY_MS);
+  }
+}
+
+async function commit(actor: Actor, take: Take, taken: Taken): Promise<void> {
+  const { world } = actor.stage;
+  take.commitSentMs = Math.min(take.commitSentMs, world.nowMs);
+  for (;;) {
+    const answer = await request(actor, 'commit', taken);
+    if (answer.code === 'NONE') break;
+    if (answer.code === 'INVALID_RECORD_STATE') return;
+    await backOff(actor, answer);
+  }
+  take.commitConfirmedMs = Math.min(take.commitConfirmedMs, world.nowMs);
+}
+
+/** One more worker of the workload `queues`, whose checks cover it. */
+export async function workOverHttp(actor: QueueActor): Promise<void> {
+  const { prng } = actor;
+  for (;;) {
+    const wanted = {
+      group: QUEUE,
+      topic: JOBS,
+      limit: prng.integer(1, 4),
+      waitMs: prng.pick(WAITS_MS),
+    };
+    const answer = await request(actor, 'takeJobs', wanted);
+    if (answer.code !== 'NONE') await backOff(actor, answer);
+    const working = (answer.code === 'NONE' ? answer.output : []).map(({ lock, ...job }) =>
+      workOn(actor, {
+        ...job,
+        job: jobName(lock.partition, lock.offset),
+        can: ['renew', 'details'],
+        send: async (decision) =>
+          outcomeOf((await request(actor, 'acknowledge', { group: QUEUE, lock, decision })).code),
+      }),
+    );
+    await Promise.all(working);
+  }
+}
+
+/** All requests are valid, so an error must tell the client to try again. HTTP never says that of a 404. */
+function backOff(
+  actor: Actor,
+  { code, message }: { readonly code: ErrorCode; readonly message: string },
+): Promise<void> {
+  const { retriable, status } = ERRORS[code];
+  if (!retriable || status === 'NOT_FOUND')
+    throw new Error(`http-refusal: ${actor.name} got ${code}: ${message}`);
+  return pause(actor, RETRY_MS);
+}

@@ -1,0 +1,29 @@
+/** What the HTTP clients did and saw. Times are those of the world, in ms; Infinity means "not yet". */
+
+export interface Placed {
+  readonly partition: number;
+  readonly offset: number;
+  readonly value: string;
+}
+
+/** A request with an idempotency key, and all its repeats. */
+export interface KeyedRequest {
+  readonly key: string;
+  /** Unique in the run. */
+  readonly values: readonly string[];
+  /** The receipts of each attempt that succeeded. */
+  readonly answers: (readonly Placed[])[];
+}
+
+export interface Take {
+  readonly id: string;
+  readonly records: readonly Placed[];
+  readonly askedMs: number;
+  readonly answeredMs: number;
+  readonly leaseMs: number;
+  /** The leader epoch of the group's coordinator. Undefined: it changed during the request. */
+  readonly coordinatorEpoch: number | undefined;
+  /** Of the first attempt. */
+  commitSentMs: number;
+  commitConfirmedMs: number;
+}

@@ -1,0 +1,77 @@
+/** Sends with idempotency keys, and groups that take records under leases, with their checks. */
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { partitionName } from '@relevo/base/ids';
+import { committedRecords } from '../../checkers/logged.ts';
+import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import { report } from '../../cluster/run.ts';
+import type { Rig } from '../rig.ts';
+import { bootActor, stageOf, untilDone } from '../stage.ts';
+import { checkKeys, checkTakes, unprocessed } from './check-http.ts';
+import { sendWithKeys, takeRecords } from './http-clients.ts';
+import type { Reading } from './http-clients.ts';
+import type { KeyedRequest, Placed } from './http-history.ts';
+
+const KEYED = 'payments';
+const LOOK_MS = 200;
+
+interface HttpOptions {
+  readonly brokers: readonly string[];
+  /** Topics that others fill in transactions. Each gets a group too. */
+  readonly transactional: readonly string[];
+}
+
+/** The returned function ends the workload, and rejects if it finds an anomaly. */
+export async function startHttp(
+  { world, cluster, client }: Rig,
+  { brokers, transactional }: HttpOptions,
+): Promise<() => Promise<void>> {
+  const prng = world.prng.split('http');
+  const stage = stageOf(world, brokers);
+  await client.admin.createTopic({ topic: KEYED, partitions: prng.integer(1, 3) });
+  const requests: KeyedRequest[] = [];
+  let isSending = true;
+  bootActor({ stage, prng, name: 'http-sender' }, async (actor) => {
+    await sendWithKeys(actor, KEYED, requests);
+    isSending = false;
+  });
+  const coordinatorEpoch = (): number | undefined =>
+    cluster.partitions(GROUPS_TOPIC)[0]?.leaderEpoch;
+  const readings = [KEYED, ...transactional].map((topic): Reading => ({
+    topic,
+    takes: [],
+    coordinatorEpoch,
+  }));
+  for (const reading of readings) {
+    for (const name of [`${reading.topic}-taker-a`, `${reading.topic}-taker-b`])
+      bootActor({ stage, prng, name }, (actor) => takeRecords(actor, reading));
+  }
+  const missing = (): string[] => {
+    if (isSending) return ['a request with an idempotency key does not succeed'];
+    const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
+    if (reasons.length > 0) return reasons;
+    return readings.flatMap(({ topic, takes }) =>
+      unprocessed(takes, committedIn(cluster, topic)).map(
+        (record) => `${record} of ${topic} is not taken`,
+      ),
+    );
+  };
+  function* check(): Generator<string> {
+    yield* checkKeys(requests, committedIn(cluster, KEYED));
+    for (const { topic, takes } of readings) yield* checkTakes(takes, committedIn(cluster, topic));
+  }
+  return async () => {
+    stage.phase = 'ending';
+    await untilDone(stage, LOOK_MS, missing, check);
+    report(check());
+    world.tally.acknowledged += requests.length;
+  };
+}
+
+function committedIn(cluster: CheckedCluster, topic: string): Placed[] {
+  const logs = cluster.logs();
+  return cluster.partitions(topic).flatMap((_, partition) => {
+    const log = logs.get(partitionName(topic, partition)) ?? [];
+    const records = topic === KEYED ? log.flatMap((batch) => batch.records) : committedRecords(log);
+    return records.map(({ offset, value }) => ({ partition, offset, value }));
+  });
+}

@@ -1,0 +1,139 @@
+/**
+ * Takes the place of the HTTP door, which needs Node's sockets. It calls the same services, with one connection for each
+ * request. So a request or its answer can be lost, and a client that gives up aborts the request's signal.
+ */
+import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Codec, Method } from '@relevo/base/ports';
+import type { Component } from '@relevo/server/component';
+import type { Caller } from '@relevo/server/services/caller';
+import type { StatelessServices } from '@relevo/server/services/stateless/create-stateless';
+import type { Taken } from '@relevo/server/services/stateless/group-leases';
+import type { GroupTake } from '@relevo/server/services/stateless/group-takes';
+import type { JobLock, JobTake } from '@relevo/server/services/stateless/job-takes';
+import type { Decision } from '../queues/queue-history.ts';
+import { textOf } from '../queues/queue-logs.ts';
+import { actionOf } from '../queues/relay-worker.ts';
+import type { Actor } from '../stage.ts';
+import type { Placed } from './http-history.ts';
+
+/** The input and output of each operation. */
+interface Operations {
+  send: [{ topic: string; key: string; values: readonly string[] }, Placed[]];
+  take: [Omit<GroupTake, 'signal'>, { records: Placed[]; taken: Taken } | undefined];
+  commit: [Taken, void];
+  takeJobs: [Omit<JobTake, 'signal'>, { value: string; attempt: number; lock: JobLock }[]];
+  acknowledge: [{ group: string; lock: JobLock; decision: Decision }, void];
+}
+
+type Name = keyof Operations;
+type Handlers = { [Of in Name]: (input: Operations[Of][0]) => Promise<Operations[Of][1]> };
+
+interface Request<Of extends Name> {
+  readonly name: Of;
+  readonly input: Operations[Of][0];
+}
+
+export type Answer<Of extends Name> =
+  | { readonly code: 'NONE'; readonly output: Operations[Of][1] }
+  | { readonly code: Exclude<ErrorCode, 'NONE'>; readonly message: string };
+
+const NO_ANSWER = { code: 'REQUEST_TIMED_OUT', message: 'there was no answer' } as const;
+
+export function simulatedDoor(services: StatelessServices): Component {
+  const served = route(method(), (request, stream, { principal, listener, address }) => {
+    const caller = { principal, listener, address, clientId: '', protocol: 'http' };
+    const ending = new AbortController();
+    void answerOf(handlersOf(services, caller, ending.signal), request).then((answer) => {
+      if (!ending.signal.aborted) stream.send(answer);
+    });
+    return { onEnd: () => ending.abort() };
+  });
+  return { name: 'the simulated HTTP door', routes: () => [served] };
+}
+
+/** Asks any broker. During the faults, some clients give up while their request is still running. */
+export async function request<Of extends Name>(
+  { ports, prng, stage }: Actor,
+  name: Of,
+  input: Operations[Of][0],
+): Promise<Answer<Of>> {
+  const isHasty = stage.phase !== 'ending' && prng.chance(0.1);
+  const channel = ports.transport.dial(prng.pick(stage.brokers));
+  const answer = await new Promise<Answer<Of>>((resolve) => {
+    const onEnd = (): void => resolve(NO_ANSWER);
+    ports.timers.after(isHasty ? prng.exponential(10) : 1_000, onEnd);
+    channel.subscribe(method<Of>(), { name, input }, { onMessage: resolve, onEnd });
+  });
+  channel.close();
+  stage.world.count(`http ${name}: ${answer.code}`);
+  stage.world.note('http', name, `${JSON.stringify(input)}: ${JSON.stringify(answer)}`);
+  return answer;
+}
+
+/** An error that HTTP would answer with status 500 fails the run. */
+async function answerOf<Of extends Name>(
+  handlers: Handlers,
+  { name, input }: Request<Of>,
+): Promise<Answer<Of>> {
+  try {
+    return { code: 'NONE', output: await handlers[name](input) };
+  } catch (error) {
+    if (!(error instanceof ApiError) || error.code === 'NONE') throw error;
+    return { code: error.code, message: error.message };
+  }
+}
+
+const handlersOf = (
+  { keyedSends, groupTakes, jobTakes }: StatelessServices,
+  caller: Caller,
+  signal: AbortSignal,
+): Handlers => ({
+  send: async ({ topic, key, values }) => {
+    const source = values.map((value) => utf8Encode(value));
+    // Records with a key spread over the partitions, and the broker chooses for the others.
+    const records = source.map((value, at) => ({ value, key: at % 2 === 0 ? undefined : value }));
+    const receipts = await keyedSends.send(caller, { topic, key, source, records });
+    return receipts.map(({ partition, offset }, at) => ({
+      partition,
+      offset,
+      value: values[at] ?? '',
+    }));
+  },
+  take: async (input) => {
+    const { records = [], taken } = (await groupTakes.take(caller, { ...input, signal })) ?? {};
+    const placed = records.map(({ partition, offset, value }) => ({
+      partition,
+      offset,
+      value: textOf(value),
+    }));
+    return taken && { taken, records: placed };
+  },
+  commit: (taken) => groupTakes.commit(caller, taken),
+  takeJobs: async (input) => {
+    const jobs = await jobTakes.take(caller, { ...input, signal });
+    return jobs.map(({ record, attempt, lock }) => ({
+      value: textOf(record.value),
+      attempt,
+      lock,
+    }));
+  },
+  acknowledge: ({ group, lock, decision }) =>
+    jobTakes.acknowledge(caller, group, lock, actionOf(decision)),
+});
+
+const method = <Of extends Name>(): Method<Request<Of>, Answer<Of>, 'serverStream'> => ({
+  path: '/simulation.Http/Request',
+  kind: 'serverStream',
+  audience: 'client',
+  request: json(),
+  response: json(),
+});
+
+const json = <Message>(): Codec<Message> => ({
+  encode: (message) => utf8Encode(JSON.stringify(message)),
+  // Only this file writes the messages.
+  decode: (bytes) => JSON.parse(utf8Decode(bytes)) as Message,
+});
