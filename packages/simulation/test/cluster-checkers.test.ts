@@ -10,16 +10,32 @@ import { QuorumChecker } from '@relevo/simulation/checkers/quorum-checker';
 import { Revocations } from '@relevo/simulation/checkers/revocations';
 import { Sequences } from '@relevo/simulation/checkers/sequences';
 import { wrongDirectories } from '@relevo/simulation/scenarios/names';
-import { Cluster } from '../../controller/test/cluster.ts';
-import { TOPIC_ID, batch } from '../../log/test/support.ts';
-import { LOG, METADATA, replicaWith, segment, store } from './stored-files.ts';
+import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { connectClient } from '@relevo/simulation/workload';
+import { World } from '@relevo/simulation/world';
+import {
+  LOG,
+  METADATA,
+  TOPIC_ID,
+  batch,
+  replicaWith,
+  segment,
+  store,
+  torn,
+} from './stored-files.ts';
 
 const NOTHING = /^$/;
 const IDS = [0, 1, 2];
 const text = (...found) => found.flatMap((lines) => [...lines]).join('\n');
-const torn = (bytes) => bytes.slice().fill(0, -10);
-const controller = new Cluster().start(0, 1, 2, 3);
-const orders = controller.create('orders');
+const world = new World({ seed: 1 });
+const image = await world.run(async () => {
+  const cluster = new SimulatedCluster(world, { brokers: 4, voters: [0] });
+  await cluster.start();
+  const { admin } = await connectClient(world, 'client', cluster.addresses);
+  await admin.createTopic({ topic: 'orders', partitions: 1 });
+  return cluster.parts(0).image();
+});
+const orders = image.topicsByName.get('orders');
 
 /** The metadata with this state of `orders-0`. */
 function imageWith(state = {}, index = 100) {
@@ -31,7 +47,7 @@ function imageWith(state = {}, index = 100) {
     config: new Map([['min.insync.replicas', '2']]),
   };
   const [topicsById, topicsByName] = [TOPIC_ID, 'orders'].map((key) => new Map([[key, topic]]));
-  return { ...controller.image, index, topicsById, topicsByName };
+  return { ...image, index, topicsById, topicsByName };
 }
 
 describe('the quorum checker', () => {
@@ -116,7 +132,18 @@ describe('the partition checker', () => {
     [/^P7: .* above/, { served: batch({ baseOffset: 2 }) }],
     [/^L1/, { next: batch({ baseOffset: 1, leaderEpoch: 0 }) }],
     [/^L5/, { next: torn(second) }],
-    [/^I0/, { next: batch({ baseOffset: 1, leaderEpoch: 1, producer: 7 }) }],
+    [
+      /^I0/,
+      {
+        next: batch({
+          baseOffset: 1,
+          leaderEpoch: 1,
+          producerId: 7,
+          producerEpoch: 0,
+          baseSequence: 0,
+        }),
+      },
+    ],
     [/^T2/, { stable: 3 }],
   ])('finds %s', async (found, change) => expect(await check(change)).toMatch(found));
 });
@@ -134,7 +161,7 @@ test.each([
 });
 
 const restarted = new Map(
-  [...controller.image.brokers].map(([id, broker]) => [id, { ...broker, incarnationId: 'new' }]),
+  [...image.brokers].map(([id, broker]) => [id, { ...broker, incarnationId: 'new' }]),
 );
 
 test.each([
@@ -179,7 +206,7 @@ test('only a damaged broker may report damage, and only once', () => {
 
 test('a revocation must reach all brokers, end the right, and be applied once', () => {
   const checker = new Revocations(1_000);
-  const after = (...appliedChanges) => ({ ...controller.image, appliedChanges });
+  const after = (...appliedChanges) => ({ ...image, appliedChanges });
   const mayProduce = (nowMs) =>
     checker.allows(
       { username: 'ann', password: 'p' },
@@ -189,7 +216,7 @@ test('a revocation must reach all brokers, end the right, and be applied once', 
   checker.begin(['ann password p', 'ann allow produce'], after());
   checker.begin(['ann password p'], after('grant'));
   for (const id of IDS) checker.applied(id, after('grant', 'revoke'), 0);
-  expect(text(checker.answered(controller.image))).toMatch(/^A2: .* broker 3 lacks it$/);
+  expect(text(checker.answered(image))).toMatch(/^A2: .* broker 3 lacks it$/);
   expect([mayProduce(999), mayProduce(1_000)]).toEqual([true, false]);
   expect(() => checker.applied(0, after('grant', 'revoke', 'again'), 0)).toThrow('A3');
 });

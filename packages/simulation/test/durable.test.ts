@@ -2,19 +2,26 @@
 import { expect, test } from 'vitest';
 import { concatBytes, utf8Encode } from '@relevo/base/bytes';
 import { encodeCheckpoint } from '@relevo/log/files/checkpoint-file';
+import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import { LogError } from '@relevo/log/files/log-error';
 import { EntryWriter, RELEASE, encodeKey } from '@relevo/log/journal/entries';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { holdsBatch } from '@relevo/simulation/checkers/durable';
-import { begin, open } from '../../log/test/lives.ts';
-import { OTHER_TOPIC_ID, TOPIC_ID, batch, readAll } from '../../log/test/support.ts';
-import { LOG, METADATA, replicaWith, segment, store } from './stored-files.ts';
+import {
+  LOG,
+  METADATA,
+  batch,
+  openDirectory,
+  replicaWith,
+  segment,
+  store,
+  torn,
+} from './stored-files.ts';
 
 const [A, B, C] = [0, 1, 2].map((baseOffset) => batch({ baseOffset, leaderEpoch: 0 }));
 const SIZE = A.length;
 const OTHER_B = batch({ baseOffset: 1, leaderEpoch: 0 });
-const torn = (bytes) => bytes.slice().fill(0, -10);
 const copyOfB = { kind: 'append', segment: 0, position: SIZE, records: B };
 const young = { kind: 'young', position: 0, records: concatBytes([A, B]) };
 
@@ -34,8 +41,8 @@ const holds = (replica, bytes = B) => holdsBatch(replica, LOG, bytes.subarray(0,
 async function recoversB({ disk }) {
   disk.crashKeeping(() => false, 'loseAll');
   try {
-    const batches = await readAll(open(begin(disk), 0, TOPIC_ID));
-    return batches.some((bytes) => Buffer.from(bytes).equals(B));
+    const opened = openDirectory(disk).openLog({ ...LOG, config: DEFAULT_LOG_CONFIG, nowMs: 0 });
+    return opened.logEndOffset > 1 && Buffer.from(await opened.read(1, SIZE, 2, true)).equals(B);
   } catch (error) {
     if (error instanceof LogError) return false;
     throw error;
@@ -64,7 +71,7 @@ test.each([
   ['in a replaced entry', journaled(copyOfB, { ...copyOfB, records: OTHER_B })],
   ['in a torn entry', { ...log(A), 'journal.1': journal(copyOfB).subarray(0, -5) }],
   ['in an entry of another partition', journaled({ ...copyOfB, key: { partition: 1 } })],
-  ['in an entry of an earlier topic', journaled({ ...copyOfB, key: { topicId: OTHER_TOPIC_ID } })],
+  ['in an entry of an earlier topic', journaled({ ...copyOfB, key: { topicId: 'E'.repeat(22) } })],
   ['in an entry after a hole', { ...journaled(copyOfB), ...log() }],
   ['in an entry whose place is taken', { ...journaled(copyOfB), ...log(A, OTHER_B) }],
   ['in an entry of a missing segment', journaled({ ...copyOfB, segment: 1, position: 0 })],

@@ -1,15 +1,37 @@
 /** Data directories with given files, for the tests of the checkers that read disks. */
 import { dirname } from 'node:path/posix';
+import { SILENT_LOGGER } from '@relevo/base/ports';
+import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { replaceFileNow } from '@relevo/log/files/checkpoint-file';
 import { offsetFileName } from '@relevo/log/files/file-names';
 import { encodeMetadata } from '@relevo/log/files/partition-metadata';
-import { begin, die } from '../../log/test/lives.ts';
-import { TOPIC_ID, newDisk } from '../../log/test/support.ts';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { crc32c } from '@relevo/record/crc32c';
+import { Prng } from '@relevo/simulation/prng';
+import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 
+export const TOPIC_ID = 'T'.repeat(22);
 export const LOG = { name: 'orders-0', topic: 'orders', partition: 0, topicId: TOPIC_ID };
 export const METADATA = { 'orders-0/partition.metadata': encodeMetadata(TOPIC_ID, undefined) };
 export const segment = (base: number, directory = LOG.name) =>
   `${directory}/${offsetFileName(base, '.log')}`;
+
+let batches = 0;
+
+/** A batch of one record. All have the same size, and no two the same value. */
+export function batch(header = {}): Uint8Array {
+  const builder = new BatchBuilder();
+  builder.append(null, String(batches++).padStart(20), NO_HEADERS, 0);
+  return builder.build(header, crc32c);
+}
+
+export const torn = (bytes: Uint8Array) => bytes.slice().fill(0, -10);
+
+export const openDirectory = (disk: SimulatedDisk) =>
+  LogDirectory.open(
+    { root: '/data', brokerId: 1, clusterId: 'one', newDirectoryId: () => 'D'.repeat(22) },
+    { disk: disk.port(), crc32c, logger: SILENT_LOGGER, clock: { monotonicMs: () => 0 } },
+  );
 
 /** Writes the files durably. */
 export function store({ disk }, files: Record<string, Uint8Array>): void {
@@ -22,8 +44,8 @@ export function store({ disk }, files: Record<string, Uint8Array>): void {
 }
 
 export function replicaWith(files: Record<string, Uint8Array>, broker = 0) {
-  const replica = { broker, disk: newDisk(), dataDir: '/data' };
-  die(begin(replica.disk));
+  const replica = { broker, disk: new SimulatedDisk({ prng: new Prng(1) }), dataDir: '/data' };
+  openDirectory(replica.disk);
   store(replica, files);
   return replica;
 }
