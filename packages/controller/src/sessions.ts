@@ -17,7 +17,15 @@ import type { BrokerEpoch, BrokerId, LogIndex } from '@relevo/base/ids';
 import { logIndex } from '@relevo/base/ids';
 import type { BrokerImage } from './image.ts';
 
+/**
+ * The broker in the controller's own process cannot be dead, and is most likely only slow. It is
+ * still fenced after this many sessions, because it may be unable to connect to its own address.
+ */
+const OWN_SESSIONS = 4;
+
 export interface SessionOptions {
+  /** The id of the controller's node. */
+  readonly nodeId?: BrokerId;
   /** A broker that is silent for this long is fenced. Default: 1,500 ms. */
   readonly sessionTimeoutMs: number;
 }
@@ -53,6 +61,7 @@ interface Session {
 
 export class BrokerSessions {
   readonly #configuredMs: number;
+  readonly #nodeId: BrokerId | undefined;
   readonly #stretch: (timeoutMs: number) => number;
   readonly #sessions = new Map<BrokerId, Session>();
   #lastTickMs: number | undefined;
@@ -60,12 +69,18 @@ export class BrokerSessions {
   /** `stretch` may lengthen the timeout. It must not shorten it: leases last that long. */
   constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
     this.#configuredMs = options.sessionTimeoutMs;
+    this.#nodeId = options.nodeId;
     this.#stretch = stretch;
   }
 
   /** The session timeout that applies now. */
   get timeoutMs(): number {
     return this.#stretch(this.#configuredMs);
+  }
+
+  /** How long this broker may be silent. */
+  timeoutOf(brokerId: BrokerId): number {
+    return this.timeoutMs * (brokerId === this.#nodeId ? OWN_SESSIONS : 1);
   }
 
   /** Called on a new controller: gives every broker a full session from now. */
@@ -163,7 +178,8 @@ export class BrokerSessions {
     const found: BrokerId[] = [];
     for (const session of this.#sessions.values()) {
       if (pauseMs > this.timeoutMs / 2) session.lastHeardMs += pauseMs;
-      if (session.expired || nowMs - session.lastHeardMs < this.timeoutMs) continue;
+      if (session.expired || nowMs - session.lastHeardMs < this.timeoutOf(session.brokerId))
+        continue;
       session.expired = true;
       found.push(session.brokerId);
     }
@@ -175,7 +191,7 @@ export class BrokerSessions {
     let next: number | undefined;
     for (const session of this.#sessions.values()) {
       if (session.expired) continue;
-      const deadline = session.lastHeardMs + this.timeoutMs;
+      const deadline = session.lastHeardMs + this.timeoutOf(session.brokerId);
       if (next === undefined || deadline < next) next = deadline;
     }
     return next;

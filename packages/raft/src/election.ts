@@ -130,7 +130,10 @@ function countPreVotes(core: Core, nowMs: number): void {
   const { voters } = core.configuration;
   const fresh = voters
     .map((voter) => role.ballots.get(voter.id))
-    .filter((ballot) => ballot !== undefined && nowMs - ballot.atMs < options.election.minMs);
+    .filter(
+      (ballot) =>
+        ballot !== undefined && nowMs - ballot.atMs < options.election.minMs * core.timeoutFactor,
+    );
   const granted = fresh.filter((ballot) => ballot?.granted === true).length;
   if (granted >= majorityOf(voters)) {
     startElection(core, false, nowMs);
@@ -164,7 +167,7 @@ function countVote(core: Core, from: BrokerId, granted: boolean, nowMs: number):
   if (won.length >= majorityOf(voters)) {
     becomeLeader(core, nowMs);
   } else if (!granted) {
-    const retryMs = nowMs + growingWaitMs(core, core.options.splitVote);
+    const retryMs = nowMs + growingWaitMs(core, core.options.splitVote) * core.timeoutFactor;
     core.electionDueMs = Math.min(core.electionDueMs, retryMs);
   }
 }

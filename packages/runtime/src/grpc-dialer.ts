@@ -26,7 +26,9 @@ export class GrpcDialer implements Pick<Transport, 'dial' | 'probe'> {
     return new Promise((resolve) => {
       const socket = connect({ host, port });
       let resolved = isIP(host) !== 0;
-      const timer = setTimeout(() => settle(resolved ? 'silent' : 'unknown'), timeoutMs);
+      const giveUp = (): void => settle(resolved ? 'silent' : 'unknown');
+      // After a stall of this process, timers run before sockets are read: the answer may be there.
+      const timer = setTimeout(() => setImmediate(giveUp), timeoutMs);
       const settle = (result: ProbeResult): void => {
         clearTimeout(timer);
         socket.destroy();

@@ -651,6 +651,16 @@ describe('probe', () => {
     expect(await transport.probe(address, 1000)).toBe('refused');
   });
 
+  test('a stall of this process is not the silence of the host', async () => {
+    const server = createServer();
+    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+    // From this phase of the event loop, timers come before sockets.
+    await new Promise(setImmediate);
+    const result = transport.probe(`127.0.0.1:${(server.address() as AddressInfo).port}`, 10);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+    expect(await result.finally(() => server.close())).toBe('accepted');
+  });
+
   test('a host name that does not resolve is unknown', async () => {
     expect(await transport.probe('no-such-host.invalid:9', 5000)).toBe('unknown');
   });

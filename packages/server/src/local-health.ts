@@ -2,16 +2,23 @@
  * A node that stalls again and again cannot tell a dead peer from its own slowness, and its peers
  * may share its machine. So it waits longer before it gives up on them (local health in
  * "Lifeguard", Dadgar et al., 2018). It measures stalls by how late its timers run.
+ *
+ * The stalls are added up, because a call between nodes takes many turns of their event loops: on a
+ * busy machine each turn is a little late, and the call takes seconds.
  */
 import type { Ports, Timers } from '@relevo/base/ports';
 
 /** A timer that is later than this shows a stall. The default timeouts cope with shorter ones. */
-const STALL_MS = 200;
-/** Fewer stalls than this change nothing. */
-const STALLS_MIN = 3;
+const STALL_MS = 50;
+/** The longest ones may be single freezes, and change nothing. */
+const STALLS_IGNORED = 2;
+/** The factor grows by 1 for this much time that the others last longer than `STALL_MS`. */
+const STEP_MS = 150;
 /** A stall is forgotten after this time. */
 const WINDOW_MS = 20_000;
 const FACTOR_MAX = 8;
+/** A smaller factor is not worth a line in the log. */
+const FACTOR_LOGGED = 4;
 
 export interface LocalHealthDeps {
   /** Without it, timeouts are fixed. */
@@ -31,6 +38,7 @@ export class LocalHealth {
   /** Oldest first. They do not overlap, so the window limits their number. */
   readonly #stalls: { readonly endMs: number; readonly lateMs: number }[] = [];
   #factor = 1;
+  #hasWarned = false;
 
   constructor(deps: Deps) {
     const { clock, timers } = deps;
@@ -52,25 +60,34 @@ export class LocalHealth {
     return this.#factor;
   }
 
+  /** How much of the time since `sinceMs` this node has stalled, as far as it remembers. */
+  stalledMs(sinceMs: number): number {
+    return this.#stalls.reduce(
+      (sum, { endMs, lateMs }) => sum + Math.max(0, Math.min(lateMs, endMs - sinceMs)),
+      0,
+    );
+  }
+
   #observe(dueMs: number, nowMs: number): void {
     const stalls = this.#stalls;
     // One stall makes many timers late, and counts once.
     const lateMs = nowMs - Math.max(dueMs, stalls.at(-1)?.endMs ?? -Infinity);
     if (lateMs > STALL_MS) stalls.push({ endMs: nowMs, lateMs });
     while (nowMs - (stalls[0]?.endMs ?? nowMs) > WINDOW_MS) stalls.shift();
-    const before = this.#factor;
-    this.#factor = 1;
-    if (stalls.length >= STALLS_MIN) {
-      // The longest one may be a single freeze.
-      const [, secondMs = STALL_MS] = stalls.map((stall) => stall.lateMs).sort((a, b) => b - a);
-      this.#factor = Math.min(secondMs / STALL_MS, FACTOR_MAX);
-    }
+    const lostMs = stalls
+      .map((stall) => stall.lateMs - STALL_MS)
+      .sort((a, b) => b - a)
+      .slice(STALLS_IGNORED)
+      .reduce((sum, ms) => sum + ms, 0);
+    this.#factor = Math.max(1, Math.min(lostMs / STEP_MS, FACTOR_MAX));
     const { logger } = this.#deps;
-    if (before === 1 && this.#factor > 1) {
+    if (!this.#hasWarned && this.#factor >= FACTOR_LOGGED) {
+      this.#hasWarned = true;
       logger.warn('this node stalls repeatedly: it waits longer for other nodes', {
         do: 'check whether the machine has enough CPU and memory',
       });
-    } else if (before > 1 && this.#factor === 1) {
+    } else if (this.#hasWarned && this.#factor === 1) {
+      this.#hasWarned = false;
       logger.info('this node no longer stalls: its timeouts are back to normal');
     }
   }

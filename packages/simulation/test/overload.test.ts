@@ -1,7 +1,7 @@
 /** Nodes that stall again and again wait longer for each other, but only where that is safe. */
 import { defined } from '@relevo/base/assert';
 import { uuid } from '@relevo/base/ids';
-import { overloadRun, stallRepeatedly } from '@relevo/simulation/scenarios/overload';
+import { overloadRun, stallRepeatedly, starve } from '@relevo/simulation/scenarios/overload';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -11,6 +11,54 @@ test('records keep arriving while all nodes stall', { timeout: 60_000 }, async (
   const { elections, failed, unknown } = await overloadRun(3);
   expect(elections).toBeLessThan(10);
   expect(failed + unknown).toBe(0);
+});
+
+test.each([
+  { brokers: 1, waitMaxMs: 4_000 },
+  { brokers: 3, waitMaxMs: 1_000 },
+])('none of $brokers brokers is fenced if each step waits up to $waitMaxMs ms', async (row) => {
+  const world = new World({ seed: 1 });
+  const cluster = new SimulatedCluster(world, row);
+  const lines = world.recordLines();
+  await world.run(async () => {
+    await cluster.start();
+    const client = await connectClient(world, 'client', cluster.addresses);
+    await client.admin.createTopic({ topic: 'orders', replicationFactor: row.brokers });
+    const producer = client.producer();
+    await producer.send({ topic: 'orders', value: 'first' });
+    const forMs = 60_000;
+    for (const id of cluster.ids) void starve(world, cluster.process(id), { ...row, forMs });
+    for (const endMs = world.nowMs + forMs; world.nowMs < endMs;) {
+      const sent = producer.send({ topic: 'orders', value: 'next' });
+      await world.within('a write', 20 * row.waitMaxMs, sent);
+    }
+    expect(lines.filter(({ event }) => event === 'broker fenced')).toEqual([]);
+  });
+});
+
+test('a lone broker does not fence itself, wherever a stall hits it', async () => {
+  const world = new World({ seed: 1 });
+  const cluster = new SimulatedCluster(world, { brokers: 1 });
+  const lines = world.recordLines();
+  await world.run(async () => {
+    await cluster.start();
+    const process = cluster.process(0);
+    // Its timers run, but it does not get to its sockets.
+    world.network.setBlocked(process.name, process.name, true);
+    world.network.breakConnections(process.name, process.name);
+    await world.sleep(3_000);
+    world.network.heal();
+    await cluster.untilReady();
+    // The first stall ends with a heartbeat, which starts an fsync. The second one delays its result.
+    for (const stallMs of [600, 3_000]) {
+      process.pause();
+      await world.sleep(stallMs);
+      process.resume();
+      await world.sleep(0.01);
+    }
+    await world.sleep(3_000);
+    expect(lines.filter(({ event }) => event === 'broker fenced')).toEqual([]);
+  });
 });
 
 test.each([

@@ -150,7 +150,6 @@ export class SessionStreams {
     };
     this.#stock = stock;
     for (const broker of serving) {
-      if (broker.id === this.#options.nodeId) continue;
       // Finds brokers that died together with the previous controller, so that they need not time
       // out.
       void this.#probe(broker).then((reason) => {
@@ -436,9 +435,10 @@ export class SessionStreams {
   async #probe(broker: BrokerImage): Promise<string | undefined> {
     const { clock, timers, transport, logger } = this.#deps;
     const { peerAddress } = broker;
-    const endMs = clock.monotonicMs() + this.#sessions.timeoutMs / SILENT_PART;
+    if (broker.id === this.#options.nodeId) return undefined;
+    const startMs = clock.monotonicMs();
     for (let accepted = 0; ;) {
-      const result = await transport.probe(peerAddress, PROBE_TIMEOUT_MS);
+      const result = await transport.probe(peerAddress, stretched(this.#deps, PROBE_TIMEOUT_MS));
       logger.debug('checked whether a broker still accepts connections', {
         broker: broker.id,
         result,
@@ -446,7 +446,7 @@ export class SessionStreams {
       if (!this.#active || this.#connections.has(broker.id)) return undefined;
       if (result === 'accepted' && ++accepted === ACCEPTED_PROBES) return undefined;
       if (result === 'refused') return `nothing listens at ${peerAddress}`;
-      if (clock.monotonicMs() >= endMs) {
+      if (clock.monotonicMs() - startMs >= this.#sessions.timeoutMs / SILENT_PART) {
         if (accepted > 0) return undefined;
         return `its stream broke, and nothing answers at ${peerAddress}`;
       }
@@ -529,11 +529,11 @@ export class SessionStreams {
 
   #tick(): void {
     const { brokers } = this.#deps.image();
-    const reason = `no heartbeat for ${Math.round(this.#sessions.timeoutMs)} ms`;
     const expired = this.#sessions.expired(this.#deps.clock.monotonicMs());
     this.#fence(
       expired.flatMap((id) => {
         const broker = brokers.get(id);
+        const reason = `no heartbeat for ${Math.round(this.#sessions.timeoutOf(id))} ms`;
         return broker === undefined ? [] : [{ broker, reason }];
       }),
     );

@@ -13,12 +13,13 @@ import { messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
+import type { LocalHealthDeps } from '../local-health.ts';
 
 /** No new check is needed after a success less than this long ago. */
 const FRESH_MS = 500;
 const FILE_NAME = 'heartbeat';
 
-export interface DiskProofDeps {
+export interface DiskProofDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly disk: Disk;
   readonly logger: Logger;
@@ -55,12 +56,18 @@ export class DiskProof {
   syncMs(): number {
     if (this.#failed || this.#isGone()) return -1;
     const nowMs = this.#deps.clock.monotonicMs();
+    const lastMs = this.#diskTimeMs(this.#provenAtMs - this.#lastTookMs, this.#lastTookMs);
     if (this.#beganAtMs !== undefined) {
       if (isMutated('hung-disk-looks-healthy')) return 0;
-      return Math.ceil(Math.max(this.#lastTookMs, nowMs - this.#beganAtMs));
+      return Math.max(lastMs, this.#diskTimeMs(this.#beganAtMs, nowMs - this.#beganAtMs));
     }
     if (nowMs - this.#provenAtMs >= FRESH_MS && !this.#closed) void this.#prove(nowMs);
-    return this.#failed ? -1 : Math.ceil(this.#lastTookMs);
+    return this.#failed ? -1 : lastMs;
+  }
+
+  /** A process that stalls sees the end of an fsync late, which is not the fault of the disk. */
+  #diskTimeMs(beganMs: number, tookMs: number): number {
+    return Math.ceil(Math.max(0, tookMs - (this.#deps.localHealth?.stalledMs(beganMs) ?? 0)));
   }
 
   close(): void {

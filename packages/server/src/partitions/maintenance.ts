@@ -11,6 +11,8 @@ import { JOURNAL_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/fea
 import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import { partitionImage } from '../metadata/partition-image.ts';
 import type { Appends } from './appends.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
@@ -42,7 +44,7 @@ const REBUILD_PAUSE_MAX_MS = 3_600_000;
 /** A resignation that has had no effect after this time counts as refused. */
 const RESIGNATION_MS = 5_000;
 
-export interface MaintenanceDeps {
+export interface MaintenanceDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -163,7 +165,7 @@ export class Maintenance {
       // Without traffic the replica would stay in sync, get the leadership back, and resign again,
       // forever.
       const isFull = role.hasFullDisk && directory.space.isExhausted;
-      const hangs = partition.groupCommit.ageMs(nowMs) > SYNC_HANGS_MS;
+      const hangs = partition.groupCommit.ageMs(nowMs) > stretched(this.#deps, SYNC_HANGS_MS);
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
       } else if (this.#deps.repairs.isSlow(partition, nowMs) && replica.isDispensable) {

@@ -8,6 +8,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import type { Message } from '@relevo/raft/messages';
+import { stretched } from '../local-health.ts';
 import type { LocalHealthDeps } from '../local-health.ts';
 import { PeerLink } from './peer-link.ts';
 
@@ -102,7 +103,10 @@ export class Peers {
     peer.probing = true;
     let silences = 0;
     for (const againMs of [...PROBE_AGAIN_MS, undefined]) {
-      const result = await this.#deps.transport.probe(address, PROBE_TIMEOUT_MS);
+      const result = await this.#deps.transport.probe(
+        address,
+        stretched(this.#deps, PROBE_TIMEOUT_MS),
+      );
       if (this.#closed || peer.isUp) break;
       silences = result === 'accepted' ? 0 : silences + 1;
       const isGone = result === 'refused' || silences === SILENCES_MAX;

@@ -52,6 +52,22 @@ export async function stallRepeatedly(
   }
 }
 
+/** Makes a process wait up to `waitMaxMs` for the CPU before nearly every step, until `forMs` have passed. */
+export async function starve(
+  world: World,
+  process: SimulatedProcess,
+  { forMs, waitMaxMs }: { readonly forMs: number; readonly waitMaxMs: number },
+): Promise<void> {
+  const prng = world.prng.split(`starvation/${process.name}`);
+  const endMs = world.nowMs + forMs;
+  while (world.nowMs < endMs) {
+    process.pause();
+    await world.sleep(prng.between(waitMaxMs / 2, waitMaxMs));
+    process.resume();
+    await world.sleep(0.01);
+  }
+}
+
 async function longestGapMs({ world, cluster, client }: Rig, stallMaxMs: number): Promise<number> {
   const lastMs = Array.from({ length: PARTITIONS }, () => world.nowMs);
   let gapMs = 0;

@@ -42,6 +42,8 @@ import type {
   LeaderPart,
   PartitionKey,
 } from '@relevo/rpc/gen/cluster/replication';
+import { stretched } from '../../local-health.ts';
+import type { LocalHealthDeps } from '../../local-health.ts';
 import {
   appendFromLeader,
   bytesOf,
@@ -68,7 +70,7 @@ export const DISK_FULL_RETRY_MS = 5_000;
 /** A connection to a leader that was silent for this long is replaced. */
 export const SILENCE_MAX_MS: number = 3 * ALIVE_INTERVAL_MS;
 
-export interface LeaderLinkDeps {
+export interface LeaderLinkDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -315,7 +317,8 @@ export class LeaderLink {
   #watchSilence(): void {
     this.#watch = this.#deps.timers.after(SILENCE_MAX_MS, () => {
       const { clock } = this.#deps;
-      const isHeard = clock.monotonicMs() - this.#lastMessageMs < SILENCE_MAX_MS;
+      const isHeard =
+        clock.monotonicMs() - this.#lastMessageMs < stretched(this.#deps, SILENCE_MAX_MS);
       if (isHeard || this.#arrival.isMoving(this.#stream)) {
         this.#watchSilence();
         return;
