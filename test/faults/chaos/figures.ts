@@ -39,6 +39,9 @@ export const bars: Bars = {
   controllerLeaderSpreadMax: 1,
   rollingProducerStallMsMax: 500,
   rollingConsumerStallMsMax: 500,
+  busyProducerStallMsMax: 15_000,
+  busyWholeAfterMs: 15_000,
+  busyJavaFailed: 0,
   groupFailedSends: 0,
   groupSkipped: 0,
   groupAnomalies: 0,
@@ -48,7 +51,7 @@ export const bars: Bars = {
   groupOthersPauseMsMax: 200,
   groupCoordinatorFailoverMsMax: 1000,
   ...never(
-    ['', 'controller', 'freeze', 'rolling', 'whole'],
+    ['', 'controller', 'freeze', 'rolling', 'whole', 'busy'],
     [
       'failed',
       'lost',

@@ -1,12 +1,13 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --scale] [--client NAME]
- * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N]`
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --scale | --busy] [--client NAME]
+ * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N]
+ * [--loops N] [--seconds N] [--one-session] [--peers [--kafka DIR]]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt` and `--scale`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--scale` and `--busy`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -15,6 +16,7 @@ import { printFigures, type Bars, type Figures } from '../../lib/figures.ts';
 import { refuse, refuseUnknown, chosen, countOf, writeJson } from '../../lib/command.ts';
 import { HistoryFile } from '../history/history-file.ts';
 import { TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
+import { PEERS } from '../../lib/paths.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
 import { rollingRestart } from './rolling-restart.ts';
@@ -40,6 +42,12 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     scale: { type: 'boolean', default: false },
     mib: { type: 'string', default: '2048' },
+    busy: { type: 'boolean', default: false },
+    loops: { type: 'string', default: '40' },
+    seconds: { type: 'string', default: '120' },
+    'one-session': { type: 'boolean', default: false },
+    peers: { type: 'boolean', default: false },
+    kafka: { type: 'string', default: PEERS },
     client: { type: 'string' },
     records: { type: 'string' },
     jobs: { type: 'string', default: '100000' },
@@ -115,6 +123,7 @@ async function chosenSuite(): Promise<Suite> {
     'connectors',
     'mqtt',
     'scale',
+    'busy',
   ] as const;
   if (suites.filter((name) => values[name]).length > 1)
     refuse(`use only one of --${suites.join(', --')}`);
@@ -153,6 +162,20 @@ async function chosenSuite(): Promise<Suite> {
       },
       settings: scaleSettings(partitions),
       bars: SCALE_BARS,
+    };
+  }
+  if (values.busy) {
+    const { busy, busyBesideKafka } = await import('./busy.ts');
+    const options = {
+      loops: countOf('loops', values.loops, 1000),
+      seconds: countOf('seconds', values.seconds, 3600),
+      ownSessions: !values['one-session'],
+    };
+    const kafka = (context: Context): Promise<Figures> =>
+      busyBesideKafka(context, options, join(values.kafka, 'kafka'));
+    return {
+      scenarios: { busy: (context) => busy(context, options), ...(values.peers && { kafka }) },
+      cluster: { ownSessions: options.ownSessions },
     };
   }
   if (values.groups) {
