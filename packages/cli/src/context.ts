@@ -15,6 +15,7 @@
  *     }
  */
 import type { Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, InvalidArgumentError } from 'commander';
 import type { Relevo } from '@relevo/client';
 import type { ConnectionSecurity } from '@relevo/client/security/connection-options';
@@ -27,7 +28,7 @@ import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
 import { Output, type Streams } from './output.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
-import { securityFrom } from './security/credentials.ts';
+import { CONNECT_TIMEOUT_MS, securityFrom } from './security/credentials.ts';
 
 /** The process environment of a command; tests pass their own. */
 export interface Host extends Streams {
@@ -51,15 +52,24 @@ export interface CommandContext {
   readonly connectionOptions: Readonly<Record<string, string>>;
   /** TLS and the login. The first call finds them for `addresses` (default: `bootstrap`), and may ask for the password. */
   readonly security: (addresses?: readonly string[]) => Promise<ConnectionSecurity>;
-  /** Connects on the first call, until `signal` is aborted. `action` closes the connection at the end. */
+  /**
+   * Connects on the first call, until `signal` is aborted. `action` closes the connection at the end. With --follow or
+   * --watch, it is `waitForCluster`.
+   */
   readonly connect: (signal?: AbortSignal) => Promise<Relevo>;
+  /** For commands that run until they are stopped: connects however long it takes, and says why it waits. */
+  readonly waitForCluster: () => Promise<Relevo>;
+  /** A short timeout, with room for a new connection on a link as slow as that of `connect`. */
+  readonly allowing: (timeoutMs: number) => number;
 }
 
-/** Short, because a person is waiting. A script that starts before the cluster is up can retry. */
-const CONNECT_TIMEOUT_MS = 3000;
+const CONNECT_AGAIN_MS = 500;
+const WAITING_LINE_MS = 30_000;
 
 interface CommonOptions {
   readonly json?: boolean;
+  readonly follow?: boolean;
+  readonly watch?: boolean;
   readonly bootstrap?: string;
   readonly profile?: string;
 }
@@ -95,7 +105,12 @@ export function action<Args extends readonly unknown[]>(
       const options = withProfile(host, command);
       if (options.json === true && !out.json) out = new Output(host, true);
       session = new Session(host, connectionOptions(command));
-      const context = contextOf(host, out, session);
+      const context = contextOf(
+        host,
+        out,
+        session,
+        options.follow === true || options.watch === true,
+      );
       // Commander has already checked the arguments and options.
       host.exitCode = (await run(context, ...(args.slice(0, -1) as unknown as Args))) ?? EXIT.ok;
     } catch (thrown) {
@@ -113,7 +128,7 @@ export function action<Args extends readonly unknown[]>(
   };
 }
 
-const contextOf = (host: Host, out: Output, session: Session): CommandContext => ({
+const contextOf = (host: Host, out: Output, session: Session, waits: boolean): CommandContext => ({
   host,
   out,
   get signal() {
@@ -124,7 +139,9 @@ const contextOf = (host: Host, out: Output, session: Session): CommandContext =>
   },
   connectionOptions: session.given,
   security: (addresses) => session.security(addresses),
-  connect: (signal) => session.connect(signal),
+  connect: (signal) => (waits ? session.waitForCluster(out) : session.connect(signal)),
+  waitForCluster: () => session.waitForCluster(out),
+  allowing: (timeoutMs) => timeoutMs + 2 * session.connectedInMs,
 });
 
 /** The options of `command`, completed from the profile if the command talks to a cluster. */
@@ -174,6 +191,7 @@ export function bootstrapFrom(
 
 class Session {
   readonly given: CommandContext['connectionOptions'];
+  connectedInMs = 0;
   readonly #host: Host;
   #security: Promise<ConnectionSecurity> | undefined;
   #connection: Promise<Relevo> | undefined;
@@ -199,16 +217,46 @@ class Session {
     return this.#connection;
   }
 
+  waitForCluster(out: Output): Promise<Relevo> {
+    this.#connection ??= this.#waitForCluster(out);
+    return this.#connection;
+  }
+
+  async #waitForCluster(out: Output): Promise<Relevo> {
+    const { signal } = this.#host;
+    for (let lineMs = -Infinity; ; await sleep(CONNECT_AGAIN_MS, undefined, { signal })) {
+      try {
+        return await this.#connect(signal);
+      } catch (error) {
+        // Waiting mends neither a refused login nor a refused certificate.
+        if (!isClientError(error) || error.code !== 'NO_BROKER') throw error;
+        const { code, message } = error;
+        if (message.includes('TLS failed')) throw error;
+        if (performance.now() - lineMs < WAITING_LINE_MS) continue;
+        lineMs = performance.now();
+        out.note(
+          out.json
+            ? JSON.stringify({ waiting: { code, message } })
+            : `waiting for the cluster: ${message}`,
+        );
+      }
+    }
+  }
+
   async #connect(signal: AbortSignal | undefined): Promise<Relevo> {
     const { Relevo } = await import('@relevo/client');
-    return Relevo.connect({
+    const security = await this.security();
+    const startMs = performance.now();
+    const relevo = await Relevo.connect({
       brokers: this.bootstrap,
-      ...(await this.security()),
+      ...security,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       // Errors are thrown. A retry that succeeded is of no interest on a terminal.
       logLevel: 'error',
       ...(signal !== undefined && { signal }),
     });
+    this.connectedInMs = Math.ceil(performance.now() - startMs);
+    return relevo;
   }
 
   async close(): Promise<void> {

@@ -27,7 +27,9 @@ export async function askEachBroker<Request, Response>(
     brokers.map(async ({ id, address }) => {
       const channel = transport.dial(address);
       try {
-        const answer = await channel.call(method, request, { deadlineMs: ANSWER_MS });
+        const answer = await channel.call(method, request, {
+          deadlineMs: context.allowing(ANSWER_MS),
+        });
         return { id, address, answer };
       } catch (error) {
         if (!(error instanceof RpcError)) throw error;

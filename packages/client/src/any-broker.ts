@@ -21,6 +21,8 @@ import { sleep } from './waiting.ts';
 
 /** Timeout of one attempt, ms; then the next broker is tried. */
 const ATTEMPT_MS = 2_000;
+/** It doubles after each round of timeouts, up to this factor. */
+const GROWTH_MAX = 8;
 
 export interface AnyBrokerCall {
   /** Describes the call in errors: `creating topic "orders"`. */
@@ -104,19 +106,28 @@ export class AnyBroker {
     let retriedBlindly = false;
     /** The error of the last attempt that had its full time. */
     let reason: unknown;
+    let timeouts = 0;
     for (let attempt = 0; ; attempt++) {
       if (options.signal?.aborted === true) throw abortedError(options.what);
       if (this.#closed) throw new CallFailure(closedError('the client'), retriedBlindly);
-      const address = this.pick(options.avoid);
-      const left = deadline - clock.monotonicMs();
-      const attemptMs = options.attemptMs ?? ATTEMPT_MS;
+      const { preferred } = this.#connections;
+      const isPreferred = attempt === 0 && preferred !== undefined && preferred !== options.avoid;
+      const address = isPreferred ? preferred : this.pick(options.avoid);
+      const sentMs = clock.monotonicMs();
+      const left = deadline - sentMs;
+      // If no broker was in time, they or the link may have become slow.
+      const lateRounds = Math.floor(timeouts / Math.max(1, this.#addresses().length));
+      const growth = Math.min(2 ** lateRounds, GROWTH_MAX);
+      const attemptMs = this.#connections.allowing((options.attemptMs ?? ATTEMPT_MS) * growth);
       try {
         const deadlineMs = Math.max(1, Math.min(left, attemptMs));
         const channel = this.#connections.channel(address);
         const response = await channel.call(method, request, { deadlineMs });
         this.#connections.answers++;
+        this.#connections.answeredIn(clock.monotonicMs() - sentMs);
         return { response, address, retriedBlindly };
       } catch (error) {
+        if (isTimeout(error)) timeouts++;
         const round = Math.floor(attempt / Math.max(1, this.#addresses().length));
         const waitMs = attempt === 0 ? 0 : backoffMs(DEFAULT_RETRY, round, random);
         const now = clock.monotonicMs();

@@ -1,16 +1,58 @@
-/** One channel per broker address, shared by the whole client. */
+/**
+ * One channel per broker address, shared by the whole client.
+ *
+ * The client's inner timeouts are short, so that it soon leaves a broker that hangs. On a slow link
+ * they grow by the time that a new connection was seen to take.
+ */
 import type { Channel } from '@relevo/base/ports';
 import type { Dialer } from './client-ports.ts';
+
+/** The inner timeouts have room for a connection that takes this long. */
+const FAST_MS = 250;
+/** Until the first answer: TCP, TLS 1.2, HTTP/2, SCRAM and the call itself. */
+const CONNECT_ROUND_TRIPS = 7;
 
 export class Connections {
   /** How often a broker has answered a producer, a consumer or a call. */
   answers = 0;
+  /** How long one attempt to connect may take. */
+  readonly connectMs: number;
   readonly #transport: Dialer;
   readonly #channels = new Map<string, Channel>();
   #closed = false;
+  #slowMs = 0;
+  #watched: string | undefined;
 
-  constructor(transport: Dialer) {
+  constructor(transport: Dialer, connectMs: number) {
     this.#transport = transport;
+    this.connectMs = connectMs;
+  }
+
+  /** An inner timeout, with the time that the link needs. */
+  allowing(timeoutMs: number): number {
+    return this.#slowMs > FAST_MS ? timeoutMs + Math.ceil(this.#slowMs) : timeoutMs;
+  }
+
+  /** On a slow link, an address that needs no new connection. */
+  get preferred(): string | undefined {
+    return this.#slowMs > FAST_MS ? this.#watched : undefined;
+  }
+
+  /** The metadata watch has its first answer, after this long. */
+  connected(address: string, tookMs: number): void {
+    this.#watched = address;
+    this.#slowMs = Math.min(Math.max(this.#slowMs, tookMs), this.connectMs);
+    this.answeredIn(tookMs);
+  }
+
+  /** The metadata watch of this address has ended. */
+  lost(address: string): void {
+    if (this.#watched === address) this.#watched = undefined;
+  }
+
+  /** A quick answer shows that the link is not slow, or not any more. */
+  answeredIn(tookMs: number): void {
+    this.#slowMs = Math.min(this.#slowMs, CONNECT_ROUND_TRIPS * tookMs);
   }
 
   /** Connects on first use. */

@@ -21,6 +21,8 @@ import { loginWith } from './security/login.ts';
 
 export interface ClientPortsOptions extends ConnectionSecurity {
   readonly clientId: string;
+  /** How long one attempt to connect may take. */
+  readonly connectMs?: number;
   readonly logger?: ClientLogger | undefined;
   readonly logLevel?: LogLevel | undefined;
 }
@@ -39,6 +41,7 @@ export function createClientPorts(options: ClientPortsOptions): ClientPorts {
     transport: new GrpcDialer({
       userAgent: `${clientId} relevo/${VERSION}`,
       clientId,
+      connectMs: options.connectMs,
       tls: tls && tlsConnect({ secureContext: contextOf(tls), ...tls }),
       login: sasl && loginWith(sasl, ports),
     }),

@@ -47,7 +47,7 @@ export function describeLogDirs(
   topics: readonly string[],
 ): Promise<readonly LogDir[]> {
   const request = describeLogDirsRequest({ topics });
-  const options = { deadlineMs: ANSWER_MS };
+  const options = { deadlineMs: connections.allowing(ANSWER_MS) };
   return Promise.all(
     brokers
       .toSorted((a, b) => a.id - b.id)

@@ -7,14 +7,16 @@
  *
  *   picking --subscribe--> watching --end | silence--> picking (next broker; backoff after a full round)
  *
+ * A broker that has not answered yet keeps its stream while the next ones are tried, and the first answer
+ * wins. So a broker that hangs costs a second, and a slow link still has all of `connectTimeoutMs`.
+ *
  * The watched broker may be cut off from the controllers without knowing it. So after errors the client
  * calls `refresh`, which asks another broker. If others repeatedly have newer metadata, it switches too.
  */
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import { nearest } from '@relevo/base/nearest';
-import { RpcError } from '@relevo/base/ports';
-import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import type { TimerHandle } from '@relevo/base/ports';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import type { MetadataUpdate, TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { CurrentLeader } from '@relevo/rpc/gen/common/errors';
@@ -32,13 +34,10 @@ import {
   closedError,
   isLoginRefusal,
 } from './errors.ts';
+import { Watch } from './metadata-watch.ts';
 import { bounded, deferred, onAbort, sleep } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
-/** Twice the interval at which a watched broker sends messages. */
-const SILENCE_MS = 1_000;
-/** Extra time after that: if this process itself was blocked, pending messages are read first. */
-const SECOND_LOOK_MS = 50;
 /** Minimum time between refreshes, and as a multiple of how long the last one took. */
 const REFRESH_INTERVAL_MS = 100;
 const REFRESH_PART = 4;
@@ -46,7 +45,7 @@ const REFRESH_TIMEOUT_MS = 2_000;
 /** How long to retry before a topic counts as unknown: brokers learn about it at different times. */
 const UNKNOWN_TOPIC_MS = 1_500;
 const UNKNOWN_TOPIC_RETRY_MS = 50;
-const PROBE_TIMEOUT_MS = 1_000;
+const PROBE_TIMEOUT_MS = 3_000;
 /** How long to wait for an active controller. An election takes less than a second or two. */
 export const CONTROLLER_WAIT_MS = 5_000;
 const CONTROLLER_RETRY_MS = 100;
@@ -89,7 +88,11 @@ export class Metadata {
   #isReady = false;
   /** Whether to fail when every address refuses the first connection. */
   #mustFailFast = false;
+  /** The errors before the first answer, by address. An address that is only slow has none. */
+  readonly #firstErrors = new Map<string, string>();
   #watch: Watch | undefined;
+  /** The other watches, whose first message is late, by address. */
+  readonly #late = new Map<string, Watch>();
   #retryTimer: TimerHandle | undefined;
   #failedInARow = 0;
   /** How many addresses had been tried when this one was. */
@@ -125,6 +128,7 @@ export class Metadata {
     this.anyBroker.close();
     this.#retryTimer?.cancel();
     this.#watch?.cancel();
+    for (const watch of this.#late.values()) watch.cancel();
     this.#listeners.clear();
   }
 
@@ -153,7 +157,8 @@ export class Metadata {
     if (this.#closed || this.#refreshing || now < this.#nextRefreshMs) return;
     this.#refreshing = true;
     const avoid = this.#watch?.address;
-    const options = { what: 'refreshing the metadata', timeoutMs: REFRESH_TIMEOUT_MS, avoid };
+    const timeoutMs = this.#connections.allowing(REFRESH_TIMEOUT_MS);
+    const options = { what: 'refreshing the metadata', timeoutMs, avoid };
     this.anyBroker
       .call(MetadataService.getMetadata, { topics: [] }, options)
       .then((metadata) => {
@@ -230,7 +235,11 @@ export class Metadata {
 
   /** The error for a call that failed because there is no active controller. */
   async noController(what: string, outcomeUnknown = false): Promise<RelevoError> {
-    const options = { what, timeoutMs: VOTERS_TIMEOUT_MS, attemptMs: VOTERS_TIMEOUT_MS };
+    const options = {
+      what,
+      timeoutMs: this.#connections.allowing(VOTERS_TIMEOUT_MS),
+      attemptMs: VOTERS_TIMEOUT_MS,
+    };
     const voters = await this.anyBroker
       .call(MetadataService.getNode, getNodeRequest(), options)
       .then((node) => ` (${node.voters.join(', ')})`)
@@ -294,14 +303,42 @@ export class Metadata {
   #watchNext(): void {
     if (this.#closed) return;
     const address = this.#nextAddress();
-    this.#watch = new Watch(this.#ports, this.#connections, address, {
-      onUpdate: (update) => this.#onUpdate(address, update),
+    this.#watch = this.#late.get(address) ?? this.#open(address);
+    this.#late.delete(address);
+    this.#watch.expectMessage();
+  }
+
+  #open(address: string): Watch {
+    const watch: Watch = new Watch(this.#ports, this.#connections, address, {
+      onUpdate: (update) => {
+        if (this.#late.size > 0) this.#keepOnly(watch);
+        this.#onUpdate(address, update);
+      },
+      onLate: (reason) => {
+        this.#late.set(address, watch);
+        // On a slow link, the error of the attempt before says more.
+        this.#onWatchEnd(address, this.#failures.get(address) ?? reason);
+      },
       onEnd: (reason, error) => {
-        if (!this.#isReady && isLoginRefusal(error))
-          this.#ready.reject(callError(`logging in at ${address}`, error));
-        this.#onWatchEnd(address, reason);
+        if (this.#late.delete(address)) this.#failures.set(address, reason);
+        else if (watch === this.#watch) this.#onWatchEnd(address, reason);
+        if (this.#isReady || error === undefined || error.status === 'CANCELLED') return;
+        if (isLoginRefusal(error)) this.#ready.reject(callError(`logging in at ${address}`, error));
+        this.#firstErrors.set(address, reason);
+        const isAll = this.#firstErrors.size === this.#candidates().length;
+        if (isAll && this.#mustFailFast) this.#failIfRefused();
       },
     });
+    return watch;
+  }
+
+  /** This watch was the first to be answered. */
+  #keepOnly(watch: Watch): void {
+    const all = [this.#watch, ...this.#late.values()];
+    this.#late.clear();
+    this.#watch = watch;
+    this.#retryTimer?.cancel();
+    for (const other of all) if (other !== watch) other?.cancel();
   }
 
   #onUpdate(address: string, update: MetadataUpdate): void {
@@ -343,8 +380,6 @@ export class Metadata {
     this.#failedInARow++;
     this.#ports.logger.debug('metadata watch ended', { address, reason });
     this.contact.searching();
-    const isFirstRound = !this.#isReady && this.#failures.size === this.#candidates().length;
-    if (isFirstRound && this.#mustFailFast) this.#failIfRefused();
     const rounds = Math.floor(this.#failedInARow / Math.max(1, this.#candidates().length));
     const waitMs =
       rounds === 0 ? 0 : backoffMs(CLIENT_STREAM_RETRY, rounds - 1, this.#ports.random);
@@ -376,7 +411,7 @@ export class Metadata {
   /** Nobody listens at any address, or TLS fails at each, so waiting would only hide a wrong address or a stopped cluster. */
   #failIfRefused(): void {
     this.#mustFailFast = false;
-    if ([...this.#failures.values()].every((reason) => reason.includes(TLS_REFUSED))) {
+    if ([...this.#firstErrors.values()].every((reason) => reason.includes(TLS_REFUSED))) {
       return this.#ready.reject(new RelevoError('NO_BROKER', this.#reasons()));
     }
     const { transport } = this.#ports;
@@ -413,69 +448,3 @@ const TLS_REFUSED = 'TLS failed';
 
 const ADVICE =
   'check that the cluster is running and that these are the gRPC addresses of its brokers';
-
-interface WatchEvents {
-  onUpdate(update: MetadataUpdate): void;
-  /** Called once, as the last event. */
-  onEnd(reason: string, error?: RpcError): void;
-}
-
-/** The metadata watch of one broker. */
-class Watch {
-  readonly address: string;
-  /** The last version from this broker. */
-  version = 0;
-  readonly #ports: ClientPorts;
-  readonly #events: WatchEvents;
-  readonly #stream: MessageStream<never>;
-  #timer: TimerHandle;
-  #lastHeardMs: number;
-  #ended = false;
-
-  constructor(ports: ClientPorts, connections: Connections, address: string, events: WatchEvents) {
-    this.address = address;
-    this.#ports = ports;
-    this.#events = events;
-    this.#lastHeardMs = ports.clock.monotonicMs();
-    this.#timer = ports.timers.after(SILENCE_MS, () => this.#checkSilence());
-    this.#stream = connections.channel(address).subscribe(
-      MetadataService.watchMetadata,
-      { topics: [] },
-      {
-        onMessage: (update) => this.#onMessage(update),
-        onEnd: (error) => this.#finish(error?.message ?? 'the broker ended the stream', error),
-      },
-    );
-  }
-
-  cancel(reason = 'closed'): void {
-    if (this.#ended) return;
-    this.#stream.cancel(new RpcError('CANCELLED', reason));
-    this.#finish(reason);
-  }
-
-  #onMessage(update: MetadataUpdate): void {
-    if (this.#ended) return;
-    this.#lastHeardMs = this.#ports.clock.monotonicMs();
-    this.version = update.version;
-    this.#events.onUpdate(update);
-  }
-
-  #checkSilence(): void {
-    if (this.#ended) return;
-    const silentMs = this.#ports.clock.monotonicMs() - this.#lastHeardMs;
-    if (silentMs >= SILENCE_MS + SECOND_LOOK_MS) {
-      this.cancel(`no message for ${SILENCE_MS} ms`);
-      return;
-    }
-    const waitMs = silentMs >= SILENCE_MS ? SECOND_LOOK_MS : SILENCE_MS - silentMs;
-    this.#timer = this.#ports.timers.after(waitMs, () => this.#checkSilence());
-  }
-
-  #finish(reason: string, error?: RpcError): void {
-    if (this.#ended) return;
-    this.#ended = true;
-    this.#timer.cancel();
-    this.#events.onEnd(reason, error);
-  }
-}

@@ -109,7 +109,8 @@ export async function lookUpOffsets(
     }
     const left = leftMs();
     if (attempt > 0 && left <= 0) continue;
-    const attemptMs = Math.max(1, Math.min(ATTEMPT_MS, left));
+    const fullMs = deps.connections.allowing(ATTEMPT_MS);
+    const attemptMs = Math.max(1, Math.min(fullMs, left));
     const groups = byLeader(metadata, open);
     const rounds = await Promise.all(
       [...groups].map(([address, group]) => {
@@ -136,7 +137,7 @@ export async function lookUpOffsets(
         options.onRefused?.(query, code ?? 'LEADER_NOT_AVAILABLE', messageOf(error));
       }
       // A last attempt without its full time says nothing about the reason.
-      if (attemptMs === ATTEMPT_MS || attempt === 0 || !isTimeout(error)) last = error;
+      if (attemptMs === fullMs || attempt === 0 || !isTimeout(error)) last = error;
     }
   }
 }

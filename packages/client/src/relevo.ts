@@ -36,6 +36,7 @@ import type { QueueOptions } from './queue/queue-options.ts';
 import { checkedSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
 import type { TracedRecord, Tracing } from './tracing/tracing.ts';
+import { setPorts } from './until-available.ts';
 
 export interface RelevoOptions extends SecurityOptions {
   /**
@@ -45,7 +46,10 @@ export interface RelevoOptions extends SecurityOptions {
   readonly bootstrap?: readonly string[] | string;
   /** Another name for `bootstrap`. */
   readonly brokers?: readonly string[] | string;
-  /** How long to wait for the first answer from a broker, ms. Default: 10,000. */
+  /**
+   * How long to wait for the first answer from a broker, with TLS and the login, ms. `Infinity`: until one answers; the
+   * log says why none does. Default: 10,000.
+   */
   readonly connectTimeoutMs?: number;
   /**
    * By default, `connect` fails at once if every address refuses the connection. With true, it keeps trying until
@@ -74,6 +78,9 @@ export interface RelevoOptions extends SecurityOptions {
 export type DefaultInput = Uint8Array | string | null;
 
 const CONNECT_TIMEOUT_MS = 10_000;
+/** Of one attempt. TCP retries less and less often, so a longer one would notice a host's return late. */
+const ATTEMPT_MS_MIN = 5_000;
+const ATTEMPT_MS_MAX = 30_000;
 const CLIENT_ID = /^[\w.:/-]{1,100}$/;
 const DAY_MS = 86_400_000;
 const NAMES: NamesOf<RelevoOptions> = {
@@ -119,6 +126,7 @@ export class Relevo {
     this.#metadata = metadata;
     this.#tracing = tracing;
     this.admin = new Admin({ ports, metadata, connections });
+    setPorts(this, ports);
     setMemberFactory(
       this,
       (options) => new TransactionalMember(options, { ...this.#consumerDeps(), admin: this.admin }),
@@ -130,21 +138,22 @@ export class Relevo {
    * message then has the reason for each broker. A refused login rejects at once, with SASL_AUTHENTICATION_FAILED.
    */
   static async connect(options: RelevoOptions): Promise<Relevo> {
-    const { clientId } = checkedOptions(options);
+    const { clientId, connectMs } = checkedOptions(options);
     // Imported here, so that `Relevo.over` does not load gRPC.
     const { createClientPorts } = await import('./default-ports.ts');
     const { logger, logLevel } = options;
     return Relevo.over(
-      createClientPorts({ clientId, logger, logLevel, ...checkedSecurity(options) }),
+      createClientPorts({ clientId, connectMs, logger, logLevel, ...checkedSecurity(options) }),
       options,
     );
   }
 
   /** Connects through the given ports. The simulator uses this. */
   static async over(ports: ClientPorts, options: RelevoOptions): Promise<Relevo> {
-    const { brokers, clientId, connectTimeoutMs, waitForBrokers } = checkedOptions(options);
+    const { brokers, clientId, connectTimeoutMs, connectMs, waitForBrokers } =
+      checkedOptions(options);
     const tracing = options.tracing === true ? await loadTracing(clientId) : undefined;
-    const connections = new Connections(ports.transport);
+    const connections = new Connections(ports.transport, connectMs);
     const metadata = new Metadata(ports, connections, brokers);
     try {
       const { signal } = options;
@@ -368,6 +377,7 @@ function addressesIn({ bootstrap, brokers }: RelevoOptions): readonly string[] {
 function checkedOptions(options: RelevoOptions): {
   readonly brokers: readonly string[];
   readonly connectTimeoutMs: number;
+  readonly connectMs: number;
   readonly waitForBrokers: boolean;
   readonly clientId: string;
 } {
@@ -381,8 +391,9 @@ function checkedOptions(options: RelevoOptions): {
   oneOf('logLevel', logLevel, ['debug', 'info', 'warn', 'error', 'silent']);
   checkMethods('logger', options.logger, ['debug', 'info', 'warn', 'error']);
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
-  within('connectTimeoutMs', connectTimeoutMs, 1, DAY_MS);
+  if (connectTimeoutMs !== Infinity) within('connectTimeoutMs', connectTimeoutMs, 1, DAY_MS);
   flag('waitForBrokers', waitForBrokers);
   flag('tracing', options.tracing ?? false);
-  return { brokers, connectTimeoutMs, waitForBrokers, clientId };
+  const connectMs = Math.min(Math.max(connectTimeoutMs, ATTEMPT_MS_MIN), ATTEMPT_MS_MAX);
+  return { brokers, connectTimeoutMs, connectMs, waitForBrokers, clientId };
 }

@@ -87,10 +87,11 @@ export function bounded<Value>(wait: Deferred<Value>, options: WaitOptions): Pro
   const { timers, timeoutMs, onTimeout, signal } = options;
   const abort = (): void => wait.reject(abortedError('the wait', { cause: signal?.reason }));
   if (signal?.aborted === true) abort();
-  const timer: TimerHandle = timers.after(timeoutMs, () => wait.reject(onTimeout()));
+  const timer: TimerHandle | undefined =
+    timeoutMs === Infinity ? undefined : timers.after(timeoutMs, () => wait.reject(onTimeout()));
   const stopListening = onAbort(signal, abort);
   return wait.promise.finally(() => {
-    timer.cancel();
+    timer?.cancel();
     stopListening();
   });
 }

@@ -37,7 +37,11 @@ app
   .to('errors-per-minute');
 
 const { RELEVO_BOOTSTRAP = 'localhost:9093' } = process.env;
-const relevo = await Relevo.connect({ bootstrap: RELEVO_BOOTSTRAP });
+const relevo = await Relevo.connect({
+  bootstrap: RELEVO_BOOTSTRAP,
+  waitForBrokers: true,
+  connectTimeoutMs: Infinity,
+});
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void app.close());
 try {
   await app.run(relevo);

@@ -33,7 +33,11 @@ app
   .to('visits');
 
 const { RELEVO_BOOTSTRAP = 'localhost:9093' } = process.env;
-const relevo = await Relevo.connect({ bootstrap: RELEVO_BOOTSTRAP });
+const relevo = await Relevo.connect({
+  bootstrap: RELEVO_BOOTSTRAP,
+  waitForBrokers: true,
+  connectTimeoutMs: Infinity,
+});
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void app.close());
 try {
   await app.run(relevo);

@@ -41,6 +41,8 @@ export interface DialOptions {
   readonly userAgent?: string;
   /** For quotas and the audit log. */
   readonly clientId?: string;
+  /** Time limit for connecting, with TLS. Default: 5,000. */
+  readonly connectMs?: number | undefined;
   /** Default: plaintext. */
   readonly tls?: TlsConnect | undefined;
   /**
@@ -55,6 +57,7 @@ export type Authorize = (path: string) => Promise<string | undefined>;
 export class GrpcClientChannel implements Channel {
   readonly address: string;
   readonly #options: DialOptions;
+  readonly #connectMs: number;
   readonly #authorize: Authorize | undefined;
   #channel: ChannelInterface | undefined;
   #connectTimer: NodeJS.Timeout | undefined;
@@ -64,6 +67,7 @@ export class GrpcClientChannel implements Channel {
   constructor(address: string, options: DialOptions = {}) {
     this.address = address;
     this.#options = options;
+    this.#connectMs = options.connectMs ?? CONNECT_TIMEOUT_MS;
     this.#authorize = options.login?.(this);
   }
 
@@ -157,7 +161,7 @@ export class GrpcClientChannel implements Channel {
     const channel = this.#channel ?? openChannel(this.address, this.#options);
     this.#channel = channel;
     if (channel.getConnectivityState(true) !== connectivityState.READY) {
-      this.#connectTimer ??= setTimeout(() => this.#checkConnected(channel), CONNECT_TIMEOUT_MS);
+      this.#connectTimer ??= setTimeout(() => this.#checkConnected(channel), this.#connectMs);
       this.#connectTimer.unref();
     }
     return channel;
@@ -167,7 +171,7 @@ export class GrpcClientChannel implements Channel {
     this.#connectTimer = undefined;
     if (this.#channel !== channel || this.#streams.size === 0) return;
     if (channel.getConnectivityState(false) === connectivityState.READY) return;
-    const why = `no connection to ${this.address} within ${CONNECT_TIMEOUT_MS} ms`;
+    const why = `no connection to ${this.address} within ${this.#connectMs} ms`;
     for (const stream of [...this.#streams]) stream.cancel(new RpcError('UNAVAILABLE', why));
     this.#discard();
   }

@@ -5,6 +5,7 @@ import type { MetricsRegistry, Relevo } from '@relevo/client';
 import { RelevoError } from '@relevo/client/errors';
 import { invalid } from '@relevo/client/options';
 import { memberFactoryOf } from '@relevo/client/processor/member-factory';
+import { untilAvailable } from '@relevo/client/until-available';
 import type { StoredTable, Stream, StreamOptions, TableOptions } from './api.ts';
 import { deploy } from './instance/deployment.ts';
 import type { Deployment } from './instance/deployment.ts';
@@ -31,6 +32,7 @@ export class StreamsApp {
   readonly store: OpenStore;
   readonly #graph: Graph;
   readonly #unregister: (() => void)[] = [];
+  readonly #closing = new AbortController();
   #running: Promise<void> | undefined;
   #instance: Instance | undefined;
   #isClosed = false;
@@ -84,7 +86,7 @@ export class StreamsApp {
   }
 
   /**
-   * Processes records until the application or the client is closed. It keeps going through failovers and rebalances. Rejects
+   * Processes records until the application or the client is closed. It keeps going through outages and rebalances. Rejects
    * with INVALID_ARGUMENT if the topology does not fit its topics or its stored state, and with HANDLER_FAILED or
    * SERIALIZATION_FAILED if a record fails and `onError` is `stop`.
    */
@@ -125,6 +127,7 @@ export class StreamsApp {
   /** Commits what is processed, and hands the partitions over, within 30 s. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#closing.abort();
     await this.#instance?.close();
     // `run` reports the error.
     await this.#running?.catch(() => undefined);
@@ -135,7 +138,9 @@ export class StreamsApp {
   }
 
   async #run(relevo: Relevo): Promise<void> {
-    const deployment = await deploy(this.#graph, relevo);
+    const { signal } = this.#closing;
+    const deployment = await untilAvailable(relevo, { signal }, () => deploy(this.#graph, relevo));
+    if (deployment === undefined) return;
     const storage = await openStorage(deployment);
     try {
       if (this.#isClosed) return;

@@ -19,7 +19,7 @@ import { addMoveCommands } from './cluster-moves.ts';
 
 const WATCH_EVERY_MS = 500;
 /** The status does not wait long for the moves. */
-const BRIEFLY = { timeoutMs: 2000 };
+const ACTIVITY_MS = 2000;
 
 export function clusterCommand(host: Host): Command {
   const cluster = new Command('cluster').description(
@@ -105,7 +105,8 @@ interface Status {
 
 async function askStatus(context: CommandContext, admin: Admin): Promise<Status> {
   const cluster = await admin.describeCluster();
-  const ask = { list: () => admin.moves.list(BRIEFLY), plan: () => admin.moves.rebalance(BRIEFLY) };
+  const briefly = { timeoutMs: context.allowing(ACTIVITY_MS) };
+  const ask = { list: () => admin.moves.list(briefly), plan: () => admin.moves.rebalance(briefly) };
   const [nodes, activity] = await Promise.all([
     askBrokers(context, cluster),
     cluster.controllerId < 0 ? {} : askActivity(ask),

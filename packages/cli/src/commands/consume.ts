@@ -118,7 +118,9 @@ async function consume(
   };
   noteMoment(context.out, `--from ${options.from}`, wanted.from);
   noteMoment(context.out, `--until ${options.until}`, wanted.until);
-  const relevo = await context.connect(context.signal);
+  const isMember = options.group !== undefined || options.share !== undefined;
+  const isEndless = isMember && options.max === undefined;
+  const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
   const writer = new RecordWriter(context.out, format, options.max ?? Infinity);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
   let blocked: string | undefined;

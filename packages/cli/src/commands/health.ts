@@ -13,6 +13,8 @@ import { credentialVariables, tlsFrom } from '../security/credentials.ts';
 
 const DEFAULT_HTTP = '127.0.0.1:9094';
 const TIMEOUT_MS = 2000;
+/** TLS and the request take up to four round trips. */
+const SLOW_LINK_TIMEOUT_MS = 10_000;
 const TLS_ALERT = 21;
 
 interface HealthOptions {
@@ -84,7 +86,9 @@ function addressOf(context: CommandContext, options: HealthOptions): string {
 }
 
 async function ask(url: string, signal: AbortSignal, tls?: ConnectionOptions): Promise<Answer> {
-  const late = AbortSignal.timeout(TIMEOUT_MS);
+  const isNear = tls === undefined && isLoopback(new URL(url).hostname);
+  const timeoutMs = isNear ? TIMEOUT_MS : SLOW_LINK_TIMEOUT_MS;
+  const late = AbortSignal.timeout(timeoutMs);
   try {
     const options = { ...tls, agent: false, signal: AbortSignal.any([signal, late]) };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -93,9 +97,13 @@ async function ask(url: string, signal: AbortSignal, tls?: ConnectionOptions): P
     return { status: response.statusCode, reason: reasonOf(await textOf(response)) };
   } catch (error) {
     signal.throwIfAborted();
-    throw new CommandError(`${url} ${whyNot(asError(error), late.aborted)}`, undefined, {
-      cause: error,
-    });
+    throw new CommandError(
+      `${url} ${whyNot(asError(error), late.aborted ? timeoutMs : undefined)}`,
+      undefined,
+      {
+        cause: error,
+      },
+    );
   }
 }
 
@@ -105,10 +113,13 @@ const isTlsAlert = (error: unknown): boolean =>
   Buffer.isBuffer(error.rawPacket) &&
   error.rawPacket[0] === TLS_ALERT;
 
-function whyNot({ code = '', message }: NodeJS.ErrnoException, isLate: boolean): string {
-  if (isLate) {
+function whyNot(
+  { code = '', message }: NodeJS.ErrnoException,
+  waitedMs: number | undefined,
+): string {
+  if (waitedMs !== undefined) {
     return (
-      `did not answer within ${TIMEOUT_MS} ms: the broker hangs or cannot be reached from here, or ` +
+      `did not answer within ${waitedMs} ms: the broker hangs or cannot be reached from here, or ` +
       'another program uses that port'
     );
   }

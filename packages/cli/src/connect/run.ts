@@ -15,7 +15,14 @@ export async function run(
 ): Promise<void> {
   const { runPipeline } = await library();
   const pipelines = await localPipelines(context, file, options);
-  const relevo = await context.connect();
+  const relevo = await context.waitForCluster();
+  for (const { logger } of pipelines) {
+    relevo.on('disconnected', (status) => {
+      if (status.state === 'disconnected')
+        logger.warn('waiting for the cluster', { why: status.reason });
+    });
+    relevo.on('connected', () => logger.info('connected to the cluster again'));
+  }
   const stopping = new AbortController();
   setMaxListeners(0, stopping.signal);
   onAbort(context.signal, () => stopping.abort());

@@ -3,6 +3,7 @@
  * examined once, all in parallel.
  */
 import { isIP } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Method } from '@relevo/base/ports';
 import type { ConnectionSecurity } from '@relevo/client/security/connection-options';
@@ -31,6 +32,7 @@ import {
   CALL_MS,
   CONNECT_MS,
   Deadline,
+  FIRST_CALL_MS,
   FURTHER_CONNECTIONS,
   IPS_MAX,
   READING_MS,
@@ -48,7 +50,7 @@ import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from '
 /** At most this many under-replicated topics are asked for their settings. */
 const TOPICS_MAX = 200;
 
-/** Problems with addresses become facts, not rejections. Takes RUN_MS at most. */
+/** Problems with addresses become facts, not rejections. Takes RUN_MS at most, unless the link is slow. */
 export async function examine(
   given: readonly string[],
   security: ConnectionSecurity,
@@ -193,7 +195,20 @@ class Examination {
     channel: Channel,
     endpoint: { readonly host: string; readonly ip: string; readonly port: number },
   ): Promise<{ readonly service: Service; readonly samples: readonly Sample[] }> {
-    const asked = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
+    const startMs = performance.now();
+    const asking = this.#ask(channel, MetadataService.getNode, getNodeRequest(), FIRST_CALL_MS);
+    const waitFor = (ms: number): Promise<unknown> =>
+      Promise.race([asking, sleep(ms, undefined, { ref: false })]);
+    let stranger: Service | undefined;
+    if ((await waitFor(this.#deadline.left(CALL_MS))) === undefined) {
+      // Only a port that shows signs of a node is worth the longer wait.
+      stranger = await recognise(endpoint, undefined, this.#deadline.left(RECOGNISE_MS));
+      if (!mayBeNode(stranger) && (await waitFor(0)) === undefined)
+        return { service: stranger, samples: [] };
+    }
+    const asked = await asking;
+    if (asked.error === undefined || asked.error.code !== undefined)
+      this.#deadline.connectedIn(performance.now() - startMs);
     if (asked.answer !== undefined) {
       const service = { kind: 'relevo', node: asked.answer } as const;
       return { service, samples: await this.#samples(channel) };
@@ -209,15 +224,15 @@ class Examination {
     }
     const ended = error !== undefined && error.status === 'UNIMPLEMENTED';
     const said = ended && !/HTTP status/i.test(error.message) ? error.message : undefined;
-    const service = await recognise(endpoint, said, this.#deadline.left(RECOGNISE_MS));
-    const mayBeNode = service.kind === 'tls' || service.kind === 'http2';
-    return { service: (mayBeNode && failedHandshake(error)) || service, samples: [] };
+    const service =
+      stranger ?? (await recognise(endpoint, said, this.#deadline.left(RECOGNISE_MS)));
+    return { service: (mayBeNode(service) && failedHandshake(error)) || service, samples: [] };
   }
 
   /** Reuses the connection, so that the round trips do not include connecting. */
   async #samples(channel: Channel): Promise<Sample[]> {
     const samples: Sample[] = [];
-    const limit = new Deadline(this.#deadline.left(SAMPLING_MS));
+    const limit = new Deadline(Math.min(this.#deadline.left(SAMPLING_MS), 2 * SAMPLING_MS));
     while (samples.length < SAMPLES) {
       const sentMs = Date.now();
       const startMs = performance.now();
@@ -283,9 +298,10 @@ class Examination {
     channel: Channel,
     method: Method<Request, Response, 'unary'>,
     request: Request,
+    limitMs: number = CALL_MS,
   ): Promise<{ readonly answer?: Response; readonly error?: RpcError }> {
     try {
-      const deadlineMs = this.#deadline.left(CALL_MS);
+      const deadlineMs = this.#deadline.left(limitMs);
       return { answer: await channel.call(method, request, { deadlineMs }) };
     } catch (error) {
       if (error instanceof RpcError) return { error };
@@ -310,6 +326,8 @@ class Examination {
     }
   }
 }
+
+const mayBeNode = ({ kind }: Service): boolean => kind === 'tls' || kind === 'http2';
 
 function guardedService({ code, message: said }: RpcError): Service | undefined {
   if (code === 'CLUSTER_AUTHORIZATION_FAILED') return { kind: 'restricted' };

@@ -35,10 +35,18 @@ export async function securityFrom(
   return { tls, sasl };
 }
 
+/** TLS and a login take up to seven round trips. A refused connection fails at once. */
+export const CONNECT_TIMEOUT_MS = 15_000;
+
 /** For calls to one certain broker. Its problems are results of the commands, so nothing is logged. */
 export async function dialerWith(security: ConnectionSecurity): Promise<ClientPorts['transport']> {
   const { createClientPorts } = await import('@relevo/client/default-ports');
-  return createClientPorts({ clientId: 'relevo', logLevel: 'silent', ...security }).transport;
+  return createClientPorts({
+    clientId: 'relevo',
+    logLevel: 'silent',
+    connectMs: CONNECT_TIMEOUT_MS,
+    ...security,
+  }).transport;
 }
 
 /** The first source is for whichever user logs in. An empty variable counts as not set. */

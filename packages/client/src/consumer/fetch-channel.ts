@@ -161,7 +161,7 @@ export class FetchChannel {
       this.#watchdog = undefined;
       const [oldest] = this.#sent.values();
       if (oldest === undefined) return;
-      const limitMs = this.#maxWaitMs + GRACE_MS;
+      const limitMs = this.#maxWaitMs + this.#connections.allowing(GRACE_MS);
       const ageMs =
         this.#ports.clock.monotonicMs() - Math.max(oldest.sentMs, this.#throttledUntilMs);
       if (ageMs < limitMs || this.#arrival.isMoving(this.#stream)) {

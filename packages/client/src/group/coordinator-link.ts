@@ -168,7 +168,9 @@ export class CoordinatorLink {
       return Promise.reject(new RpcError('UNAVAILABLE', 'no coordinator is known', more));
     }
     const channel = this.#deps.connections.channel(address);
-    return channel.call(method, request, { deadlineMs: CALL_TIMEOUT_MS });
+    return channel.call(method, request, {
+      deadlineMs: this.#deps.connections.allowing(CALL_TIMEOUT_MS),
+    });
   }
 
   /** The broker has served a request of this member. */
@@ -206,7 +208,7 @@ export class CoordinatorLink {
     this.#isSearching = true;
     const { metadata } = this.#deps;
     const what = `finding the coordinator of group "${this.#group}"`;
-    const options = { what, timeoutMs: SEARCH_TIMEOUT_MS };
+    const options = { what, timeoutMs: this.#deps.connections.allowing(SEARCH_TIMEOUT_MS) };
     let failure: RelevoError | undefined;
     try {
       const request = { group: this.#group };

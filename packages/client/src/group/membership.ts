@@ -142,7 +142,9 @@ export class Membership {
     this.#end(new RelevoError('CLOSED', 'the consumer is closed'));
     if (this.#state.isMember) {
       const { timers } = this.#deps.ports;
-      const timer = timers.after(LEAVE_TIMEOUT_MS, () => this.#leaving?.resolve());
+      const timer = timers.after(this.#deps.connections.allowing(LEAVE_TIMEOUT_MS), () =>
+        this.#leaving?.resolve(),
+      );
       this.#sayGoodbye();
       await this.#leaving.promise;
       timer.cancel();
@@ -309,7 +311,9 @@ export class Membership {
     if (this.#state.isMember && this.#state.lease.at(nowMs) === 'over') this.#loseByTime();
     if (this.#askedMs !== undefined && nowMs - this.#askedMs >= this.#intervalMs) {
       this.#deps.metadata.refresh();
-      const isStuck = nowMs - this.#askedMs >= JOIN_TIMEOUT_MS && !this.#state.isMember;
+      const isStuck =
+        nowMs - this.#askedMs >= this.#deps.connections.allowing(JOIN_TIMEOUT_MS) &&
+        !this.#state.isMember;
       if (isStuck) this.#link.reopen('the coordinator does not answer');
     }
     if (this.#askedMs === undefined && (this.#mustAsk || nowMs >= this.#nextMs)) {

@@ -123,7 +123,9 @@ export class ProduceChannel {
     this.#stream = undefined;
     stream?.end();
     if (stream === undefined || this.#options.answered) return;
-    const timer = this.#ports.timers.after(CLOSE_WAIT_MS, () => this.#ended.resolve());
+    const timer = this.#ports.timers.after(this.#connections.allowing(CLOSE_WAIT_MS), () =>
+      this.#ended.resolve(),
+    );
     await this.#ended.promise;
     timer.cancel();
   }
@@ -208,7 +210,7 @@ export class ProduceChannel {
       this.#watchdog = undefined;
       const [oldest] = this.#sent.values();
       if (oldest === undefined) return;
-      const limitMs = this.#options.requestTimeoutMs + GRACE_MS;
+      const limitMs = this.#options.requestTimeoutMs + this.#connections.allowing(GRACE_MS);
       const ageMs =
         this.#ports.clock.monotonicMs() - Math.max(oldest.sentMs, this.#throttledUntilMs);
       if (ageMs < limitMs) {

@@ -74,7 +74,7 @@ export class QueueMembership {
 
   #expectAnswer(withinMs: number): void {
     this.#timer?.cancel();
-    this.#timer = this.#deps.ports.timers.after(withinMs, () => {
+    this.#timer = this.#deps.ports.timers.after(this.#deps.connections.allowing(withinMs), () => {
       const error = new RpcError('CANCELLED', `the broker has not answered for ${withinMs} ms`);
       const stream = this.#stream;
       this.#onEnd(error);

@@ -115,7 +115,7 @@ export class Transactor {
     await isDoneWithin(timers, timeoutMs, this.#last);
     this.#isClosed = true;
     this.#interrupt?.(closedError('the producer'));
-    await isDoneWithin(timers, CLOSE_ABORT_MS, this.#last);
+    await isDoneWithin(timers, this.#deps.connections.allowing(CLOSE_ABORT_MS), this.#last);
     this.#session.close();
     await this.#accumulator.close(0);
   }

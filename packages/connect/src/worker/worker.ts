@@ -6,6 +6,7 @@ import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/base/pipeline-status';
 import type { TaskStatus } from '@relevo/base/pipeline-status';
 import type { Producer, Relevo, RelevoError } from '@relevo/client';
 import { memberFactoryOf } from '@relevo/client/processor/member-factory';
+import { untilAvailable } from '@relevo/client/until-available';
 import { deferred, onAbort } from '@relevo/client/waiting';
 import { FatalError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
@@ -46,7 +47,8 @@ export async function runPipeline(
       throw new FatalError(
         'it belongs to another host; run it there, or name this one with --host',
       );
-    await prepareTopics(relevo.admin, pipeline);
+    const waiting = { signal: options.signal, logger: pipeline.logger };
+    await untilAvailable(relevo, waiting, () => prepareTopics(relevo.admin, pipeline));
     if (options.signal?.aborted !== true)
       await new Worker(relevo, pipeline, producer, options).run();
   } catch (error) {

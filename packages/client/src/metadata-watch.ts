@@ -1,0 +1,99 @@
+/** The stream of metadata from one broker, which sends at least one message per 500 ms. */
+import { RpcError } from '@relevo/base/ports';
+import type { MessageStream, TimerHandle } from '@relevo/base/ports';
+import { MetadataService } from '@relevo/rpc/gen/client/metadata';
+import type { MetadataUpdate } from '@relevo/rpc/gen/client/metadata';
+import type { ClientPorts } from './client-ports.ts';
+import type { Connections } from './connections.ts';
+
+/** Twice the interval at which a watched broker sends messages. */
+const SILENCE_MS = 1_000;
+/** Extra time after that: if this process itself was blocked, pending messages are read first. */
+const SECOND_LOOK_MS = 50;
+
+interface WatchEvents {
+  onUpdate(update: MetadataUpdate): void;
+  /** The first message is late. The stream stays open, because the link may only be slow. */
+  onLate(reason: string): void;
+  /** Called once, as the last event. */
+  onEnd(reason: string, error?: RpcError): void;
+}
+
+export class Watch {
+  readonly address: string;
+  /** The last version from this broker. */
+  version = 0;
+  readonly #ports: ClientPorts;
+  readonly #connections: Connections;
+  readonly #events: WatchEvents;
+  readonly #stream: MessageStream<never>;
+  #timer: TimerHandle | undefined;
+  #lastHeardMs: number;
+  #isAnswered = false;
+  #ended = false;
+
+  constructor(ports: ClientPorts, connections: Connections, address: string, events: WatchEvents) {
+    this.address = address;
+    this.#ports = ports;
+    this.#connections = connections;
+    this.#events = events;
+    this.#lastHeardMs = ports.clock.monotonicMs();
+    this.#stream = connections.channel(address).subscribe(
+      MetadataService.watchMetadata,
+      { topics: [] },
+      {
+        onMessage: (update) => this.#onMessage(update),
+        onEnd: (error) => this.#finish(error?.message ?? 'the broker ended the stream', error),
+      },
+    );
+  }
+
+  /** Starts to look out for silence. Call it at first, and to give a late broker another turn. */
+  expectMessage(withinMs: number = SILENCE_MS): void {
+    const { timers } = this.#ports;
+    this.#timer?.cancel();
+    this.#timer = timers.after(withinMs, () => {
+      const leftMs = SILENCE_MS - this.#silentMs();
+      if (leftMs > 0) this.expectMessage(leftMs);
+      else this.#timer = timers.after(SECOND_LOOK_MS, () => this.#checkSilence());
+    });
+  }
+
+  cancel(reason = 'closed'): void {
+    if (this.#ended) return;
+    this.#stream.cancel(new RpcError('CANCELLED', reason));
+    this.#finish(reason);
+  }
+
+  #silentMs(): number {
+    return this.#ports.clock.monotonicMs() - this.#lastHeardMs;
+  }
+
+  #onMessage(update: MetadataUpdate): void {
+    if (this.#ended) return;
+    if (!this.#isAnswered) {
+      this.#isAnswered = true;
+      this.#connections.connected(this.address, this.#silentMs());
+      this.expectMessage();
+    }
+    this.#lastHeardMs = this.#ports.clock.monotonicMs();
+    this.version = update.version;
+    this.#events.onUpdate(update);
+  }
+
+  #checkSilence(): void {
+    const silentMs = this.#silentMs();
+    if (silentMs < SILENCE_MS) this.expectMessage(SILENCE_MS - silentMs);
+    else if (this.#isAnswered) this.cancel(`no message for ${SILENCE_MS} ms`);
+    else if (silentMs < this.#connections.connectMs) this.#events.onLate('no answer');
+    else this.cancel('no answer');
+  }
+
+  #finish(reason: string, error?: RpcError): void {
+    if (this.#ended) return;
+    this.#ended = true;
+    this.#timer?.cancel();
+    this.#connections.lost(this.address);
+    this.#events.onEnd(reason, error);
+  }
+}

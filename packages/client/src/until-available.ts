@@ -1,0 +1,41 @@
+/** How Relevo's own libraries wait for the cluster at their start, with a client of any bundle. It is no public API. */
+import type { ClientPorts } from './client-ports.ts';
+import type { RelevoError } from './errors.ts';
+import { sleep } from './waiting.ts';
+
+const PORTS = Symbol.for('relevo.ports');
+const RETRY_MS = 1_000;
+
+export function setPorts(client: object, value: ClientPorts): void {
+  Object.defineProperty(client, PORTS, { value });
+}
+
+interface Waiting {
+  readonly signal: AbortSignal | undefined;
+  /** Default: that of the client. */
+  readonly logger?: { warn(event: string, fields: { readonly why: string }): void };
+}
+
+/** Repeats `work` while it fails for a reason that can pass, and logs that. Undefined: the signal has ended the wait. */
+export async function untilAvailable<Result>(
+  client: object,
+  { signal, logger }: Waiting,
+  work: () => Promise<Result>,
+): Promise<Result | undefined> {
+  const ports: ClientPorts | undefined = Reflect.get(client, PORTS);
+  while (signal?.aborted !== true) {
+    try {
+      return await work();
+    } catch (error) {
+      if (ports === undefined || !canPass(error)) throw error;
+      (logger ?? ports.logger).warn('waiting for the cluster', { why: error.message });
+      await sleep(ports.timers, RETRY_MS, signal).catch(() => undefined);
+    }
+  }
+  return undefined;
+}
+
+const canPass = (error: unknown): error is RelevoError =>
+  error instanceof Error &&
+  Reflect.get(error, 'retriable') === true &&
+  Reflect.get(error, 'code') !== 'UNKNOWN_TOPIC_OR_PARTITION';
