@@ -16,7 +16,10 @@ const STALLS_IGNORED = 2;
 const STEP_MS = 150;
 /** A stall is forgotten after this time. */
 const WINDOW_MS = 20_000;
-const FACTOR_MAX = 8;
+/** Short stalls raise the factor only to here. Beyond that it needs single ones of as many `LONG_STEP_MS`. */
+const SHORT_STALLS_FACTOR_MAX = 8;
+const LONG_STEP_MS = 75;
+const FACTOR_MAX = 24;
 /** A smaller factor is not worth a line in the log. */
 const FACTOR_LOGGED = 4;
 
@@ -55,7 +58,7 @@ export class LocalHealth {
     };
   }
 
-  /** From 1 (healthy) to 8. */
+  /** From 1 (healthy) to 24. */
   get timeoutFactor(): number {
     return this.#factor;
   }
@@ -74,12 +77,13 @@ export class LocalHealth {
     const lateMs = nowMs - Math.max(dueMs, stalls.at(-1)?.endMs ?? -Infinity);
     if (lateMs > STALL_MS) stalls.push({ endMs: nowMs, lateMs });
     while (nowMs - (stalls[0]?.endMs ?? nowMs) > WINDOW_MS) stalls.shift();
-    const lostMs = stalls
+    const excessesMs = stalls
       .map((stall) => stall.lateMs - STALL_MS)
       .sort((a, b) => b - a)
-      .slice(STALLS_IGNORED)
-      .reduce((sum, ms) => sum + ms, 0);
-    this.#factor = Math.max(1, Math.min(lostMs / STEP_MS, FACTOR_MAX));
+      .slice(STALLS_IGNORED);
+    const lostMs = excessesMs.reduce((sum, ms) => sum + ms, 0);
+    const most = Math.max(SHORT_STALLS_FACTOR_MAX, (excessesMs[0] ?? 0) / LONG_STEP_MS);
+    this.#factor = Math.max(1, Math.min(lostMs / STEP_MS, most, FACTOR_MAX));
     const { logger } = this.#deps;
     if (!this.#hasWarned && this.#factor >= FACTOR_LOGGED) {
       this.#hasWarned = true;

@@ -67,6 +67,8 @@ const PREDECESSOR_SESSIONS = 3;
  * broker.
  */
 export const CERTAIN_PART: number = 1 / SILENT_PART;
+/** An extended lease lasts at most this many sessions. */
+const LEASE_SESSIONS_MAX = 8;
 /** Clocks run at different rates. */
 const CLOCK_MARGIN = 0.95;
 /** Errors that a retry cannot fix. */
@@ -439,8 +441,12 @@ export class BrokerLifecycle {
     });
     this.#tellFenced();
     const nowMs = clock.monotonicMs();
-    const oldestMs = session.sent.get(session.heard + 1)?.atMs;
-    if (oldestMs !== undefined && nowMs - oldestMs > stretched(this.#deps, sessionTimeoutMs / 3)) {
+    const oldest = Math.max(session.heard, session.sequence - UNCOUNTED_MAX) + 1;
+    const oldestMs = session.sent.get(oldest)?.atMs;
+    // A new stream takes several round trips, so a node that stalls keeps the old one for up to a whole session.
+    const sessionMs = stretched(this.#deps, sessionTimeoutMs);
+    const limitMs = Math.min(stretched(this.#deps, sessionMs / 3), sessionMs);
+    if (oldestMs !== undefined && nowMs - oldestMs > limitMs) {
       // The controller or the network hangs; the session is too short to wait for a connection
       // reset.
       this.#broken(session, new RpcError('DEADLINE_EXCEEDED', 'heartbeats are not answered'));
@@ -499,11 +505,16 @@ export class BrokerLifecycle {
     }
     this.#informed = this.#lastInformed();
     session.heard = Math.max(session.heard, reply.answers);
+    const { sessionTimeoutMs } = this.#options;
+    const leaseMs = Math.min(
+      stretched(this.#deps, sessionTimeoutMs),
+      LEASE_SESSIONS_MAX * sessionTimeoutMs,
+    );
     for (const [sequence, sending] of session.sent) {
       if (sequence > reply.counted) break;
       session.sent.delete(sequence);
       if (sending.atMs >= (this.#counted?.atMs ?? -Infinity)) this.#counted = sending;
-      const endMs = sending.atMs + stretched(this.#deps, this.#options.sessionTimeoutMs);
+      const endMs = sending.atMs + leaseMs;
       if (endMs > this.#leaseEndMs) this.#leaseEndMs = endMs;
     }
     this.#controllerIndex = Math.max(this.#controllerIndex, reply.metadataIndex);

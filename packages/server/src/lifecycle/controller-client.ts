@@ -22,7 +22,7 @@ import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { ControllerLocator } from './controller-locator.ts';
 
 /** For calls without a deadline: longer than any failover of the controller. */
-const DEFAULT_DEADLINE = { deadlineMs: 5000 };
+const DEADLINE_MS = 5000;
 /** At most this many hints are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
@@ -169,7 +169,7 @@ export class ControllerClient {
   /** Proposes in-sync sets; each partition has its own result. */
   alterPartitions(
     request: AlterPartitionsRequest,
-    options: { readonly deadlineMs: number } = DEFAULT_DEADLINE,
+    options: { readonly deadlineMs: number } = this.#defaultDeadline(),
   ): Promise<ControllerAnswer<AlterPartitionsResponse>> {
     return this.attempt(methods.alterPartitions, request, options);
   }
@@ -177,7 +177,7 @@ export class ControllerClient {
   /** Reports which replicas of this broker are offline, and which are usable again. */
   reportReplicas(
     request: ReportReplicasRequest,
-    options: { readonly deadlineMs: number } = DEFAULT_DEADLINE,
+    options: { readonly deadlineMs: number } = this.#defaultDeadline(),
   ): Promise<ReportReplicasResponse> {
     return this.call(methods.reportReplicas, request, options);
   }
@@ -185,9 +185,14 @@ export class ControllerClient {
   /** Allocates a block of producer ids that nobody else gets. */
   allocateProducerIds(
     request: AllocateProducerIdsRequest,
-    options: { readonly deadlineMs: number } = DEFAULT_DEADLINE,
+    options: { readonly deadlineMs: number } = this.#defaultDeadline(),
   ): Promise<AllocateProducerIdsResponse> {
     return this.call(methods.allocateProducerIds, request, options);
+  }
+
+  /** Leaves room for two attempts, however long they have become. */
+  #defaultDeadline(): { readonly deadlineMs: number } {
+    return { deadlineMs: DEADLINE_MS + 2 * (stretched(this.#deps, this.#tryMs) - this.#tryMs) };
   }
 
   close(): void {

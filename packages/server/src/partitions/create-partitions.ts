@@ -9,13 +9,15 @@ import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from '../lifecycle/controller-client.ts';
 import type { DiskProof } from '../lifecycle/disk-proof.ts';
 import type { Standing } from '../lifecycle/standing.ts';
+import { stretched } from '../local-health.ts';
+import type { LocalHealthDeps } from '../local-health.ts';
 import { LoadReporter } from './load-reporter.ts';
 import { PartitionManager } from './partition-manager.ts';
 import type { PartitionManagerDeps } from './partition-manager.ts';
 
 type OfTheNode = 'alterPartitions' | 'reportReplicas' | 'brokerEpoch' | 'lease' | 'synced';
 
-export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode> {
+export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
   readonly settings: NodeSettings;
@@ -47,7 +49,11 @@ export function createPartitions(
       brokerId: brokerId(config['node.id']),
       clusterId: config['cluster.id'],
       topicDefaults,
-      replicaLagMs: config['replica.lag.time.max.ms'],
+      // A leader that stalls causes the lag itself, so followers get the extra time that sessions get.
+      get replicaLagMs() {
+        const sessionMs = config['broker.session.timeout.ms'];
+        return config['replica.lag.time.max.ms'] + stretched(deps, sessionMs) - sessionMs;
+      },
       retentionCheckMs: config['log.retention.check.interval.ms'],
       producerIdExpirationMs: config['producer.id.expiration.ms'],
       strayDelayMs: config['deleted.topic.directory.retention.ms'],

@@ -220,7 +220,12 @@ export class PartitionManager implements PartitionIo {
       trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
       events: this.#events(),
       synced: deps.synced,
-      leaderOptions: { localId, replicaLagMs: options.replicaLagMs },
+      leaderOptions: {
+        localId,
+        get replicaLagMs() {
+          return options.replicaLagMs;
+        },
+      },
     };
     this.#strays = new StrayDirectories({ ...deps, delayMs: options.strayDelayMs });
     const strays = this.#strays;
