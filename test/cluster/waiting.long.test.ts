@@ -10,7 +10,7 @@ import { CLI } from '../lib/paths.ts';
 import { until } from '../lib/wait.ts';
 
 test(
-  'they say why they wait, first for a broker and then for a controller',
+  'they say why they wait, first for a controller and then for a broker',
   { timeout: 180_000 },
   async () => {
     const cluster = await TestCluster.start({
@@ -29,7 +29,7 @@ test(
     onTestFinished(() => client.close());
     for (const topic of ['input', 'output'])
       await client.admin.createTopic({ topic, partitions: 1 });
-    await Promise.all(cluster.brokers.map((broker) => broker.kill()));
+    await Promise.all([2, 3].map((id) => cluster.broker(id).kill()));
 
     const start = (...args: string[]) => {
       const child = spawn(process.execPath, [CLI, ...args, '-b', cluster.bootstrap.join()]);
@@ -49,11 +49,6 @@ test(
       `name: lines\ntopic: input\nsource: { kind: files, paths: ['${lines}'] }\n`,
     );
     const workerSays = start('connect', 'run', pipeline);
-    const readerSays = start('consume', 'output', '--from', 'earliest', '--follow');
-    await start('topic', 'list')(/^relevo: no broker is running/);
-    for (const says of [workerSays, readerSays]) await says(/waiting for the cluster: .*refused/);
-
-    cluster.broker(1).start();
     const app = streams({ id: 'copy', state: 'memory' });
     app.stream('input').to('output');
     onTestFinished(() => app.close());
@@ -65,7 +60,13 @@ test(
     ]);
     await workerSays(/waiting for the cluster.*controller/);
 
-    for (const id of [2, 3]) cluster.broker(id).start();
+    await cluster.broker(1).kill();
+    const standbySays = start('connect', 'run', pipeline);
+    const readerSays = start('consume', 'output', '--from', 'earliest', '--follow');
+    await start('topic', 'list')(/^relevo: no broker is running/);
+    for (const says of [standbySays, readerSays]) await says(/waiting for the cluster: .*refused/);
+
+    for (const broker of cluster.brokers) broker.start();
     await readerSays(/^.*4711.*$/m);
   },
 );
