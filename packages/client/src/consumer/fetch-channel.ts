@@ -93,7 +93,8 @@ export class FetchChannel {
     const brief = Math.min(BRIEF_WAIT_MS, this.#maxWaitMs);
     if (this.#sent.size >= LONG_REQUESTS_MAX) return brief;
     const endMs = oldest.sentMs + oldest.maxWaitMs;
-    return Math.max(brief, Math.floor(endMs - this.#ports.clock.monotonicMs()));
+    const leftMs = Math.floor(endMs - this.#ports.clock.monotonicMs());
+    return leftMs > 0 ? leftMs : brief;
   }
 
   send(sent: SentFetch, request: Omit<FetchRequest, 'correlationId' | 'maxWaitMs'>): void {
