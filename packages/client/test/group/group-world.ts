@@ -121,6 +121,12 @@ export class GroupWorld {
         network.setBlocked(host, name, isBlocked);
       }
     };
+    // With a random delay, a reset could be too late, or a new connection in time.
+    for (const host of hosts) {
+      const [one, other] = [network.host(name), network.host(host)];
+      for (const link of [network.link(one, other), network.link(other, one)])
+        link.profile = { ...link.profile, minMs: RESET_MS / 2, meanMs: 0.001 };
+    }
     for (const host of hosts) network.breakConnections(name, host);
     // The resets arrive, but nothing after them.
     await this.world.sleep(RESET_MS);
