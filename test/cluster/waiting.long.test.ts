@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { streams } from '@relevo/streams';
-import { expect, onTestFinished, test } from 'vitest';
+import { onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { CLI } from '../lib/paths.ts';
 import { until } from '../lib/wait.ts';

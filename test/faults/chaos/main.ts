@@ -61,6 +61,7 @@ interface Suite {
   readonly scenarios: Readonly<Record<string, (context: Context) => Promise<Figures>>>;
   readonly settings?: ClusterOptions['settings'];
   readonly cluster?: ClusterOptions;
+  readonly ratePerSecond?: number;
   readonly bars?: Bars;
 }
 
@@ -92,7 +93,7 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
       relevo,
       topic: `chaos-${name}`,
       partitions,
-      ratePerSecond: Number(values.rate ?? (values.scale ? 400 : 2400)),
+      ratePerSecond: Number(values.rate ?? suite.ratePerSecond ?? 2400),
       history: new HistoryFile(join(cluster.directory, 'history.jsonl')),
       say: (line) => console.log(`  ${line}`),
     });
@@ -161,6 +162,7 @@ async function chosenSuite(): Promise<Suite> {
         kills: (context) => scale(context, { ...options, kills: true }),
       },
       settings: scaleSettings(partitions),
+      ratePerSecond: 400,
       bars: SCALE_BARS,
     };
   }
@@ -175,6 +177,8 @@ async function chosenSuite(): Promise<Suite> {
       busyBesideKafka(context, options, join(values.kafka, 'kafka'));
     return {
       scenarios: { busy: (context) => busy(context, options), ...(values.peers && { kafka }) },
+      // This process is starved too. At a high rate, its own pauses would be measured.
+      ratePerSecond: 100,
       cluster: { ownSessions: options.ownSessions },
     };
   }
