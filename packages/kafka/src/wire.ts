@@ -21,6 +21,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { base64UrlValue } from './base64-url.ts';
 import { checkResponseBytes } from './client-limits.ts';
 import { varintSize } from './sizes.ts';
+import { decodeText } from './text.ts';
 import { MalformedMessage } from './versioned.ts';
 import type { MessageCodec } from './versioned.ts';
 
@@ -31,8 +32,6 @@ const UUID_BYTES = 16;
 const UUID_CHARACTERS = 22;
 
 const textEncoder = new TextEncoder();
-// Reject malformed UTF-8, and keep a byte order mark as a normal character.
-const textDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** For texts up to this size, a loop over ASCII is faster than the decoder. */
 const SHORT_TEXT_BYTES = 32;
@@ -498,11 +497,7 @@ export class Decoder {
   }
 
   #longText(from: number, to: number): string {
-    try {
-      return textDecoder.decode(this.#bytes.subarray(from, to));
-    } catch (error) {
-      throw new MalformedMessage(`the text at ${from} is not UTF-8`, { cause: error });
-    }
+    return decodeText(this.#bytes.subarray(from, to));
   }
 }
 

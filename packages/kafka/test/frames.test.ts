@@ -176,3 +176,15 @@ describe('a message from a client', () => {
     expect(asked.groups[0]?.topics).toHaveLength(count);
   });
 });
+
+test.each([
+  ['636166e9', 'caf\uFFFD'],
+  ['01ff', '\u0001\uFFFD'],
+  ['eda0bdedb880', '\uFFFD\uFFFD'],
+  ['eda041ed9fbf', '\uFFFDA\uD7FF'],
+  ['efbbbfc080e282', '\uFEFF\uFFFD\uFFFD\uFFFD'],
+])('a client id that is not UTF-8 is read as Java reads it: %s', (hex, clientId) => {
+  const frame = Buffer.from(`00120000000000010000${hex}`, 'hex');
+  frame.writeInt16BE(hex.length / 2, 8);
+  expect(readRequestHeader(frame, () => Infinity)).toMatchObject({ clientId });
+});
