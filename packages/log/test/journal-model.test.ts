@@ -3,11 +3,13 @@ import { expect, test } from 'vitest';
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import { readFile } from '@relevo/log/files/checkpoint-file';
+import { withJournal } from '@relevo/log/tools/journal-view';
 import { Prng } from '@relevo/simulation/prng';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { begin, die, open } from './lives.ts';
 import type { Life } from './lives.ts';
-import { appendValues, at, newDisk, readValues } from './support.ts';
+import { appendValues, at, kindOf, newDisk, readValues } from './support.ts';
 
 const IDS = ['A', 'B', 'C'].map((letter) => uuid(letter.repeat(22)));
 
@@ -27,6 +29,7 @@ class History {
   #life: Life;
   #logs: PartitionLog[] = [];
   #made = 0;
+  readonly #failed: { path: string; bytes: Uint8Array }[] = [];
 
   constructor(seed: number) {
     this.#prng = new Prng(seed);
@@ -45,7 +48,7 @@ class History {
     const [log, model] = [this.#logs[number], this.#models[number]];
     if (log === undefined || model === undefined) throw new Error('there must be three logs');
     const what = this.#prng.integer(0, 19);
-    if ([1, 3, 4, 7, 8].includes(what)) this.#disk.unhang();
+    if ([1, 3, 4, 7, 8, 12].includes(what)) this.#disk.unhang();
     switch (what) {
       case 0:
         // The files stay incomplete until a step waits for the disk.
@@ -89,6 +92,9 @@ class History {
       case 11:
         this.#disk.hang(this.#prng.pick([/journal/, /orders/]));
         return;
+      case 12:
+        await this.#failAnother();
+        return;
       default: {
         const values = [
           `${++this.#made}`.repeat(this.#prng.chance(0.03) ? 70_000 : this.#prng.integer(1, 300)),
@@ -97,6 +103,21 @@ class History {
         model.values.push(...values);
       }
     }
+  }
+
+  /** A further log goes offline while a record is only in the journal. */
+  async #failAnother(): Promise<void> {
+    const number = 10 + this.#failed.length;
+    const log = open(this.#life, number);
+    await log.make();
+    for (const value of 'ab') {
+      appendValues(log, [value]);
+      await log.sync();
+    }
+    const path = `${log.directory}/00000000000000000000.log`;
+    this.#failed.push({ path, bytes: this.#disk.contents(path).slice() });
+    this.#disk.fail({ operation: 'write', path: new RegExp(path) });
+    expect(kindOf(() => appendValues(log, ['c']))).toBe('offline');
   }
 
   #truncate(log: PartitionLog, model: Model): void {
@@ -128,6 +149,9 @@ class History {
     // Pending results now reach a dead process.
     this.#disk.unhang();
     await new Promise(setImmediate);
+    const replayed = withJournal(this.#disk.port(), '/data').disk;
+    for (const { path, bytes } of this.#failed)
+      expect(readFile(replayed, path)?.subarray(0, bytes.length)).toEqual(bytes);
     this.#life = begin(this.#disk, this.#prng.pick([2 ** 20, 2 ** 20, 2000, 0]));
     this.#openAll();
     for (const [number, log] of this.#logs.entries()) {

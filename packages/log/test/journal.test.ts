@@ -123,6 +123,59 @@ describe('journal files', () => {
   });
 });
 
+describe('an offline log', () => {
+  /** Fills many journal files. Returns how often the log had to sync its own segment. */
+  async function keepWriting({ disk, directory }, log) {
+    let ownSyncs = 0;
+    const count = (what, path) => what === 'datasync' && path.endsWith('.log') && ownSyncs++;
+    for (let step = 0; step < 100; step++) {
+      disk.operationListeners.add(count);
+      appendValues(log, ['other']);
+      await log.sync();
+      disk.operationListeners.delete(count);
+      directory.flushSome();
+      await turn();
+    }
+    return ownSyncs;
+  }
+
+  test.each([
+    undefined,
+    { operation: 'datasync', path: /journal.*tmp/ },
+    { operation: 'write', path: /journal.*tmp/, code: 'FULL' },
+  ])('keeps only its own entries, and gets them back (fault: %o)', async (fault) => {
+    const life = await journaled({ youngBytesMax: 1000 });
+    life.disk.fail({ operation: 'datasync', path: /orders-0/ });
+    await life.log.flush();
+    if (fault !== undefined) life.disk.fail(fault);
+    expect(await keepWriting(life, life.directory.log('orders-1'))).toBe(0);
+    expect(journalsOf(life.disk).length).toBeLessThan(3);
+    expect(Buffer.from(life.disk.contents(JOURNAL)).includes('other')).toBe(false);
+    cutPower(life);
+    acceptLoss(life.disk.port(), '/data', ['orders-0']);
+    const next = begin(life.disk);
+    expect(await valuesOf(open(next, 0, TOPIC_ID))).toEqual(['a', 'b', 'c']);
+    expect(await valuesOf(open(next, 1, TOPIC_ID))).toHaveLength(103);
+  });
+
+  test('stays damaged if its entry is, and brings back nothing that another log has truncated', async () => {
+    const life = await journaled();
+    await life.write('last');
+    cutPower(life);
+    life.disk.flipBit(JOURNAL, Buffer.from(life.disk.contents(JOURNAL)).lastIndexOf('last'), 1);
+    for (let starts = 0; starts < 4; starts++) {
+      const next = begin(life.disk, 1000);
+      expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
+      const log = open(next, 0, TOPIC_ID);
+      if (starts === 0) log.truncateTo(at(1));
+      expect(await valuesOf(log)).toEqual(['a']);
+      await keepWriting(next, open(next, 2, TOPIC_ID));
+      expect(journalsOf(life.disk).length).toBeLessThan(4);
+      cutPower(next);
+    }
+  });
+});
+
 test.each([
   ['a truncation', ({ log }) => log.truncateTo(at(1)), ['a']],
   [

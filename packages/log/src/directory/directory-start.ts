@@ -14,6 +14,7 @@ import {
   TEMPORARY_SUFFIX,
 } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
+import { journalNumber } from '../journal/journal-reader.ts';
 import type { FoundProperties } from './meta-properties.ts';
 import {
   NEW_LAYOUT,
@@ -77,15 +78,17 @@ export function takeOwnership(
 }
 
 /**
- * Removes directories whose deletion or creation was interrupted. If that fails, the next start
- * tries again.
+ * Removes directories and journal files whose deletion or creation was interrupted. If that fails,
+ * the next start tries again.
  */
 export function sweep(root: string, disk: Disk, logger: Logger): void {
   for (const { name, directory } of disk.list(root)) {
     const isOver = name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX);
-    if (!directory || !isOver) continue;
+    const isDraft = journalNumber(name.slice(0, -TEMPORARY_SUFFIX.length)) !== undefined;
+    if (!isOver || !(directory || isDraft)) continue;
     try {
-      disk.removeTree(`${root}/${name}`);
+      if (directory) disk.removeTree(`${root}/${name}`);
+      else disk.remove(`${root}/${name}`);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       logger.warn('could not remove a deleted log; the next start tries again', {

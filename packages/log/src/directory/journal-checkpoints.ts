@@ -3,6 +3,7 @@ import { DiskError } from '@relevo/base/ports';
 import { runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
+import type { FoundLog } from '../journal/journal-reader.ts';
 import { inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
@@ -23,6 +24,8 @@ export class JournalCheckpoints {
   readonly #parts: DirectoryParts;
   /** Young logs, oldest first, with the first step that may create their files. */
   readonly #young: Map<string, number> = new Map();
+  /** Logs from before the start whose replay has failed. */
+  readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
   #steps = 0;
   #allowance: number = AT_ONCE;
   #isFlushing = false;
@@ -44,17 +47,19 @@ export class JournalCheckpoints {
     yield* journal.replay(name);
   }
 
-  /** Blocking. A log that fails is tried again later. */
+  /** Blocking. A log that fails is tried again later, after the others. */
   replayUnopened(max: number): void {
     const { journal, opening, names } = this.#parts;
     let replayed = 0;
-    for (const log of journal.found.values()) {
+    const rank = (log: FoundLog): number => (this.#unreplayable.has(log) ? 1 : 0);
+    for (const log of [...journal.found.values()].sort((a, b) => rank(a) - rank(b))) {
       if (log.isDamaged || opening.has(log.name) || names.isProvisional(log)) continue;
       if (replayed++ === max) return;
       try {
         runNow(this.replay(log.name));
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
+        this.#unreplayable.add(log);
       }
     }
   }
@@ -76,11 +81,11 @@ export class JournalCheckpoints {
       const hasFiles = logs.get(account.log.name)?.isInJournal === false;
       return account.neededFrom < overdueBelow || (hasFiles && (isIdle || isSpaceLow));
     });
-    if (!this.#isFlushing) void this.#flush(due);
+    if (!this.#isFlushing) void this.#flush(due, overdueBelow > 0 || isSpaceLow);
   }
 
-  async #flush(due: readonly JournalAccount[]): Promise<void> {
-    const { journal, logs } = this.#parts;
+  async #flush(due: readonly JournalAccount[], isUrgent: boolean): Promise<void> {
+    const { logs } = this.#parts;
     const flush = async (account: JournalAccount): Promise<void> => {
       await logs.get(account.log.name)?.flush();
       const isIdle = account.idleSteps >= IDLE_WAIT && account.neededFrom === Infinity;
@@ -90,8 +95,33 @@ export class JournalCheckpoints {
     };
     this.#isFlushing = true;
     await inBatches(due, flush, undefined, FLUSHES_AT_A_TIME);
-    if (!this.#isClosed) await journal.files.trim();
+    if (!this.#isClosed) await this.#trim(isUrgent);
     this.#isFlushing = false;
+  }
+
+  #trim(isUrgent: boolean): Promise<void> {
+    const { journal, failedLogs } = this.#parts;
+    // Until `failed-logs` is durable, a torn file may be the only sign that a log lacks records.
+    if (!isUrgent || failedLogs.isChanged) return journal.files.trim();
+    const offline: JournalAccount[] = [];
+    let neededFrom = Infinity;
+    for (const account of journal.live()) {
+      if (account.neededFrom < Infinity && this.#isOffline(account.log.name)) offline.push(account);
+      else neededFrom = Math.min(neededFrom, account.neededFrom);
+    }
+    if (offline.length === 0) return journal.files.trim();
+    return journal.files.trimAround(
+      offline.map(({ log, lastFile }) => ({ log, lastFile })),
+      neededFrom,
+    );
+  }
+
+  #isOffline(name: string): boolean {
+    const { journal, logs, opening } = this.#parts;
+    if (opening.has(name)) return false;
+    const found = journal.found.get(name);
+    if (found !== undefined) return found.isDamaged || this.#unreplayable.has(found);
+    return logs.get(name)?.state !== 'online';
   }
 
   #materializeSome(): void {

@@ -39,6 +39,9 @@ export class JournalAccount {
   get neededFrom(): number {
     return this.#neededFrom;
   }
+  get lastFile(): number {
+    return this.#lastFile;
+  }
   get isLive(): boolean {
     return this.#lastFile >= this.#files.oldestNumber;
   }

@@ -1,12 +1,14 @@
 /**
  * The files of the journal. Each start begins a new one. They are deleted oldest first, so that no
- * entry outlives the one that releases it.
+ * entry outlives the one that releases it. `RetainedFiles` handles those that offline logs hold up.
  */
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { GroupCommit } from '../files/group-commit.ts';
 import { JournalFile } from './journal-file.ts';
 import type { StoredFile } from './journal-reader.ts';
+import { RetainedFiles } from './retained-files.ts';
+import type { OfflineLog } from './retained-files.ts';
 
 /** With the bytes of so many full files, the journal takes no more appends. */
 const FULL_FILES_MAX = 4;
@@ -28,7 +30,12 @@ export class JournalFiles {
   /** Oldest first. A file stays here until its deletion is durable. */
   readonly #sealed: StoredFile[];
   readonly #trimming: GroupCommit = new GroupCommit(() => this.#trim());
-  #sealedBytes: number;
+  /** What the next trim compacts. */
+  #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
+  #retained: RetainedFiles | undefined;
+  /** Of the sealed files, without those that are retained for offline logs. */
+  #sealedBytes = 0;
+  #sealedCount = 0;
   #active: JournalFile | undefined;
   #activeNumber: number;
   #takesAppends = false;
@@ -36,7 +43,7 @@ export class JournalFiles {
   constructor(found: readonly StoredFile[], deps: JournalFilesDeps) {
     this.#deps = deps;
     this.#sealed = [...found];
-    this.#sealedBytes = sizeOf(found);
+    this.#count();
     this.#activeNumber = (found.at(-1)?.number ?? 0) + 1;
   }
 
@@ -47,12 +54,12 @@ export class JournalFiles {
   /** The files before it should be deleted now; 0: there is no hurry. */
   get overdueBelow(): number {
     const isOverdue =
-      this.#sealedBytes >= this.#deps.fileBytes || this.#sealed.length >= FILES_MAX / 2;
+      this.#sealedBytes >= this.#deps.fileBytes || this.#sealedCount >= FILES_MAX / 2;
     return isOverdue ? this.#activeNumber : 0;
   }
   get hasRoom(): boolean {
     const bytesMax = FULL_FILES_MAX * this.#deps.fileBytes;
-    return this.#sealedBytes < bytesMax && this.#sealed.length < FILES_MAX;
+    return this.#sealedBytes < bytesMax && this.#sealedCount < FILES_MAX;
   }
   /** Whether logs with files of their own may copy an append to the journal. */
   get takesAppends(): boolean {
@@ -83,6 +90,13 @@ export class JournalFiles {
     return this.#trimming.request();
   }
 
+  /** Like `trim`, but also frees what only `offline` holds up. The other logs need the files from `neededFrom` on. */
+  trimAround(offline: readonly OfflineLog[], neededFrom: number): Promise<void> {
+    if (neededFrom > this.#activeNumber) this.#seal();
+    this.#toCompact = { offline, below: Math.min(neededFrom, this.#activeNumber) };
+    return this.trim();
+  }
+
   async close(): Promise<void> {
     await this.trim();
     this.#seal();
@@ -95,7 +109,7 @@ export class JournalFiles {
     if (failure !== undefined && failure.code !== 'FULL')
       this.#deps.logger.warn('a file of the journal has failed', { path, why: failure.message });
     this.#sealed.push(this.#active);
-    this.#sealedBytes = sizeOf(this.#sealed);
+    this.#count();
     this.#active = undefined;
     this.#activeNumber++;
   }
@@ -103,6 +117,8 @@ export class JournalFiles {
   async #trim(): Promise<void> {
     const { disk, root, logger, neededFrom } = this.#deps;
     const needed = neededFrom();
+    const toCompact = this.#toCompact;
+    this.#toCompact = undefined;
     if (needed > this.#activeNumber) this.#seal();
     try {
       for (const file of this.#sealed.filter(({ number }) => number < needed)) {
@@ -110,14 +126,34 @@ export class JournalFiles {
         disk.remove(file.path);
         await disk.syncDirectory(root);
         this.#sealed.shift();
-        this.#sealedBytes = sizeOf(this.#sealed);
+        this.#count();
       }
+      if (toCompact !== undefined) await this.#compact(toCompact.offline, toCompact.below);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       logger.warn('could not delete an old file of the journal', { why: error.message });
     }
   }
-}
 
-const sizeOf = (files: readonly StoredFile[]): number =>
-  files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  async #compact(offline: readonly OfflineLog[], below: number): Promise<void> {
+    const { disk, crc32c } = this.#deps;
+    if (this.#retained?.isFor(offline) !== true)
+      this.#retained = new RetainedFiles(offline, disk, crc32c);
+    const retained = this.#retained;
+    for (const file of this.#sealed.filter(({ number }) => number < below)) {
+      const { number, path } = file;
+      if (number <= retained.compactedTo) continue;
+      if (file instanceof JournalFile) await file.close();
+      const sizeBytes = await retained.compact(file, file instanceof JournalFile);
+      const left = sizeBytes === 0 ? [] : [{ number, path, sizeBytes }];
+      this.#sealed.splice(this.#sealed.indexOf(file), 1, ...left);
+      this.#count();
+    }
+  }
+
+  #count(): void {
+    const files = this.#sealed.filter(({ number }) => number > (this.#retained?.compactedTo ?? 0));
+    this.#sealedBytes = files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    this.#sealedCount = files.length;
+  }
+}

@@ -1,0 +1,88 @@
+/**
+ * An offline log cannot move its entries into its own files, so they must stay in the journal. The
+ * rest of their files need not: each file is rewritten with only what must stay, oldest first.
+ *
+ * A file with a bad place may stay whole, because the next start must judge it again. So entries of
+ * other logs can stay too, and then the release that cancels them is kept as well.
+ */
+import type { Crc32c, Disk } from '@relevo/base/ports';
+import { parentOf, readFile, replaceFileDurably } from '../files/checkpoint-file.ts';
+import { EntryWriter, encodeKey, scanEntries } from './entries.ts';
+import type { LogKey } from './entries.ts';
+import type { StoredFile } from './journal-reader.ts';
+
+export interface OfflineLog {
+  readonly log: LogKey;
+  /** The number of the last file with one of its entries. */
+  readonly lastFile: number;
+}
+
+const NOTHING = new Uint8Array(0);
+
+export class RetainedFiles {
+  /** The files up to this number have only what must stay. */
+  compactedTo = 0;
+  readonly #disk: Disk;
+  readonly #crc32c: Crc32c;
+  readonly #offline: ReadonlySet<string>;
+  readonly #lastFile: number;
+  /** The other logs with entries in whole files that no retained release cancels. */
+  #unreleased: ReadonlySet<string> = new Set();
+
+  constructor(offline: readonly OfflineLog[], disk: Disk, crc32c: Crc32c) {
+    this.#disk = disk;
+    this.#crc32c = crc32c;
+    this.#offline = new Set(offline.map(({ log }) => idOf(log)));
+    this.#lastFile = offline.reduce((max, { lastFile }) => Math.max(max, lastFile), 0);
+  }
+
+  isFor(offline: readonly OfflineLog[]): boolean {
+    const isKnown = ({ log, lastFile }: OfflineLog): boolean =>
+      this.#offline.has(idOf(log)) && lastFile <= this.#lastFile;
+    return offline.length === this.#offline.size && offline.every(isKnown);
+  }
+
+  /**
+   * Rewrites the next file durably. Only offline logs may still need it. Returns its new size; 0: it
+   * is deleted. `isOwn`: this process wrote it. Rejects with a DiskError, and can then be repeated.
+   */
+  async compact({ number, path }: StoredFile, isOwn: boolean): Promise<number> {
+    const disk = this.#disk;
+    const hasNothing = isOwn && number > this.#lastFile && this.#unreleased.size === 0;
+    const bytes = hasNothing ? NOTHING : (readFile(disk, path) ?? NOTHING);
+    const { kept, unreleased } = this.#select(bytes, number);
+    if (kept.length === 0) {
+      disk.remove(path);
+      await disk.syncDirectory(parentOf(path));
+    } else if (kept !== bytes) await replaceFileDurably(disk, path, kept);
+    this.#unreleased = unreleased;
+    this.compactedTo = number;
+    return kept.length;
+  }
+
+  #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
+    const writer = new EntryWriter(this.#crc32c);
+    const unreleased = new Set(this.#unreleased);
+    // The releases in a whole file do not count, because it may not be synced.
+    const whole = { stays: false, unreleased: new Set(unreleased) };
+    scanEntries(bytes, this.#crc32c, {
+      entry: (log, entry) => {
+        const id = idOf(log);
+        const isOffline = this.#offline.has(id);
+        if (isOffline || (entry.kind === 'release' && unreleased.delete(id)))
+          writer.add(encodeKey(log), entry);
+        if (!isOffline) whole.unreleased.add(id);
+      },
+      bad: ({ isTorn, remains }) => {
+        // Otherwise each later power cut would add a file. `failed-logs` has the logs that it may have hit.
+        whole.stays ||= !isTorn || number <= this.#lastFile;
+        if (remains !== undefined) whole.unreleased.add(idOf(remains.log));
+      },
+    });
+    return whole.stays
+      ? { kept: bytes, unreleased: whole.unreleased }
+      : { kept: writer.take(), unreleased };
+  }
+}
+
+const idOf = ({ topicId, name }: LogKey): string => `${topicId} ${name}`;
