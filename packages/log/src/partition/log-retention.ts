@@ -10,7 +10,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import type { LogParts } from './log-parts.ts';
-import { isOverAge, segmentsToDrop } from './retention.ts';
+import { isDueToRoll, segmentsToDrop } from './retention.ts';
 import type { RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
@@ -48,14 +48,21 @@ export class LogRetention {
     log.producers.sweep();
     const count = log.health.reading(() => {
       const config = log.config;
-      const { active } = log.segments;
-      const isCommitted = active.sizeBytes > 0 && log.endOffset <= highWatermark;
-      if (isCommitted && isOverAge(active, config, nowMs)) this.#writer.roll();
       const limits = { config, nowMs, highWatermark, logStartOffset: log.startOffset, hold };
+      if (isDueToRoll(log.segments.active, limits)) this.#roll();
       return segmentsToDrop(log.segments.all, limits);
     });
     if (count > 0) this.#dropOldest(count);
     return count;
+  }
+
+  /** Without room for a new segment, the old ones must go all the more. */
+  #roll(): void {
+    try {
+      this.#writer.roll();
+    } catch (error) {
+      if (!(error instanceof LogError) || error.kind !== 'diskFull') throw error;
+    }
   }
 
   #advanceStart(offset: Offset): void {

@@ -4,6 +4,9 @@ import { scanBatches } from '../segment/batch-scan.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { Segment } from '../segment/segment.ts';
 
+/** A smaller segment is not ended because of `retention.bytes`. */
+const ROLLED_BYTES_MIN = 2 ** 20;
+
 export interface RetentionLimits {
   readonly config: LogConfig;
   readonly nowMs: number;
@@ -28,13 +31,18 @@ export interface RetentionHold {
   readonly kept: (bytes: number) => void;
 }
 
+/** Only whole segments are deleted, and never the active one. So it must end before its records can go. */
+export function isDueToRoll(active: Segment, limits: RetentionLimits): boolean {
+  const { config, nowMs, highWatermark, logStartOffset } = limits;
+  const { retentionBytes } = config;
+  if (retentionBytes >= 0 && active.sizeBytes >= Math.max(retentionBytes, ROLLED_BYTES_MIN))
+    return true;
+  if (active.sizeBytes === 0 || active.nextOffset > highWatermark) return false;
+  return active.nextOffset <= logStartOffset || isOverAge(active, config, nowMs);
+}
+
 /** Whether all records of the segment exceed the retention time. `next`: the segment after it. */
-export function isOverAge(
-  segment: Segment,
-  config: LogConfig,
-  nowMs: number,
-  next?: Segment,
-): boolean {
+function isOverAge(segment: Segment, config: LogConfig, nowMs: number, next?: Segment): boolean {
   if (config.retentionMs < 0) return false;
   return isOlderThan(config.retentionMs, segment, nowMs, next);
 }
