@@ -1,4 +1,5 @@
 /** The faults for containers, each with a way to undo it. */
+import { messageOf } from '@relevo/base/errors';
 import type { Relevo } from '@relevo/client';
 import { until } from '../../../lib/wait.ts';
 import { DATA } from './broker-container.ts';
@@ -125,16 +126,33 @@ const fetchInside = (victim: ContainerBroker, url: string, options: object): Pro
      process.exit(answer.ok ? 0 : 1);`,
   );
 
-/** Fills the disk completely with a foreign file. */
+/** A broker measures its free space every 5 s, even if it appends nothing. */
+const SHORTAGE_WITHIN_MS = 20_000;
+
+/**
+ * Fills the disk completely with a foreign file, until the broker has noticed. It may be well again
+ * before the fault ends, because it then deletes its journal.
+ */
 const fillDisk = async (victim: ContainerBroker): Promise<Undo> => {
-  // `cat` fails when the disk is full.
-  await victim.exec('sh', '-c', `cat /dev/zero >${DATA}/ballast || true`);
-  return async () => {
-    const metrics = await fetchInside(victim, 'http://127.0.0.1:9094/metrics', {});
-    await victim.exec('rm', `${DATA}/ballast`);
-    if (/^relevo_appends_refused\S* [1-9]/m.test(metrics)) return;
-    throw new FaultMissed(`${victim.name} has not rejected an append:\n${metrics}`);
+  const undo: Undo = async () => void (await victim.exec('rm', `${DATA}/ballast`));
+  let metrics = '';
+  const isRefusing = async (): Promise<boolean> => {
+    // `cat` fails when the disk is full.
+    await victim.exec('sh', '-c', `cat /dev/zero >>${DATA}/ballast || true`);
+    metrics = await fetchInside(victim, 'http://127.0.0.1:9094/metrics', {});
+    return /^relevo_appends_refused\S* [1-9]/m.test(metrics);
   };
+  try {
+    await until(`${victim.name} to refuse appends`, isRefusing, {
+      deadlineMs: SHORTAGE_WITHIN_MS,
+      everyMs: 500,
+      state: () => metrics.match(/^relevo_(appends_refused|disk_\w+_bytes).*/gm),
+    });
+  } catch (error) {
+    await undo();
+    throw new FaultMissed(messageOf(error));
+  }
+  return undo;
 };
 
 const setClock =
