@@ -1,6 +1,6 @@
 /** What `cluster status --check` reports. */
 import type { DescribedCluster } from '@relevo/client';
-import { damageLines, type Nodes } from './cluster-view.ts';
+import { damageLines, shortageLines, type Nodes } from './cluster-view.ts';
 import { durationText, plural } from './units.ts';
 
 /** A controller that was silent for longer is reported. It normally answers several times per second. */
@@ -41,5 +41,5 @@ export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readon
   for (const [number, what, state] of counted) {
     if (number > 0) problems.push(`${plural(number, what)} ${state}`);
   }
-  return [...problems, ...damageLines(nodes)];
+  return [...problems, ...shortageLines(nodes), ...damageLines(nodes)];
 }

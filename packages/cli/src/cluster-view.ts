@@ -1,11 +1,12 @@
 /** Shows a cluster as tables, for `cluster status` and `start`. */
+import { printable } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { activityLines, type MoveActivity } from './moves/activity.ts';
 import { table } from './output.ts';
 import type { Style } from './style.ts';
-import { durationText, plural } from './units.ts';
+import { bytesText, durationText, plural } from './units.ts';
 
 /** What the brokers that answer say about themselves, by id. */
 export type Nodes = ReadonlyMap<number, NodeDescription>;
@@ -28,6 +29,7 @@ const brokersTable = (
       'replicas',
       'in sync',
       'epoch',
+      'disk free',
       'version',
     ],
     cluster.brokers
@@ -43,10 +45,17 @@ const brokersTable = (
         broker.replicas,
         broker.inSync,
         broker.brokerEpoch,
+        diskText(nodes.get(broker.id)?.disk, style),
         nodes.get(broker.id)?.version,
       ]),
     style,
   );
+
+function diskText(disk: NodeDescription['disk'], style: Style): string | undefined {
+  if (disk === undefined) return undefined;
+  const free = bytesText(disk.freeBytes);
+  return disk.shortage === '' ? free : style.red(`${free}, full`);
+}
 
 type BrokerFacts = DescribedCluster['brokers'][number];
 
@@ -123,6 +132,14 @@ export const damageLines = (nodes: Nodes): string[] =>
     damagedReplicas.map((replica) => `broker ${id} has a damaged replica of ${replica}`),
   );
 
+/** One line per broker whose disk is full. */
+export const shortageLines = (nodes: Nodes): string[] =>
+  [...nodes].flatMap(([id, { disk }]) =>
+    disk === undefined || disk.shortage === ''
+      ? []
+      : `broker ${id} refuses records: ${printable(disk.shortage)}`,
+  );
+
 const repairLines = (nodes: Nodes): string[] =>
   [...nodes]
     .filter(([, node]) => node.repairedSegments > 0)
@@ -162,6 +179,7 @@ export const clusterText = (
     (cluster.controllerId < 0 ? 'last known: ' : '') + partitionsLine(cluster),
     ...activityLines(activity),
     ...offlineLines(cluster),
+    ...shortageLines(nodes),
     ...damageLines(nodes),
     ...repairLines(nodes),
     ...upgradeLines(cluster),

@@ -91,7 +91,8 @@ export async function runBroker(
   });
   node.onFatal(({ message }) => failed(message));
   await node.start().catch((thrown: unknown) => failed(String(thrown)));
-  await vi.waitUntil(() => hasFailed || node.unready() === undefined, {
+  const isUp = (): boolean => node.unready()?.startsWith('appends are refused') ?? true;
+  await vi.waitUntil(() => hasFailed || isUp(), {
     timeout: 60_000,
     interval: 5,
   });

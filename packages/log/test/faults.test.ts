@@ -212,6 +212,22 @@ describe('a full disk', () => {
     log.appendAsLeader(batch({ valueBytes: 500 }), epoch(0), NOW_MS);
   });
 
+  test("a coordinator's log uses half of the reserve, and no more", () => {
+    const disk = newDisk();
+    disk.capacityBytes = disk.usedBytes + 99_000;
+    const space = new FreeSpace(disk.port(), '/', 100_000);
+    const log = openLog(
+      disk,
+      { config: config({ usesReserve: true, segmentBytes: 2 ** 20 }) },
+      { space },
+    );
+    const fill = (): void => {
+      for (;;) appendValues(log, ['x'.repeat(500)]);
+    };
+    expect(kindOf(fill)).toBe('diskFull');
+    expect(Math.floor(disk.port().freeBytes('/') / 1000)).toBe(50);
+  });
+
   test('is logged once, and ends when the rejected append would fit', () => {
     const disk = newDisk();
     const logged: string[] = [];

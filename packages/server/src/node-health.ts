@@ -2,6 +2,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Standing } from './lifecycle/standing.ts';
 import type { PartitionManager, PartitionsStatus } from './partitions/partition-manager.ts';
 import type { Members } from './security/members.ts';
+import type { NodeState } from './services/node-description.ts';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {
@@ -39,6 +40,11 @@ export class NodeHealth {
     const { space } = this.#directory;
     // Not unhealthy: reads still work, and a restart would not free any space.
     return space.isShort ? `appends are refused: ${space.shortage}` : undefined;
+  }
+
+  get disk(): NodeState['disk'] {
+    const { freeBytes, reserveBytes, isShort, shortage } = this.#directory.space;
+    return { freeBytes, reserveBytes, shortage: isShort ? shortage : '' };
   }
 
   /** Replicas whose logs cannot be used. */

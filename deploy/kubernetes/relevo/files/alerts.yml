@@ -247,8 +247,9 @@ groups:
           summary: The disk of {{ $labels.instance }} is full, so writes are rejected
           description: >-
             The free space on the disk of {{ $labels.instance }} is below log.disk.reserve.bytes, so
-            writes to the partitions that it leads fail. Delete topics, lower retention.ms or
-            retention.bytes, or enlarge the disk. Writes resume automatically when there is space.
+            writes to the partitions that it leads fail. Delete topics, empty those that have been
+            read (relevo topic delete-records TOPIC --before latest), or enlarge the disk.
+            Writes resume automatically when there is space.
 
       - alert: RelevoDiskNearlyFull
         expr: >-
@@ -262,7 +263,7 @@ groups:
           description: >-
             The disk of {{ $labels.instance }} is near its reserve, or will reach it within four
             hours at the rate of the last hour. Writes are then rejected. Lower retention.ms or
-            retention.bytes of the largest topics, or enlarge the disk.
+            retention.bytes of the largest topics, which frees only whole segments, or enlarge the disk.
 
       - alert: RelevoFsyncSlow
         expr: >-

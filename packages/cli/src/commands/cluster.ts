@@ -28,11 +28,11 @@ export function clusterCommand(host: Host): Command {
   withClusterOptions(
     cluster
       .command('status')
-      .description('brokers, leaders, in-sync replicas, the controller quorum')
+      .description('brokers, their disks, leaders, in-sync replicas, the controller quorum')
       .addOption(new Option('-w, --watch', 'refresh until Ctrl-C').conflicts('check'))
       .option(
         '--check',
-        'exit code 1 if a broker or controller is missing or a partition lacks replicas, with the reasons',
+        'exit code 1 if a broker or controller is missing, a disk is full or a partition lacks replicas, with the reasons',
       )
       .option(
         '--every <ms>',
@@ -122,6 +122,7 @@ const clusterJson = ({ cluster, nodes, activity }: Status): object => ({
     version: nodes.get(broker.id)?.version ?? null,
     damagedReplicas: nodes.get(broker.id)?.damagedReplicas ?? null,
     repairedSegments: nodes.get(broker.id)?.repairedSegments ?? null,
+    disk: nodes.get(broker.id)?.disk ?? null,
   })),
   moves: activity.listed ?? null,
   suggestion: activity.suggestion ?? null,

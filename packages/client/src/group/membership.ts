@@ -48,6 +48,9 @@ const LEAVE_TIMEOUT_MS = 3_000;
 const INSTANCE_WAIT_MS = 60_000;
 /** A new coordinator usually serves soon after its election. One that takes longer must not be flooded. */
 const FAILOVER_MS = 2_000;
+/** When lasting refusals are logged first, and how often after that. */
+const WARN_MS = 5_000;
+const WARN_AGAIN_MS = 30_000;
 
 /** Refusals that mean: the member was removed, and can join again. */
 const REMOVED: ReadonlySet<ErrorCode> = new Set([
@@ -74,6 +77,7 @@ export class Membership {
   #reason = '';
   #refusedInARow = 0;
   #refusedSinceMs = 0;
+  #warnedMs = -Infinity;
   #isOver = false;
   #leaving: Deferred<void> | undefined;
   readonly #joined = deferred<void>();
@@ -246,10 +250,16 @@ export class Membership {
         const what = 'waiting until the last member with the same instance id is gone';
         logger.warn(what, { group, instanceId });
       }
-    } else if (!ERRORS[code].retriable) {
+    } else if (!ERRORS[code].retriable || (code === 'DISK_FULL' && this.#lastEpoch === 0)) {
       this.#lose({ code, reason: error.message });
       this.#fail(error);
       return;
+    } else if (nowMs >= Math.max(this.#refusedSinceMs + WARN_MS, this.#warnedMs + WARN_AGAIN_MS)) {
+      this.#warnedMs = nowMs;
+      logger.warn('the coordinator refuses this member, still trying', {
+        group,
+        why: error.message,
+      });
     }
     const isFirst = this.#refusedInARow === 1;
     const policy = nowMs - this.#refusedSinceMs < FAILOVER_MS ? FAILOVER_RETRY : DEFAULT_RETRY;

@@ -71,7 +71,8 @@ const GROWTH_FACTOR = 4;
 
 /** What the user can do about an error. */
 const REMEDIES: Partial<Record<RelevoErrorCode, string>> = {
-  DISK_FULL: "free space on the broker's disk, or shorten the retention",
+  DISK_FULL:
+    "free space on the broker's disk, for example with relevo topic delete-records TOPIC --before latest",
   NOT_ENOUGH_REPLICAS:
     'start more brokers if some are down, wait for replicas to catch up, or lower min.insync.replicas',
   LEADER_NOT_AVAILABLE: 'start a broker that has a replica of the partition',

@@ -100,9 +100,11 @@ export class QueueMembership {
       return;
     }
     const { group } = this.#subscription;
-    const isWrongTopic = !this.#hasJoined && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
+    const cannotStart =
+      !this.#hasJoined &&
+      (error.code === 'UNKNOWN_TOPIC_OR_PARTITION' || error.code === 'DISK_FULL');
     const isTransient = isRetriable(error) || (this.#hasJoined && error.code === undefined);
-    if (isWrongTopic || !isTransient) {
+    if (cannotStart || !isTransient) {
       this.#events.onFailed(callError(`joining queue "${group}"`, error));
       return;
     }

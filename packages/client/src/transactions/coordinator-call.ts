@@ -53,7 +53,8 @@ export async function callCoordinator<Request, Response>(
       }
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, ports.random);
       if (waitMs >= leftMs()) {
-        const message = `${cause.message}; gave up after ${timeoutMs} ms; check that the brokers are running`;
+        const advice = cause.code === 'DISK_FULL' ? '' : '; check that the brokers are running';
+        const message = `${cause.message}; gave up after ${timeoutMs} ms${advice}`;
         throw new RelevoError('TIMED_OUT', message, { cause, outcomeUnknown: true });
       }
       if (cause.code !== 'CONCURRENT_TRANSACTIONS') metadata.refresh();

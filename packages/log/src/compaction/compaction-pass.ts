@@ -279,7 +279,7 @@ export class CompactionPass {
     const first = defined(group[0], 'a segment to compact');
     const { deps } = this.#host;
     const replacedBytes = sizeOf(group);
-    if (deps.space?.hasRoomFor(replacedBytes) === false) {
+    if (deps.space?.hasRoomFor(replacedBytes, this.#host.config().usesReserve) === false) {
       throw new LogError('diskFull', `no room to compact ${replacedBytes} bytes`);
     }
     const file = new CompactedFile({

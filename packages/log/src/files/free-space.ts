@@ -6,7 +6,8 @@
  *     short ──`check` finds enough room, and nothing was rejected since the last──> roomy (logged once)
  *
  * While the disk is short, each append is still checked on its own, and accepted if there is room
- * for it.
+ * for it. What consumers need to go on may use half of the reserve: the logs of coordinators, and the
+ * markers that end transactions.
  */
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
@@ -18,10 +19,26 @@ export const RESERVE_BYTES: number = 64 * 2 ** 20;
  * append needs.
  */
 export const ROOM_AGAIN_BYTES: number = 2 ** 20;
-const WHAT_TO_DO =
-  'delete topics, lower retention.ms or retention.bytes, remove other files from that disk, or enlarge it';
+/** Only whole segments are deleted, so a lower retention may free nothing. These steps always do. */
+export const HOW_TO_FREE_SPACE: string =
+  'delete topics, empty those that have been read (relevo topic delete-records TOPIC --before latest), ' +
+  'remove other files from the disk, or enlarge it';
+/** The share of the reserve that coordinators and markers may use. */
+const USABLE_SHARE = 0.5;
+/** The compaction of a coordinator's log may borrow more, because it gives space back. */
+const BORROWED_SHARE = 0.875;
 
-export class FreeSpace {
+export interface Fullness {
+  /** Even small appends are refused, unless they may use the reserve. */
+  readonly isDiskFull: boolean;
+  /** Those are refused too. */
+  readonly isReserveUsed: boolean;
+}
+
+export const lacksRoom = (disk: Fullness | undefined, usesReserve = false): boolean =>
+  (usesReserve ? disk?.isReserveUsed : disk?.isDiskFull) === true;
+
+export class FreeSpace implements Fullness {
   readonly #disk: Disk;
   readonly #path: string;
   /** Appends that would leave less than this free are rejected. */
@@ -49,9 +66,12 @@ export class FreeSpace {
   get isShort(): boolean {
     return this.#neededBytes !== undefined;
   }
-  /** Short even for small appends. */
-  get isExhausted(): boolean {
+  get isDiskFull(): boolean {
     return this.isShort && this.#freeBytes - this.reserveBytes < ROOM_AGAIN_BYTES;
+  }
+  get isReserveUsed(): boolean {
+    const keptBytes = (1 - USABLE_SHARE) * this.reserveBytes;
+    return this.isShort && this.#freeBytes - keptBytes < ROOM_AGAIN_BYTES;
   }
   /**
    * Less than twice the reserve is free. What is only kept for convenience should go now, before
@@ -64,17 +84,20 @@ export class FreeSpace {
   get shortage(): string {
     return (
       `the disk of ${this.#path} has ${this.#freeBytes} bytes free, but ${this.reserveBytes} are reserved ` +
-      `(log.disk.reserve.bytes): ${WHAT_TO_DO}`
+      `(log.disk.reserve.bytes): ${HOW_TO_FREE_SPACE}`
     );
   }
 
   /** Whether this many bytes may be appended. If true, they count as used. */
-  take(bytes: number): boolean {
+  take(bytes: number, usesReserve = false): boolean {
     if (bytes > this.#allowanceBytes) {
       const spare = this.#tryMeasure();
       // Free space is unknown: the write itself will show the error.
       if (spare === undefined) return true;
       if (bytes > spare) {
+        // There is no allowance within the reserve: each append measures.
+        this.#allowanceBytes = 0;
+        if (usesReserve && bytes <= spare + USABLE_SHARE * this.reserveBytes) return true;
         this.exhausted(bytes);
         return false;
       }
@@ -88,9 +111,11 @@ export class FreeSpace {
    * Whether a temporary file of this size would leave the reserve free. Unlike `take`, it does not
    * report a shortage.
    */
-  hasRoomFor(bytes: number): boolean {
+  hasRoomFor(bytes: number, usesReserve = false): boolean {
     const spare = this.#tryMeasure();
-    return spare === undefined || bytes <= spare;
+    return (
+      spare === undefined || bytes <= spare + (usesReserve ? BORROWED_SHARE * this.reserveBytes : 0)
+    );
   }
 
   /** Reports a write of that size that was rejected or failed because the disk is full. */
@@ -139,7 +164,7 @@ export class FreeSpace {
     this.#logger?.warn('appends are refused: the disk is almost full; reads still work', {
       ...this.#facts(),
       neededBytes: bytes,
-      do: WHAT_TO_DO,
+      do: HOW_TO_FREE_SPACE,
     });
   }
 

@@ -48,6 +48,8 @@ export interface LogConfig {
    * clock are rejected. Default: no limit.
    */
   readonly timestampBeforeMaxMs?: number;
+  /** The log of a coordinator, which may use a part of the disk's reserve. Default: false. */
+  readonly usesReserve?: boolean;
 }
 
 const HOUR_MS = 3_600_000;

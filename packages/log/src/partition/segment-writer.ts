@@ -16,6 +16,8 @@ import { markerOf } from '../segment/markers.ts';
 import type { LogParts } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 
+const isMarker = (header: BatchHeader): boolean => header.isControl;
+
 export class SegmentWriter {
   readonly #log: LogParts;
   readonly #checkpoints: LogCheckpoints;
@@ -37,6 +39,9 @@ export class SegmentWriter {
       baseOffset: first.baseOffset,
       logEndOffset: log.endOffset,
     });
+    const { space } = log.deps;
+    const usesReserve = log.config.usesReserve === true || headers.every(isMarker);
+    if (space?.take(bytes.length, usesReserve) === false) throw this.#full(space.shortage);
     const segment = this.#write(bytes, last.lastOffset, first.maxTimestamp, nowMs);
     let at = 0;
     for (const header of headers) {
@@ -48,8 +53,7 @@ export class SegmentWriter {
       if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
       log.endOffset = header.nextOffset;
     }
-    const mayJournal =
-      log.config.flushMode === 'sync' && log.files.isMade && log.deps.space?.isLow !== true;
+    const mayJournal = log.config.flushMode === 'sync' && log.files.isMade && space?.isLow !== true;
     log.durability.appended(segment, bytes, mayJournal);
     log.recent.note(first.baseOffset, bytes.length);
     if (log.files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void log.flush();
@@ -58,8 +62,6 @@ export class SegmentWriter {
   /** Returns the segment that got the bytes. `timestamp`: the latest one of the first batch. */
   #write(bytes: Uint8Array, lastOffset: Offset, timestamp: number, nowMs: number): Segment {
     const { files, segments } = this.#log;
-    const { space } = this.#log.deps;
-    if (space?.take(bytes.length) === false) throw this.#full(space.shortage);
     files.prepare(bytes.length);
     this.#rollIfNeeded(bytes.length, lastOffset, timestamp, nowMs);
     const segment = segments.active;

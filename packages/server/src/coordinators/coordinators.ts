@@ -69,7 +69,7 @@ interface PassedOn<Calls extends CallTable<Calls>> {
 
 /**
  * All calls reject with an ApiError. Retriable codes: COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS,
- * NOT_COORDINATOR and THROTTLED. After the first and the third, the change may still have been made.
+ * NOT_COORDINATOR, THROTTLED and DISK_FULL. After the first and the third, the change may still have been made.
  */
 export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   readonly #deps: CoordinatorsDeps;

@@ -33,6 +33,8 @@ const LOAD_WAIT_MS = 500;
 const TICK_EVERY_MS = 20;
 /** The same if the decision of the last one could not be written. */
 const UNWRITTEN_TICK_MS = 1_000;
+/** A failover or retention may end a shortage of disk space within this time. After it, new clients give up. */
+const SHORTAGE_GRACE_MS = 10_000;
 
 export type Outcome<Response> = Reply<Response>['outcome'];
 export type Answer<Response> = (outcome: Outcome<Response>) => void;
@@ -85,6 +87,8 @@ export class RunningShard<Request, Response, Notice> {
   #appends = 0;
   /** Decisions were dropped. They may have changed more than the log, so the shard is not kept. */
   #hasDropped = false;
+  /** Its partition had a `Shortage` at the last review. */
+  #isShort = false;
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
   #nextTickMs = 0;
@@ -165,6 +169,11 @@ export class RunningShard<Request, Response, Notice> {
 
   /** `answer` is called once, possibly within this call. */
   call(request: Request, id: CallId, answer: Answer<Response>): void {
+    // Its reply would wait for records that full followers cannot take.
+    if (this.#isShort && this.#highWatermark < this.#nextOffset) {
+      answer({ refusal: this.#unwritable() });
+      return;
+    }
     if (this.#state === 'loading') {
       this.#holdBack(request, id, answer);
       return;
@@ -179,7 +188,7 @@ export class RunningShard<Request, Response, Notice> {
       return;
     }
     if (this.#hasDropped && this.#shard.needsAllWritten?.(request) === true) {
-      answer({ refusal: unwritableRefusal(this.#partition) });
+      answer({ refusal: this.#unwritable() });
       return;
     }
     if (this.#shard.needsLatest?.(request) === true && !this.#knowsLatest) {
@@ -217,6 +226,7 @@ export class RunningShard<Request, Response, Notice> {
 
   /** Must be called regularly. */
   review(): void {
+    this.#isShort = this.#led?.shortage !== undefined;
     this.#serveIfLatest();
     this.#refuseEarly();
     this.#waiting.expire(this.#deps.clock.monotonicMs(), ({ replies }) => {
@@ -288,7 +298,7 @@ export class RunningShard<Request, Response, Notice> {
     const led = this.#led;
     if (!this.#isWritable(led)) {
       this.#hasDropped = true;
-      return unwritableRefusal(this.#partition);
+      return this.#unwritable();
     }
     if (!this.#batches.add(records, led.batchBytesMax, producer)) {
       const { name, topic } = this.#partition;
@@ -316,7 +326,18 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #isWritable(led: LedPartition | undefined): led is LedPartition {
-    return led?.hasEnoughInSync === true && this.#deps.partitions.hasLease();
+    return (
+      led?.hasEnoughInSync === true &&
+      led.shortage === undefined &&
+      this.#deps.partitions.hasLease()
+    );
+  }
+
+  #unwritable(): CallRefusal {
+    const shortage = this.#led?.shortage;
+    if (shortage === undefined) return unwritableRefusal(this.#partition);
+    const lasts = this.#deps.clock.monotonicMs() - shortage.sinceMs >= SHORTAGE_GRACE_MS;
+    return { code: lasts ? 'DISK_FULL' : 'COORDINATOR_NOT_AVAILABLE', message: shortage.message };
   }
 
   /** Waits until earlier appends are committed. Otherwise a busy cluster has so many small ones that commits take seconds. */

@@ -369,14 +369,16 @@ export class Appends {
   /** A repeat is still answered: the producer must learn that the batch is in the log. */
   #checkInSync(partition: Partition, { acks, goesOn }: AppendOptions, header: BatchHeader): void {
     const { name, log } = partition;
-    const { replica } = roleOf(partition);
-    const isTooFew = acks === -1 && !replica.hasEnoughInSync;
+    const { replica, shortage, hasFullDisk } = roleOf(partition);
+    const hasFullFollowers = shortage !== undefined && !hasFullDisk;
+    const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);
     if ((!isTooFew && partition.mayAppend) || !log.producers.isNew(header)) return;
     if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#returning.refused(name, replica.leaderEpoch, header, nowMs);
     }
     if (!isTooFew) throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
+    if (shortage !== undefined) throw new ApiError('NOT_ENOUGH_REPLICAS', shortage.message);
     const { isr, minIsr } = replica;
     const message =
       `${name} has ${isr.length} in-sync replicas, acks=all needs ${minIsr} ` +

@@ -7,7 +7,7 @@ import type { ClientLatency } from '@relevo/broker/client-latency';
 import type { LeaderReplica } from '@relevo/broker/leader-replica';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
 import type { GroupCommit } from './group-commit.ts';
-import type { AppendOutcome } from './partition-io.ts';
+import type { AppendOutcome, Shortage } from './partition-io.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
 /** An appended batch that is not answered yet. */
@@ -58,6 +58,10 @@ export class LeaderRole {
   readonly guards: VerificationGuards = new VerificationGuards();
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
+  /** See `LedPartition`. */
+  shortage: Shortage | undefined;
+  /** The size of all that it has appended. */
+  appendedBytes = 0;
   /** When it last asked to resign, if that may still take effect. */
   resignedMs?: number | undefined;
   readonly #partition: Owner;
@@ -79,6 +83,7 @@ export class LeaderRole {
   /** The leader has appended `batch`; it is not synced or answered yet. */
   appended(batch: Uint8Array, base: Offset, next: Offset, nowMs: number): void {
     this.replica.appended(next, nowMs);
+    this.appendedBytes += batch.length;
     if (this.#timedEnd === 0) {
       this.#timedEnd = next;
       this.#timedMs = nowMs;

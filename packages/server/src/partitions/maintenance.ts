@@ -15,6 +15,8 @@ import { stretched } from '../local-health.ts';
 import type { LocalHealthDeps } from '../local-health.ts';
 import { partitionImage } from '../metadata/partition-image.ts';
 import type { Appends } from './appends.ts';
+import { reviewDisks } from './full-disks.ts';
+import type { FullDisksDeps } from './full-disks.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
@@ -44,7 +46,7 @@ const REBUILD_PAUSE_MAX_MS = 3_600_000;
 /** A resignation that has had no effect after this time counts as refused. */
 const RESIGNATION_MS = 5_000;
 
-export interface MaintenanceDeps extends LocalHealthDeps {
+export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -58,7 +60,6 @@ export interface MaintenanceDeps extends LocalHealthDeps {
   readonly reports: ReplicaReports;
   readonly reconciler: Reconciler;
   readonly image: () => ClusterImage;
-  readonly localId: BrokerId;
   readonly retention: Retention;
   readonly reviewIsr: (partition: Partition) => void;
   readonly retentionCheckMs: number;
@@ -162,9 +163,7 @@ export class Maintenance {
       const isSmall = replica.isr.length < replica.replicas.length;
       if (isSmall && this.#isUnderReplicated(partition, replica.isr)) counts.underReplicated += 1;
       if (!replica.hasEnoughInSync) counts.underMinIsr += 1;
-      // Without traffic the replica would stay in sync, get the leadership back, and resign again,
-      // forever.
-      const isFull = role.hasFullDisk && directory.space.isExhausted;
+      const isFull = reviewDisks(partition, role, nowMs, this.#deps);
       const hangs = partition.groupCommit.ageMs(nowMs) > stretched(this.#deps, SYNC_HANGS_MS);
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');

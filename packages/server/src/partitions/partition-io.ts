@@ -45,6 +45,15 @@ export interface LedPartition {
   readonly hasEnoughInSync: boolean;
   /** `max.message.bytes`, as far as the cluster can carry it. */
   readonly batchBytesMax: number;
+  /** Set while full disks, here or on followers, keep it from being written. */
+  readonly shortage?: Shortage | undefined;
+}
+
+export interface Shortage {
+  /** On the monotonic clock. */
+  readonly sinceMs: number;
+  /** Which disks are full, and what to do. */
+  readonly message: string;
 }
 
 /**

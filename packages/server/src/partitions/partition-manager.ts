@@ -212,7 +212,8 @@ export class PartitionManager implements PartitionIo {
       ...{ ...shared, brokerEpoch },
       limitsOf: (led, follower) => this.newReplicas.limitsOf(led, follower),
     });
-    this.#client = new ReplicationClient({ ...shared, brokerEpoch });
+    const { space } = deps.directory;
+    this.#client = new ReplicationClient({ ...shared, brokerEpoch, space });
     this.#proposals = new IsrProposals(shared);
     this.#reports = new ReplicaReports(shared);
     const partition: PartitionDeps = {
@@ -231,7 +232,6 @@ export class PartitionManager implements PartitionIo {
     const strays = this.#strays;
     this.#reconciler = new Reconciler({ ...shared, ...options, partition, strays });
     this.#floors = new FloorReports(shared);
-    const { space } = deps.directory;
     this.#retention = new Retention({ ...shared, ...options, space, floors: this.#floors });
     this.#repairs = new Repairs(shared);
     this.#maintenance = new Maintenance({
@@ -243,6 +243,7 @@ export class PartitionManager implements PartitionIo {
       reports: this.#reports,
       reconciler: this.#reconciler,
       retentionCheckMs: options.retentionCheckMs,
+      fullnessOf: (id) => (id === localId ? space : this.#server.fullnessOf(id)),
     });
     const isRecovering = (): boolean => this.#reconciler.recovering !== undefined;
     this.receipts = new ReceiptChecks(shared);

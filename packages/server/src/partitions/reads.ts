@@ -92,6 +92,7 @@ export class Reads {
       logEndOffset,
       isr: replica.isr,
       hasEnoughInSync: replica.hasEnoughInSync,
+      shortage: held.leader?.shortage,
       batchBytesMax: batchLimit(this.#deps.image().features, held.log.config.maxMessageBytes).bytes,
     };
   }

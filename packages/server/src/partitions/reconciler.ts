@@ -22,6 +22,7 @@
  * shows this broker with its current epoch: an older image may describe the broker before its
  * restart, whose leader epochs must not be used again (P2).
  */
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
@@ -291,7 +292,7 @@ export class Reconciler {
     if (replica === undefined || replica.failure !== undefined) return;
     const settings = this.settingsOf(topic);
     if (this.#recoveries.has(replica)) return;
-    if (replica.isOpen) configure(replica, logConfigOf(settings, this.#deps));
+    if (replica.isOpen) configure(replica, logConfigOf(replica, settings, this.#deps));
     else this.#open(replica, wanted, settings);
     if (!replica.isOpen || replica.failure !== undefined) return;
     const isHealthy = !wanted.offline.includes(localId) && replica.state.mayLead;
@@ -322,7 +323,7 @@ export class Reconciler {
       topic,
       partition: number,
       topicId,
-      config: logConfigOf(settings, this.#deps),
+      config: logConfigOf(partition, settings, this.#deps),
       nowMs: clock.wallMs(),
       onOffline: (reason: LogError) => partition.fail(reason.message),
       goesOnDamaged: (damage: LogError) => partition.damageFound(damage),
@@ -506,7 +507,13 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
 }
 
 /** Names every field, so that the compiler reports a new setting that is missing here. */
-const logConfigOf = (settings: TopicSettings, deps: ReconcilerDeps): Required<LogConfig> => ({
+const logConfigOf = (
+  { topic, topicId }: Partition,
+  settings: TopicSettings,
+  deps: ReconcilerDeps,
+): Required<LogConfig> => ({
+  // Every internal topic but the audit log is a coordinator's.
+  usesReserve: deps.image().topicsById.get(topicId)?.internal === true && topic !== AUDIT_TOPIC,
   producerIdExpirationMs: deps.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,
   segmentMs: isCompacted(settings)

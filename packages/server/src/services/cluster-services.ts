@@ -65,6 +65,7 @@ export function createClusterServices(
       certificates: deps.certificates?.() ?? [],
       aclMode: deps.access.mode,
       offline: health.offline,
+      disk: health.disk,
       ...health.repairs,
     }),
   });

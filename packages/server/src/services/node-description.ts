@@ -18,6 +18,12 @@ export interface NodeState {
   /** Damaged replicas that are in use, with their state. */
   readonly damaged: NodeState['offline'];
   readonly repairedSegments: number;
+  /** `shortage`: why appends are refused; empty if they are accepted. */
+  readonly disk: {
+    readonly freeBytes: number;
+    readonly reserveBytes: number;
+    readonly shortage: string;
+  };
   readonly certificates: readonly CertificateExpiry[];
   readonly tlsRefusal: string;
   readonly aclMode: string;
@@ -79,4 +85,5 @@ export const describeNode = (
   offlineReplicas: listed(state.offline),
   damagedReplicas: listed(state.damaged),
   repairedSegments: state.repairedSegments,
+  disk: state.disk,
 });

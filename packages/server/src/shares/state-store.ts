@@ -2,6 +2,7 @@
  * The link from one share partition to its coordinator. One write is in flight, and it is repeated unchanged until its
  * outcome is known. The changes that happen meanwhile share the next write.
  */
+import type { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type {
@@ -48,6 +49,8 @@ export class StateStore {
   #calledMs = 0;
   #state: 'idle' | 'due' | 'writing' = 'idle';
   #closed: Refusal | undefined;
+  /** Why the write in flight is being repeated. */
+  #obstacle: string | undefined;
 
   constructor(
     id: SharePartitionId & { readonly leaderEpoch: number },
@@ -131,7 +134,7 @@ export class StateStore {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#answer(
       ({ untilMs }) => untilMs <= nowMs,
-      unknownOutcome('the share coordinator did not answer in time'),
+      unknownOutcome(this.#obstacle ?? 'the share coordinator did not answer in time'),
     );
     if (this.#state !== 'idle' || nowMs - this.#calledMs < CHECK_EVERY_MS) return;
     this.#calledMs = nowMs;
@@ -160,9 +163,14 @@ export class StateStore {
     this.#state = 'writing';
     if (isMutated('share-confirmed-before-stored')) this.#answer(() => true, undefined);
     this.#calledMs = clock.monotonicMs();
-    await retrying(this.#deps, isOpen, () =>
+    const goesOn = ({ message }: ApiError): boolean => {
+      this.#obstacle = message;
+      return isOpen();
+    };
+    await retrying(this.#deps, goesOn, () =>
       coordinators.call(group, 'write', request, CALL_DEADLINE_MS),
     );
+    this.#obstacle = undefined;
     shareMetrics.written(clock.monotonicMs() - this.#calledMs);
     this.#state = 'idle';
     this.flush();

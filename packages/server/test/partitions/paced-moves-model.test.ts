@@ -151,6 +151,18 @@ test('a limit far below the write rate applies to the backlog, so the move ends'
     expect(quantile([...tookMs, ...afterMs], 0.999)).toBeLessThan(50);
   }));
 
+test.each([{ 'retention.bytes': String(128 * KIB) }, { 'retention.ms': '500' }])(
+  'a limited move ends although %o overtakes it',
+  (retention) => {
+    const config = { ...retention, 'segment.bytes': String(64 * KIB) };
+    return staged({ leaders: [1], bytes: 512 * KIB, config }, async (stage) => {
+      const moving = move(stage, 8 * KIB);
+      await writeUntil(stage, moving, { topic: 'moved', leader: 1, values: BATCH, everyMs: 60 });
+      expect(await moving).toBeLessThan(40);
+    });
+  },
+);
+
 test.each([
   ['leader', '0:1,1:2', 1],
   ['follower', '0:3,1:3', 2],

@@ -797,6 +797,8 @@ export interface NodeDescription {
   /** The current values of acl.mode and security.transition. */
   readonly aclMode: string;
   readonly securityTransition: string;
+  /** The disk of the data directory, at most a few seconds ago. */
+  readonly disk: NodeDisk | undefined;
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -823,6 +825,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   tlsRefusal: init.tlsRefusal ?? '',
   aclMode: init.aclMode ?? '',
   securityTransition: init.securityTransition ?? '',
+  disk: init.disk,
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -858,6 +861,8 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   if (message.tlsRefusal !== '') size += 2 + encoder.stringSize(message.tlsRefusal);
   if (message.aclMode !== '') size += 2 + encoder.stringSize(message.aclMode);
   if (message.securityTransition !== '') size += 2 + encoder.stringSize(message.securityTransition);
+  if (message.disk !== undefined)
+    size += 2 + encoder.close(encoder.open(), sizeNodeDisk(message.disk, encoder));
   return size;
 }
 
@@ -952,6 +957,11 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.varint(170);
     encoder.string(message.securityTransition);
   }
+  if (message.disk !== undefined) {
+    encoder.varint(178);
+    encoder.nested();
+    writeNodeDisk(message.disk, encoder);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -977,6 +987,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let tlsRefusal: string = '';
   let aclMode: string = '';
   let securityTransition: string = '';
+  let disk: NodeDisk | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1046,6 +1057,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 170:
         securityTransition = decoder.string();
         break;
+      case 178:
+        disk = readNodeDisk(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1074,7 +1088,77 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     tlsRefusal,
     aclMode,
     securityTransition,
+    disk,
   };
+}
+
+export interface NodeDisk {
+  /** Including the reserve. */
+  readonly freeBytes: number;
+  /** log.disk.reserve.bytes. */
+  readonly reserveBytes: number;
+  /** Why appends are refused, and what to do; empty if they are accepted. */
+  readonly shortage: string;
+}
+
+/** Creates a NodeDisk. Missing fields get proto3's default. */
+export const nodeDisk = (init: Partial<NodeDisk> = {}): NodeDisk => ({
+  freeBytes: init.freeBytes ?? 0,
+  reserveBytes: init.reserveBytes ?? 0,
+  shortage: init.shortage ?? '',
+});
+
+export const NodeDiskCodec: MessageCodec<NodeDisk> = messageCodec(
+  sizeNodeDisk,
+  writeNodeDisk,
+  readNodeDisk,
+);
+
+function sizeNodeDisk(message: NodeDisk, encoder: Encoder): number {
+  let size = 0;
+  if (message.freeBytes !== 0) size += 1 + int64Size(message.freeBytes);
+  if (message.reserveBytes !== 0) size += 1 + int64Size(message.reserveBytes);
+  if (message.shortage !== '') size += 1 + encoder.stringSize(message.shortage);
+  return size;
+}
+
+function writeNodeDisk(message: NodeDisk, encoder: Encoder): void {
+  if (message.freeBytes !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.freeBytes);
+  }
+  if (message.reserveBytes !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.reserveBytes);
+  }
+  if (message.shortage !== '') {
+    encoder.byte(26);
+    encoder.string(message.shortage);
+  }
+}
+
+function readNodeDisk(decoder: Decoder, end: number): NodeDisk {
+  let freeBytes: number = 0;
+  let reserveBytes: number = 0;
+  let shortage: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        freeBytes = decoder.int64();
+        break;
+      case 16:
+        reserveBytes = decoder.int64();
+        break;
+      case 26:
+        shortage = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { freeBytes, reserveBytes, shortage };
 }
 
 export interface CertificateExpiry {

@@ -41,6 +41,12 @@ export interface FollowerMessage {
    * a `pace`, which it lowers above 100.
    */
   readonly strainPercent: number;
+  /**
+   * The follower's disk takes no records of producers. A leader with a full disk only resigns if others have room.
+   */
+  readonly isDiskFull: boolean;
+  /** It takes no records of coordinators either. */
+  readonly isReserveUsed: boolean;
 }
 
 /** Creates a FollowerMessage. Missing fields get proto3's default. */
@@ -51,6 +57,8 @@ export const followerMessage = (init: Partial<FollowerMessage> = {}): FollowerMe
   creditBytes: init.creditBytes ?? 0,
   damaged: init.damaged ?? [],
   strainPercent: init.strainPercent ?? 0,
+  isDiskFull: init.isDiskFull ?? false,
+  isReserveUsed: init.isReserveUsed ?? false,
 });
 
 export const FollowerMessageCodec: MessageCodec<FollowerMessage> = messageCodec(
@@ -71,6 +79,8 @@ function sizeFollowerMessage(message: FollowerMessage, encoder: Encoder): number
   for (const item of message.damaged)
     size += 1 + encoder.close(encoder.open(), sizeDamagedPart(item, encoder));
   if (message.strainPercent !== 0) size += 1 + uint32Size(message.strainPercent);
+  if (message.isDiskFull) size += 1 + 1;
+  if (message.isReserveUsed) size += 1 + 1;
   return size;
 }
 
@@ -103,6 +113,14 @@ function writeFollowerMessage(message: FollowerMessage, encoder: Encoder): void 
     encoder.byte(48);
     encoder.uint32(message.strainPercent);
   }
+  if (message.isDiskFull) {
+    encoder.byte(56);
+    encoder.bool(message.isDiskFull);
+  }
+  if (message.isReserveUsed) {
+    encoder.byte(64);
+    encoder.bool(message.isReserveUsed);
+  }
 }
 
 function readFollowerMessage(decoder: Decoder, end: number): FollowerMessage {
@@ -112,6 +130,8 @@ function readFollowerMessage(decoder: Decoder, end: number): FollowerMessage {
   let creditBytes: number = 0;
   const damaged: DamagedPart[] = [];
   let strainPercent: number = 0;
+  let isDiskFull: boolean = false;
+  let isReserveUsed: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -133,12 +153,27 @@ function readFollowerMessage(decoder: Decoder, end: number): FollowerMessage {
       case 48:
         strainPercent = decoder.uint32();
         break;
+      case 56:
+        isDiskFull = decoder.bool();
+        break;
+      case 64:
+        isReserveUsed = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { hello, positions, unsubscribe, creditBytes, damaged, strainPercent };
+  return {
+    hello,
+    positions,
+    unsubscribe,
+    creditBytes,
+    damaged,
+    strainPercent,
+    isDiskFull,
+    isReserveUsed,
+  };
 }
 
 export interface DamagedPart {

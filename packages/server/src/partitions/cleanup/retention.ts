@@ -72,16 +72,18 @@ export class Retention {
     this.#applySome([...this.#deps.table.values()], 0, 0);
   }
 
-  /** Call it every few seconds: when the disk is almost full, what is kept for groups must go at once. */
+  /** Call it every few seconds: when the disk is almost full, whatever may go must go at once. */
   reviewSpace(): void {
     const { space, logger } = this.#deps;
-    if (this.#keptBytes === 0 || !space.isLow) return;
-    logger.warn('the disk is almost full: retention does not wait for groups', {
-      freeBytes: space.freeBytes,
-      reserveBytes: space.reserveBytes,
-      keptBytes: this.#keptBytes,
-    });
-    this.run();
+    const endsHolds = this.#keptBytes > 0 && space.isLow;
+    if (endsHolds) {
+      logger.warn('the disk is almost full: retention does not wait for groups', {
+        freeBytes: space.freeBytes,
+        reserveBytes: space.reserveBytes,
+        keptBytes: this.#keptBytes,
+      });
+    }
+    if (endsHolds || space.isShort) this.run();
   }
 
   /** As of the last run. */

@@ -28,6 +28,7 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClientLatency } from '@relevo/broker/client-latency';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { FollowerEffect } from '@relevo/broker/follower-replica';
+import type { Fullness } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import {
   ReplicationService as methods,
@@ -83,6 +84,7 @@ export interface LeaderLinkDeps extends LocalHealthDeps {
   readonly brokerEpoch: () => BrokerEpoch;
   readonly starts: LogStarts;
   readonly latency: ClientLatency;
+  readonly space: Fullness;
 }
 
 interface Followed {
@@ -120,6 +122,8 @@ export class LeaderLink {
   #closed = false;
   /** The leader has filled a new replica here, so it wants to know the strain. */
   #isPaced = false;
+  /** As the last message has told it. */
+  #fullness: Fullness = { isDiskFull: false, isReserveUsed: false };
   // Contents of the next message.
   #positions: FollowerPosition[] = [];
   readonly #toAcknowledge = new Set<Followed>();
@@ -332,9 +336,17 @@ export class LeaderLink {
 
   // --------------------------------------------------------------------------------- messages
 
+  get #hasDiskNews(): boolean {
+    const { isDiskFull, isReserveUsed } = this.#deps.space;
+    return (
+      isDiskFull !== this.#fullness.isDiskFull || isReserveUsed !== this.#fullness.isReserveUsed
+    );
+  }
+
   #receive(message: LeaderMessage): void {
     this.#lastMessageMs = this.#deps.clock.monotonicMs();
     if (message.hello !== undefined) this.#attempts = 0;
+    if (this.#hasDiskNews) this.#deps.turn.atEnd(this.#flush);
     if (message.pace > 0) {
       this.#isPaced = true;
       this.#deps.metrics.moveBytesIn.add(bytesOf(message.parts));
@@ -601,7 +613,9 @@ export class LeaderLink {
     const damaged = this.#damaged;
     const creditBytes = this.#credit;
     const isIdle = positions.length === 0 && unsubscribe.length === 0 && damaged.length === 0;
-    if (isIdle && creditBytes === 0) return;
+    if (isIdle && creditBytes === 0 && !this.#hasDiskNews) return;
+    const { isDiskFull, isReserveUsed } = this.#deps.space;
+    this.#fullness = { isDiskFull, isReserveUsed };
     this.#positions = [];
     this.#unsubscribe = [];
     this.#damaged = [];
@@ -616,11 +630,17 @@ export class LeaderLink {
         creditBytes,
         damaged,
         strainPercent,
+        isDiskFull,
+        isReserveUsed,
       }),
     );
     while (positions.length > 0) {
       stream.send(
-        followerMessage({ positions: positions.splice(0, POSITIONS_MAX), strainPercent }),
+        followerMessage({
+          positions: positions.splice(0, POSITIONS_MAX),
+          strainPercent,
+          ...this.#fullness,
+        }),
       );
     }
   };

@@ -53,6 +53,8 @@ export class PacedCopies<Copy extends PacedCopy> {
   /** The piece that is being read; one at a time, because its size is only known afterwards. */
   #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
+  /** For copies that start again: how many of the leader's `appendedBytes` they have made up for. */
+  readonly #madeUpFor = new WeakMap<LeaderRole, number>();
   #givesWayUntilMs = -Infinity;
   #timer: TimerHandle | undefined;
 
@@ -66,10 +68,13 @@ export class PacedCopies<Copy extends PacedCopy> {
   /** The follower is behind. It is released at once, unless it is a new replica. */
   add(copy: Copy): void {
     const { clock, turn, limitsOf } = this.#deps;
+    const { appendedBytes } = copy.role;
+    const madeUpFor = this.#madeUpFor.get(copy.role) ?? appendedBytes;
+    this.#madeUpFor.delete(copy.role);
     const lacksCommitted = copy.sent < copy.partition.highWatermark;
     if (lacksCommitted && limitsOf(copy.partition, this.#target) !== undefined) {
       this.#waiting.add(copy);
-      this.earned(copy, 0);
+      this.earned(copy, appendedBytes - madeUpFor);
       turn.atEnd(this.#grant);
       return;
     }
@@ -83,6 +88,14 @@ export class PacedCopies<Copy extends PacedCopy> {
     copy.earnedBytes += bytes;
     if (copy.earnedBytes >= PIECE_BYTES_MIN && this.#waiting.has(copy))
       this.#let(copy, copy.earnedBytes);
+  }
+
+  /**
+   * Retention has deleted the copy's next records, so it starts again at the log start. It keeps what
+   * it has earned. Otherwise each new start could cost it more than a low limit lets it gain.
+   */
+  overtaken({ role, earnedBytes }: Copy): void {
+    this.#madeUpFor.set(role, role.appendedBytes - earnedBytes);
   }
 
   /** A piece was read for a released copy. Returns the pace to tell the target; 0: none. */

@@ -14,6 +14,7 @@ import { RpcError, route } from '@relevo/base/ports';
 import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
 import { judgeFollower } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { Fullness } from '@relevo/log/files/free-space';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { ReplicationService as methods, leaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import type {
@@ -79,6 +80,10 @@ export class ReplicationServer {
   /** See `ReplicationSession.sentOf`. */
   sentTo(follower: BrokerId, partition: Partition): Offset | undefined {
     return this.#sessions.get(follower)?.sentOf(partition);
+  }
+
+  fullnessOf(follower: BrokerId): Fullness | undefined {
+    return this.#sessions.get(follower);
   }
 
   /** See `BrokerView`. */
@@ -219,6 +224,8 @@ export class ReplicationServer {
       if (position.subscribe === undefined) this.#acknowledged(session, position);
       else this.#subscribe(session, position);
     }
+    session.isDiskFull = message.isDiskFull;
+    session.isReserveUsed = message.isReserveUsed;
     session.copies.targetStrain = message.strainPercent / 100;
     if (message.creditBytes > 0) session.addCredit(message.creditBytes);
   }

@@ -112,6 +112,9 @@ export class ReplicationSession {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
   readonly copies: PacedCopies<Subscription>;
+  /** The follower's `Fullness`, as it has last told it. */
+  isDiskFull = false;
+  isReserveUsed = false;
   readonly #deps: SessionDeps;
   readonly #subscriptions = new Map<number, Subscription>();
   readonly #byPartition = new Map<Partition, Subscription>();
@@ -200,6 +203,8 @@ export class ReplicationSession {
 
   /** The follower needs records that retention has deleted: its log must start where ours does. */
   restartFollower(handle: number, leaderEpoch: number, { log }: Partition): void {
+    const overtaken = this.#subscriptions.get(handle);
+    if (overtaken !== undefined) this.copies.overtaken(overtaken);
     this.drop(handle);
     const { logStartOffset } = log;
     const producers = log.producersBelow(logStartOffset);

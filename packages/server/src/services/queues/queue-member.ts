@@ -146,7 +146,8 @@ export class QueueMember {
     const endMs = clock.monotonicMs() + JOIN_TIMEOUT_MS;
     return retrying(
       this.#deps,
-      () => this.#leaving === undefined && clock.monotonicMs() < endMs,
+      ({ code }) =>
+        code !== 'DISK_FULL' && this.#leaving === undefined && clock.monotonicMs() < endMs,
       step,
     );
   }

@@ -192,10 +192,12 @@ export class TopicFeed {
     }
   }
 
-  #leaveOut({ at, message }: AcquireRefusal): void {
+  #leaveOut({ at, code, message }: AcquireRefusal): void {
     this.#refused.add(at.partition);
     if (this.#pause !== undefined) return;
-    if (++this.#pauses % PAUSES_PER_WARNING === 0) this.#owner.onWarning(message);
+    // A full disk is only reported after seconds of trying.
+    if (++this.#pauses % PAUSES_PER_WARNING === 0 || code === 'DISK_FULL')
+      this.#owner.onWarning(message);
     this.#pause = this.#deps.timers.after(REFUSED_MS, () => {
       this.#pause = undefined;
       this.#refused.clear();

@@ -216,7 +216,8 @@ export class GroupMember {
     if (this.#isOver) return;
     this.#disconnect();
     this.#isBeating = false;
-    if (error.retriable) {
+    // A member can wait for space, but a caller who cannot even join must learn why.
+    if (error.retriable && (error.code !== 'DISK_FULL' || this.#state.isMember)) {
       this.#beatLater();
       return;
     }

@@ -1,0 +1,39 @@
+/** What a leader does when its disk, or those of its followers, take no more appends. */
+import type { BrokerId } from '@relevo/base/ids';
+import { HOW_TO_FREE_SPACE, lacksRoom } from '@relevo/log/files/free-space';
+import type { Fullness } from '@relevo/log/files/free-space';
+import type { LeaderRole } from './leader-role.ts';
+import type { Partition } from './partition.ts';
+
+export interface FullDisksDeps {
+  readonly localId: BrokerId;
+  /** Of this broker, or as a follower has last told it. */
+  readonly fullnessOf: (broker: BrokerId) => Fullness | undefined;
+}
+
+/** Updates the leader's `shortage`. Returns true if it should resign. */
+export function reviewDisks(
+  { log, name }: Partition,
+  role: LeaderRole,
+  nowMs: number,
+  { localId, fullnessOf }: FullDisksDeps,
+): boolean {
+  const { replica, shortage } = role;
+  role.shortage = undefined;
+  // Without a refused append the replica would stay in sync, get the leadership back, and resign again.
+  if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
+  const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
+  role.hasFullDisk &&= full.includes(localId);
+  const haveRoom =
+    replica.isr.filter((id) => !full.includes(id)).length >= Math.max(1, replica.minIsr);
+  // A full follower is in sync for a moment whenever it tries again, but nothing gets committed.
+  const isStuck = !replica.hasEnoughInSync || replica.highWatermark < replica.logEndOffset;
+  const waitsForFollowers = isStuck && !haveRoom && full.some((id) => id !== localId);
+  if (!role.hasFullDisk && !waitsForFollowers) return false;
+  role.shortage = {
+    sinceMs: shortage?.sinceMs ?? nowMs,
+    message: `${name} cannot be written, because the disk is full on broker ${full.join(', ')}: ${HOW_TO_FREE_SPACE}`,
+  };
+  // Full brokers would pass the leadership around, and each change interrupts groups and queues.
+  return role.hasFullDisk && haveRoom;
+}
