@@ -229,7 +229,8 @@ test.each(['before', 'after'])(
     };
     log.deleteRecordsBefore(at(10));
     const early = when === 'before' ? roll() : undefined;
-    log.applyRetention(NOW_MS, at(10));
+    // With all records committed, the pass would begin the successor itself.
+    log.applyRetention(NOW_MS, at(early === undefined ? 9 : 10));
     const synced = early ?? roll();
     await new Promise(setImmediate);
     expect(isKept()).toBe(true);
