@@ -37,6 +37,7 @@ test.each([1, 2])(
       const work = async (member: string): Promise<void> => {
         while (!isOver) {
           const isAlive = it.leaderId() >= 0 && it.cluster.process(it.leaderId()).alive;
+          const leader = isAlive ? it.cluster.process(it.leaderId()) : undefined;
           const [job] = isAlive ? await it.take(member, 1) : [];
           if (job === undefined) {
             await it.world.sleep(50);
@@ -52,6 +53,8 @@ test.each([1, 2])(
           busy.add(key);
           await it.world.sleep(100);
           busy.delete(key);
+          // An acknowledgement is a function call here, which a dead broker must not get.
+          if (leader?.alive !== true) continue;
           const action = actionFor(job);
           if (action.type !== 'release') sent.add(offset);
           if ((await it.acknowledge([job], action)) === 'ok' && sent.has(offset))
