@@ -233,6 +233,17 @@ export class RpcError extends Error {
   }
 }
 
+/** Ties the queue of a stream to memory that it shares with others. */
+export interface QueueLimit {
+  /** `send` returns false above this size. */
+  bytesMax(): number;
+  /**
+   * The unsent bytes have changed. They may outlast the call, because its status is sent behind them. `reset`
+   * discards them, and breaks the call.
+   */
+  onChange(bytes: number, reset: () => void): void;
+}
+
 /** The sending side of a stream, for client and server. */
 export interface MessageStream<Out> {
   /**
@@ -245,6 +256,8 @@ export interface MessageStream<Out> {
   queuedBytes(): number;
   /** Bytes that have not arrived yet of a message that has begun to. Only clients of a real network know. */
   missingBytes?(): number;
+  /** Only servers on a real network have it. */
+  limitQueue?(limit: QueueLimit): void;
   /** No more messages will be sent. On the server it ends the call with OK. */
   end(): void;
   /**

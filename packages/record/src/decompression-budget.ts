@@ -6,6 +6,7 @@
  *
  * Each size has a line of its own, so ordinary batches do not wait for huge ones.
  */
+import { Semaphore } from '@relevo/base/semaphore';
 import { BatchError } from './batch-error.ts';
 import { DECOMPRESSED_BYTES_MAX } from './compression.ts';
 import type { CompressionCodecs, CompressionType, DecompressOptions } from './compression.ts';
@@ -68,26 +69,5 @@ export class DecompressionBudget implements CompressionCodecs {
       }
     }
     throw new Error('the last place has the size of the limit');
-  }
-}
-
-/** First come, first served. */
-class Semaphore {
-  #free: number;
-  readonly #waiting: (() => void)[] = [];
-
-  constructor(count: number) {
-    this.#free = count;
-  }
-
-  async acquire(): Promise<void> {
-    if (this.#free > 0) this.#free--;
-    else await new Promise<void>((resume) => this.#waiting.push(resume));
-  }
-
-  release(): void {
-    const next = this.#waiting.shift();
-    if (next === undefined) this.#free++;
-    else next();
   }
 }

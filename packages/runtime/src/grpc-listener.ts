@@ -2,6 +2,7 @@
  * A `Listener` on a grpc-js server. An interceptor handles the calls before grpc-js wraps them in Node.js
  * streams. So we can count messages in bytes and read them one by one.
  */
+import { constants } from 'node:http2';
 import type { ServerHttp2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import { Metadata, Server, ServerCredentials, ServerInterceptingCall } from '@grpc/grpc-js';
@@ -15,6 +16,7 @@ import type {
   Logger,
   Origin,
   CallContext,
+  QueueLimit,
   Route,
   ServerStreamHandler,
   StreamEvents,
@@ -31,6 +33,7 @@ import {
   CANCEL_FLUSH_MS,
   LARGE_MESSAGE_BYTES,
   MESSAGE_BYTES_MAX,
+  RESET_TIMEOUT_MS,
   SERVER_OPTIONS,
   WINDOW_BYTES,
 } from './grpc-options.ts';
@@ -189,9 +192,15 @@ export class GrpcListener implements Listener {
         refuse(call, refusal);
         return;
       }
-      const taken = new ServerCall(route, call, context, this.#logger, () => {
-        this.#calls.delete(taken);
-        this.#clients.release(address, audience);
+      const taken: ServerCall = new ServerCall(route, call, context, {
+        logger: this.#logger,
+        onReleased: () => {
+          this.#calls.delete(taken);
+          this.#clients.release(address, audience);
+        },
+        disconnect: () => {
+          for (const socket of this.#sockets) if (peerOf(socket) === address) socket.destroy();
+        },
       });
       this.#calls.add(taken);
       taken.start(this.#arrivals[audience]);
@@ -251,12 +260,21 @@ class TakenCall extends ServerInterceptingCall {
   }
 }
 
+interface CallOwner {
+  readonly logger: Logger;
+  readonly onReleased: () => void;
+  /** Closes the connection of the call. */
+  readonly disconnect: () => void;
+}
+
 /** A call of any kind, from its headers to its status. */
 class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #route: Route;
   readonly #call: ServerInterceptingCallInterface;
   readonly #logger: Logger;
   readonly #onReleased: () => void;
+  readonly #disconnect: () => void;
+  #queueLimit: QueueLimit | undefined;
   #context: CallContext;
   /** The request has arrived (for calls with a single request). */
   #requested = false;
@@ -269,8 +287,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     route: Route,
     call: ServerInterceptingCallInterface,
     context: CallContext,
-    logger: Logger,
-    onReleased: () => void,
+    { logger, onReleased, disconnect }: CallOwner,
   ) {
     super(route.method.response, route.method.request);
     this.#route = route;
@@ -278,6 +295,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#context = context;
     this.#logger = logger;
     this.#onReleased = onReleased;
+    this.#disconnect = disconnect;
   }
 
   start(arrivals: LargeArrivals): void {
@@ -300,6 +318,29 @@ class ServerCall extends GrpcStream<unknown, unknown> {
       },
     });
   }
+
+  limitQueue(limit: QueueLimit): void {
+    this.#queueLimit = limit;
+    serverWireOf(this.#call).stream.once('close', () => limit.onChange(0, this.#reset));
+  }
+
+  protected override queueChanged(): void {
+    if (this.#queueLimit === undefined || serverWireOf(this.#call).stream.destroyed) return;
+    this.#queueLimit.onChange(this.queuedBytes(), this.#reset);
+  }
+
+  protected override queueBytesMax(): number {
+    return Math.min(super.queueBytesMax(), this.#queueLimit?.bytesMax() ?? Infinity);
+  }
+
+  /** Clients report this code of HTTP/2 as UNAVAILABLE, so they try again. */
+  readonly #reset = (): void => {
+    const { stream } = serverWireOf(this.#call);
+    const timer = setTimeout(this.#disconnect, RESET_TIMEOUT_MS).unref();
+    stream.once('close', () => clearTimeout(timer));
+    this.finish(new RpcError('UNAVAILABLE', `${this.#context.address} reads too slowly`));
+    stream.close(constants.NGHTTP2_REFUSED_STREAM);
+  };
 
   #takeTurns(arrivals: LargeArrivals): void {
     const wire = serverWireOf(this.#call);

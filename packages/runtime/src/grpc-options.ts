@@ -19,6 +19,8 @@ export const CONNECT_TIMEOUT_MS = 5000;
 /** To find half-open connections. The protocols above have their own, much faster heartbeats. */
 export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
+/** A connection that does not even take the reset of a stream in this time is closed. */
+export const RESET_TIMEOUT_MS = 1000;
 /** Time for cancelled calls to inform their callers before the connections are closed. */
 export const CANCEL_FLUSH_MS = 250;
 

@@ -25,7 +25,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   readonly #decoder: Codec<In>;
   #events: StreamEvents<In> | undefined;
   /** Encoded messages that have not been passed to gRPC yet. */
-  readonly #queue: Frame[] = [];
+  readonly #queue: (Frame | undefined)[] = [];
   #queueStart = 0;
   #queuedBytes = 0;
   /** Passed to gRPC but not written yet. */
@@ -78,6 +78,11 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected abstract isConnected(): boolean;
   /** A received message is passed to the handler. */
   protected delivering(): void {}
+  /** A message was queued or written. */
+  protected queueChanged(): void {}
+  protected queueBytesMax(): number {
+    return STREAM_QUEUE_BYTES;
+  }
   /** Called once, after the stream has finished. */
   protected abstract released(): void;
 
@@ -91,7 +96,8 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
       return false;
     }
     this.sendFrame(frame);
-    if (this.queuedBytes() <= STREAM_QUEUE_BYTES) return true;
+    this.queueChanged();
+    if (this.queuedBytes() <= this.queueBytesMax()) return true;
     this.#wantsDrain = true;
     return false;
   }
@@ -253,6 +259,8 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     while (isConnected ? this.#writingBytes < WRITE_AHEAD_BYTES : this.#writes === 0) {
       const first = this.#queue[this.#queueStart];
       if (first === undefined) break;
+      // A queue that never runs empty must not keep large messages alive after they are sent.
+      this.#queue[this.#queueStart] = undefined;
       const joined = [first.withHeader];
       let bytes = first.length;
       for (let next; (next = this.#queue[++this.#queueStart]) !== undefined;) {
@@ -284,8 +292,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     if (this.#finished) return;
     this.#writes--;
     this.#writingBytes -= bytes;
+    this.queueChanged();
     this.#flush();
-    if (this.#wantsDrain && this.queuedBytes() <= STREAM_QUEUE_BYTES / 2) {
+    if (this.#wantsDrain && this.queuedBytes() <= this.queueBytesMax() / 2) {
       this.#wantsDrain = false;
       this.#events?.onDrain?.();
     }

@@ -32,6 +32,7 @@ import { LagHistory } from './services/groups/lag-history.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
 import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/log-dirs.ts';
+import type { FetchBudget } from './services/memory/fetch-budget.ts';
 import type { Moves } from './services/moves.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
@@ -62,6 +63,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly client: ControllerClient;
   readonly controller: ControllerAdminClient;
   readonly access: Access;
+  readonly fetchBudget: FetchBudget;
   readonly admin: Admin;
   readonly moves: Moves;
   readonly balancing: Balancing;

@@ -4,10 +4,12 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Component } from './component.ts';
 import { securityOf } from './config/listener-security.ts';
 import type { NodeConfig } from './config/node-config.ts';
+import { budgeted } from './budgeted-routes.ts';
 import { guardedRoutes } from './doors/grpc/guarded-routes.ts';
 import type { GuardDeps } from './doors/grpc/guarded-routes.ts';
 import { routesOn, logAudience, logOpenListeners } from './security/listener-audience.ts';
 import type { Members } from './security/members.ts';
+import type { FetchBudget } from './services/memory/fetch-budget.ts';
 
 /** How long open calls may take to finish when the listeners close. */
 const GRACE_MS = 500;
@@ -15,6 +17,7 @@ const GRACE_MS = 500;
 export interface ListenersDeps extends GuardDeps {
   readonly transport: Transport;
   readonly logger: Logger;
+  readonly fetchBudget: FetchBudget;
   readonly directory: LogDirectory;
   /** Undefined: the cluster has no secret. */
   readonly members: Members | undefined;
@@ -41,7 +44,7 @@ export class Listeners {
         routesOn(name, this.#config, routes),
         securityOf(this.#config, name),
         this.#deps,
-      );
+      ).map((route) => budgeted(route, this.#deps.fetchBudget.responses));
       const listener = await transport.listen(address, served, name);
       this.#open.push(listener);
       logger.info('listening', {

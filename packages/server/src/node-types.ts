@@ -10,6 +10,7 @@ import type { QuorumView } from './metadata/cluster-description.ts';
 import type { PartitionIo } from './partitions/partition-io.ts';
 import type { Authorizer } from './services/access.ts';
 import type { InternalTopics } from './coordinators/internal-topics.ts';
+import type { FetchBudget } from './services/memory/fetch-budget.ts';
 import type { ProducerIds } from './services/producer-ids.ts';
 import type { GroupConsumers } from './services/relay/group-consumers.ts';
 import type { Relay } from './services/relay/relay.ts';
@@ -72,6 +73,7 @@ export interface BrokerParts {
   readonly controller: ControllerAdminClient;
   readonly producerIds: ProducerIds;
   readonly relay: Relay;
+  readonly fetchBudget: FetchBudget;
   readonly groupConsumers: GroupConsumers;
   readonly shares: ShareIo;
   readonly stateless: StatelessServices;

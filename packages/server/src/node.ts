@@ -42,6 +42,7 @@ import { RunningNode } from './running-node.ts';
 import type { Assembled, Opened } from './running-node.ts';
 import { createMembers } from './security/create-members.ts';
 import { createClusterServices } from './services/cluster-services.ts';
+import { createFetchBudget } from './services/memory/fetch-budget.ts';
 import { createSecurity } from './services/security/create-security.ts';
 import { StartError } from './start-error.ts';
 
@@ -108,7 +109,8 @@ function assemble(config: NodeConfig, opened: Opened, options: StartOptions): As
     { ...below, partitions },
     options.authorizer,
   );
-  const node = { ...below, ...security };
+  const fetchBudget = createFetchBudget(config['fetch.memory.max.bytes'], deps);
+  const node = { ...below, ...security, fetchBudget };
   const { component: clusterServices, ...cluster } = createClusterServices(config, {
     ...node,
     ...{ defaults, partitions, lifecycle, health },

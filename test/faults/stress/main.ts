@@ -5,6 +5,9 @@
  * Runs broker processes (default: three) and a client that holds thousands of idle streams and
  * connections, follows one topic hundreds of times, or sends invalid messages. No broker may be
  * fenced, brokers must stay ready, and memory must go down again.
+ *
+ * `npm run stress -- --slow-readers [--only PROTOCOLS] [--shapes ordinary,tiny,compressed,large]
+ * [--routes leader,relayed] [--readers N] [--quick] [--cli FILE]` runs `slow-readers.ts` instead.
  */
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
@@ -17,6 +20,7 @@ import { followers, idleClients } from './idle.ts';
 import { idleKafkaClients } from './idle-kafka.ts';
 import { FUZZ_KAFKA_BARS, fuzzKafka } from './kafka-fuzz.ts';
 import { MEMORY_SLACK_BYTES } from './probe.ts';
+import { slowReaders } from './slow-readers.ts';
 
 const { values } = parseArgs({
   options: {
@@ -28,6 +32,11 @@ const { values } = parseArgs({
     brokers: { type: 'string', default: '3' },
     seed: { type: 'string', default: '1' },
     quick: { type: 'boolean', default: false },
+    'slow-readers': { type: 'boolean', default: false },
+    readers: { type: 'string', default: '200' },
+    shapes: { type: 'string' },
+    routes: { type: 'string' },
+    cli: { type: 'string' },
     json: { type: 'string' },
   },
 });
@@ -65,6 +74,14 @@ const isJudged = (figure: string): boolean => !(values.quick && figure.includes(
 const quickly = (full: string, quick: number): number => (values.quick ? quick : Number(full));
 const ports = createPorts({ logger: { level: 'silent' } });
 const { transport } = ports;
+
+if (values['slow-readers']) {
+  const { only: protocols, shapes, routes, cli } = values;
+  const size = { readers: Number(values.readers), heldMs: quickly('15000', 5_000) };
+  const failed = await slowReaders({ ...size, protocols, shapes, routes, cli, transport });
+  process.exit(failed === 0 ? 0 : 1);
+}
+
 const SCENARIOS: Readonly<
   Record<string, (cluster: TestCluster, relevo: Relevo) => Promise<Figures>>
 > = {

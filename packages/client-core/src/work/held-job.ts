@@ -29,7 +29,8 @@ export interface HeldJob {
   readonly origin: JobOrigin;
   readonly topic: string;
   readonly topicId: string;
-  readonly record: JobRecord;
+  /** A worker that has passed the job on may drop its key, value and headers. */
+  record: JobRecord;
   readonly attempt: number;
   /** The epoch of the leader that has locked it. */
   readonly leaderEpoch: number;

@@ -137,6 +137,7 @@ const fields = {
   'min.insync.replicas': integer(1, 32_767).default(2),
   'unclean.leader.election.enable': boolean.default(false),
   'flush.mode': oneOf('sync', 'os').default('sync'),
+  'fetch.memory.max.bytes': integer(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
   'max.connections': integer(1, 1_000_000).default(10_000),
   'max.calls': integer(1, 1_000_000).default(10_000),
   'max.calls.per.connection': integer(1, 1000).default(500),
@@ -324,6 +325,11 @@ export interface NodeConfig
   readonly 'max.calls': number;
   /** The maximum number of open calls and streams per connection. Default: 500. */
   readonly 'max.calls.per.connection': number;
+  /**
+   * The memory for records on their way to consumers, of all protocols. As it fills, responses shrink. When it is full,
+   * reads wait, and consumers that leave a response unread for 3 s may be disconnected. Default: 384 MiB.
+   */
+  readonly 'fetch.memory.max.bytes': number;
   /** The largest batch of records, after compression. More than 32 MiB means 32 MiB. Default: 1,048,588. */
   readonly 'message.max.bytes': number;
   /** A new segment file starts when the current one has this size. Default: 1 GiB. */

@@ -59,6 +59,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Elect a replica that is not in sync if no other is left; loses records.',
   'flush.mode':
     '`sync`: fsync before every acknowledgement; `os`: leave flushing to the operating system, as Kafka does.',
+  'fetch.memory.max.bytes':
+    'The memory for records on their way to consumers, of all protocols. As it fills, responses shrink. When it is full, reads wait, and consumers that leave a response unread for 3 s may be disconnected.',
   'max.connections':
     'The maximum number of open connections. Above it, the connection that has been idle the longest is closed.',
   'max.calls': 'The maximum number of open calls and streams of clients.',

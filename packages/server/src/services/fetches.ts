@@ -10,7 +10,8 @@
  *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
- * Back-pressure: nothing is read for a client that does not accept its responses.
+ * Back-pressure: nothing is read for a client that does not accept its responses. A request that finds no
+ * room in the `FetchBudget` waits for it, also beyond its deadline, and gets no records if that takes too long.
  */
 import { assert } from '@relevo/base/assert';
 import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@relevo/base/ports';
@@ -29,6 +30,8 @@ import type {
   ReadRefusal,
 } from '../partitions/partition-io.ts';
 import type { Caller } from './caller.ts';
+import type { FetchBudget } from './memory/fetch-budget.ts';
+import type { Claim } from './memory/memory-pool.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
 import type { ClientPartition, Topics } from './topics.ts';
 
@@ -128,6 +131,10 @@ interface Fetch extends WaitingFetch<HeldPartition> {
   readonly deadlineMs: number;
   readonly reply: FetchReply;
   readonly outlet: FetchOutlet | undefined;
+  /** Counts the records until the reply. From then on, the client's protocol counts them. */
+  readonly claim: Claim;
+  /** It has waited for memory in vain. */
+  isStarved: boolean;
   keys: readonly HeldPartition[];
   cancelled: boolean;
 }
@@ -142,14 +149,24 @@ interface Gathered {
   mustRespond: boolean;
   /** The memory that the batches are in. */
   readonly memory: Uint8Array[];
+  memoryBytes: number;
+  /** The size of the read for which the budget had no room; 0: there was none. */
+  lackedBytes: number;
+  readonly bytesMax: number;
 }
 
-const nothingYet = (): Gathered => ({
+/** Ends a read from within: only the log knows how large the next batch is. */
+const NO_ROOM = new Error('the budget has no room for this read');
+
+const nothingYet = (bytesMax: number): Gathered => ({
   parts: [],
   bytes: 0,
   abortedBytes: 0,
   mustRespond: false,
   memory: [],
+  memoryBytes: 0,
+  lackedBytes: 0,
+  bytesMax,
 });
 
 export interface FetchesDeps {
@@ -157,6 +174,7 @@ export interface FetchesDeps {
   readonly timers: Timers;
   readonly metrics: Metrics;
   readonly memory: Memory;
+  readonly fetchBudget: FetchBudget;
   readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: PartitionIo;
 }
@@ -235,6 +253,8 @@ export class Fetches {
       deadlineMs,
       reply,
       outlet,
+      claim: this.#deps.fetchBudget.responses.claim(),
+      isStarved: false,
       keys: [],
       missingBytes: 0,
       cancelled: false,
@@ -246,6 +266,7 @@ export class Fetches {
     this.#serve(fetch);
     return () => {
       fetch.cancelled = true;
+      fetch.claim.release();
       this.#purgatoryOf(request).remove(fetch);
     };
   }
@@ -259,10 +280,11 @@ export class Fetches {
   readonly #serve = (fetch: Fetch): void => {
     if (fetch.cancelled || this.#closed) return;
     if (fetch.outlet?.isBlocked === true) {
+      fetch.claim.release();
       fetch.outlet.hold(() => this.#serve(fetch));
       return;
     }
-    const gathered = this.#gather(fetch, 0, nothingYet());
+    const gathered = this.#gather(fetch, 0, nothingYet(this.#deps.fetchBudget.responses.readBytes));
     if (gathered instanceof Promise) void gathered.then((found) => this.#finish(fetch, found));
     else this.#finish(fetch, gathered);
   };
@@ -271,7 +293,17 @@ export class Fetches {
     const release = (): void => {
       for (const bytes of found.memory.splice(0)) this.#deps.memory.give(bytes);
     };
-    if (!this.#replyOrWait(fetch, found, release)) release();
+    if (found.lackedBytes > 0 && found.bytes === 0 && !found.mustRespond && !fetch.cancelled) {
+      release();
+      void fetch.claim.wait(found.lackedBytes).then((hasRoom) => {
+        fetch.isStarved = !hasRoom;
+        this.#serve(fetch);
+      });
+    } else if (fetch.outlet?.isBlocked === true && this.#deps.fetchBudget.responses.isTight) {
+      // Another response has blocked the client during the read. It gets only one at a time.
+      release();
+      this.#serve(fetch);
+    } else if (!this.#replyOrWait(fetch, found, release)) release();
   }
 
   /** True: it was answered, and the client's protocol releases the memory. */
@@ -281,15 +313,20 @@ export class Fetches {
     const isEnough =
       found.bytes >= Math.max(1, request.minBytes) ||
       (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
-    const isLate = this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
+    const isLate = fetch.isStarved || this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
       for (const { outcome } of found.parts) {
         if (outcome.kind === 'records') outcome.held.traffic.fetched(outcome.batches);
       }
-      fetch.reply(found.parts, release);
+      try {
+        fetch.reply(found.parts, release);
+      } finally {
+        fetch.claim.release();
+      }
       return true;
     }
+    fetch.claim.release();
     // More may have been committed during an asynchronous read.
     if (found.parts.some((part) => this.#hasMoved(request, part))) {
       this.#serve(fetch);
@@ -324,7 +361,7 @@ export class Fetches {
       const target = partitions[(fetch.first + at) % partitions.length];
       if (target === undefined) continue;
       const refusal = this.#deps.topics.refusal(fetch.caller, 'fetch', target);
-      const outcome = refusal ?? this.#read(fetch.request, target, found);
+      const outcome = refusal ?? this.#read(fetch, target, found);
       if (outcome instanceof Promise) {
         return outcome.then((read) => {
           add(found, target, this.#withEnds(target, read));
@@ -338,23 +375,52 @@ export class Fetches {
     return found;
   }
 
-  #read(
-    request: FetchRequest,
-    target: FetchTarget,
-    { bytes, abortedBytes, memory }: Gathered,
-  ): ReadOutcome | Promise<ReadOutcome> {
+  /** Without room for its records, a partition still reports its offsets. */
+  #read(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
+    const first = found.memory.length;
+    const freeUnused = (outcome: ReadOutcome): ReadOutcome => {
+      if (outcome.kind === 'records' && outcome.batches.length > 0) return outcome;
+      for (const bytes of found.memory.splice(first)) {
+        found.memoryBytes -= bytes.length;
+        this.#deps.memory.give(bytes);
+      }
+      return outcome;
+    };
+    const again = (error: unknown): ReadOutcome | Promise<ReadOutcome> => {
+      if (error !== NO_ROOM) throw error;
+      return this.#readLog(fetch, target, found);
+    };
+    try {
+      const outcome = this.#readLog(fetch, target, found);
+      return outcome instanceof Promise ? outcome.then(freeUnused, again) : freeUnused(outcome);
+    } catch (error) {
+      return again(error);
+    }
+  }
+
+  #readLog(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
+    const { request, claim } = fetch;
+    const { bytes, abortedBytes, memory } = found;
+    const mayRead = found.lackedBytes === 0 && !fetch.isStarved;
     const { upTo = 'committed', skipsEmpty } = request;
     const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
     // 0 means no preference.
-    const left = Math.min(request.maxBytes || limit, limit) - bytes;
+    const left = mayRead ? Math.min(request.maxBytes || limit, limit, found.bytesMax) - bytes : 0;
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array => {
+      // A large batch is read twice, and the size of the first attempt varies. It must not count.
+      const needed = bytes === 0 ? length : found.memoryBytes + length;
+      if (fetch.cancelled || (needed > claim.bytes && !claim.trySet(needed))) {
+        found.lackedBytes = needed;
+        throw NO_ROOM;
+      }
+      found.memoryBytes += length;
       const taken = this.#deps.memory.take(length);
       memory.push(taken);
       return taken;
     };
-    const atLeastOne = bytes === 0;
+    const atLeastOne = mayRead && bytes === 0;
     const options = {
       offset,
       leaderEpoch,
@@ -396,12 +462,15 @@ export class Fetches {
 }
 
 const endFor = (
-  { upTo }: FetchRequest,
+  { upTo }: Pick<FetchRequest, 'upTo'>,
   ends: { readonly highWatermark: number; readonly lastStableOffset: number },
 ): number => (upTo === 'stable' ? ends.lastStableOffset : ends.highWatermark);
 
 /** The response is full: there are more records than it can hold, so it need not wait for any. */
-function hasMore(request: FetchRequest, { target, outcome }: FetchedPart): boolean {
+export function hasMore(
+  request: Pick<FetchRequest, 'upTo'>,
+  { target, outcome }: FetchedPart,
+): boolean {
   if (outcome.kind !== 'records') return false;
   return (endOffsetOf(outcome.batches) ?? target.offset) < endFor(request, outcome);
 }

@@ -11,6 +11,7 @@ import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { Access } from './access.ts';
 import { Fetches } from './fetches.ts';
 import { InternalTopics } from '../coordinators/internal-topics.ts';
+import type { FetchBudget } from './memory/fetch-budget.ts';
 import { Offsets } from './offsets.ts';
 import { ProducerIds } from './producer-ids.ts';
 import { Produces } from './produces.ts';
@@ -18,6 +19,7 @@ import type { Topics } from './topics.ts';
 
 export interface RecordServicesDeps extends Ports {
   readonly access: Access;
+  readonly fetchBudget: FetchBudget;
   readonly topics: Topics;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;

@@ -117,21 +117,26 @@ export class Acquisition implements Waiter {
   }
 
   async #deliver(granted: readonly Granted[]): Promise<void> {
-    const writes = granted.map(({ share, grant }) =>
-      grant.needsWrite ? share.stored() : undefined,
+    // No records are held while the coordinator is awaited.
+    const failures = await Promise.all(
+      granted.map(async ({ share, grant }) => (grant.needsWrite ? share.stored() : undefined)),
     );
     const found: GrantedRecords[] = [];
-    let bytes = 0;
-    for (const [index, { share, grant }] of granted.entries()) {
-      const records = await share.recordsOf(grant, this.request.maxBytes - bytes, bytes === 0);
-      found.push((await writes[index]) === undefined ? records : NO_RECORDS);
-      bytes += records.batches.length;
-    }
+    await this.#deps.reads.run(async () => {
+      let bytes = 0;
+      for (const [index, { share, grant }] of granted.entries()) {
+        const room = this.request.maxBytes - bytes;
+        const isWanted = failures[index] === undefined && (room > 0 || bytes === 0);
+        const records = isWanted ? await share.recordsOf(grant, room, bytes === 0) : NO_RECORDS;
+        found.push(records);
+        bytes += records.plainBytes;
+      }
+    });
     const acquired = granted.flatMap(({ at, share, grant }, index): AcquiredRecords[] => {
-      const { batches, endOffset, refusal } = found[index] ?? NO_RECORDS;
+      const { batches, plainBytes, endOffset, refusal } = found[index] ?? NO_RECORDS;
       const ranges = share.deliver(grant, endOffset);
       this.#refuse(at, refusal);
-      return ranges.length === 0 ? [] : [{ kind: 'acquired', at, batches, ranges }];
+      return ranges.length === 0 ? [] : [{ kind: 'acquired', at, batches, plainBytes, ranges }];
     });
     this.#answer(acquired);
   }

@@ -35,6 +35,8 @@ type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
 
 export interface Collected {
   readonly batches: readonly Uint8Array[];
+  /** Their size without compression. */
+  readonly plainBytes: number;
   /** The records from here on did not fit. */
   readonly endOffset: number;
 }
@@ -91,8 +93,10 @@ export class JobReader {
   ): Promise<Collected> {
     const parts: { batch: IndexedBatch; spans: Span[] }[] = [];
     let room = maxBytes;
+    let plainBytes = 0;
     const upTo = (endOffset: number): Collected => ({
       batches: parts.map(({ batch, spans }) => batch.select(spans, this.#deps.crc32c)),
+      plainBytes,
       endOffset,
     });
     for (const { firstOffset, lastOffset } of ranges) {
@@ -110,6 +114,7 @@ export class JobReader {
         if (room < 0 && !(atLeastOne && last === undefined)) return upTo(offset);
         if (last?.batch === batch) last.spans.push(span);
         else parts.push({ batch, spans: [span] });
+        plainBytes = maxBytes - room;
         offset += span.to - span.from;
       }
     }

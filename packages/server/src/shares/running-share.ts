@@ -47,12 +47,17 @@ export interface Waiter {
 
 export interface GrantedRecords {
   readonly batches: Uint8Array;
+  readonly plainBytes: number;
   /** The granted records from here on are not included. */
   readonly endOffset: number;
   readonly refusal?: Refusal | undefined;
 }
 
-export const NO_RECORDS: GrantedRecords = { batches: new Uint8Array(0), endOffset: 0 };
+export const NO_RECORDS: GrantedRecords = {
+  batches: new Uint8Array(0),
+  plainBytes: 0,
+  endOffset: 0,
+};
 
 export class RunningShare {
   /** Longest waiting first. */
@@ -153,9 +158,9 @@ export class RunningShare {
 
   async recordsOf(grant: Grant, maxBytes: number, atLeastOne: boolean): Promise<GrantedRecords> {
     try {
-      const { batches, endOffset } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
+      const { batches, ...rest } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
       const [first] = batches;
-      return { batches: first && batches.length === 1 ? first : concatBytes(batches), endOffset };
+      return { batches: first && batches.length === 1 ? first : concatBytes(batches), ...rest };
     } catch (error) {
       return { ...NO_RECORDS, refusal: this.#readRefusal(error) };
     }
@@ -360,11 +365,13 @@ export class RunningShare {
     if (led === undefined || this.#store.isBehind) return undefined;
     const offset = this.#core.firstUnknownKey;
     if (offset !== undefined)
-      return offset < led.highWatermark ? () => this.#reader.readKeys(offset) : undefined;
+      return offset < led.highWatermark
+        ? () => this.#deps.reads.run(() => this.#reader.readKeys(offset))
+        : undefined;
     const upTo = readLimitOf(this.#settings);
     const end = upTo === 'stable' ? led.lastStableOffset : led.highWatermark;
     return this.#core.jobs.endOffset < end && this.#core.wantsMore
-      ? () => this.#reader.scan(upTo)
+      ? () => this.#deps.reads.run(() => this.#reader.scan(upTo))
       : undefined;
   }
 

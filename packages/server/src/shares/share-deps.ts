@@ -1,5 +1,6 @@
 /** What the share partitions of one broker have in common. */
 import type { Ports, Timers } from '@relevo/base/ports';
+import type { Semaphore } from '@relevo/base/semaphore';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Now } from '@relevo/coordination/shard';
@@ -28,6 +29,8 @@ export interface ShareDeps extends Pick<
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
+  /** Limits the concurrent reads, because each may hold a batch of the largest size. */
+  readonly reads: Semaphore;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;
 }

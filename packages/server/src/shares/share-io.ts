@@ -39,6 +39,8 @@ export interface AcquiredRecords {
    * which the client must skip. The broker may cut a batch down to the acquired records.
    */
   readonly batches: Uint8Array;
+  /** Their size without compression. Earlier versions do not tell it. */
+  readonly plainBytes?: number;
   /** In order of offset; never empty. Each offset is a record in `batches`: no gap, marker or aborted record. */
   readonly ranges: readonly AcquiredRange[];
 }

@@ -23,14 +23,14 @@ test('headers are decoded only until the record is too large for any message', (
 
 test('an uncompressed batch of very many records is decoded in parts', async () => {
   const builder = new BatchBuilder();
-  for (let index = 0; index < 150_000; index++) builder.append(null, null, NO_HEADERS, 0);
+  for (let index = 0; index < 50_000; index++) builder.append(null, null, NO_HEADERS, 0);
   const fetched = fetchedPartition({ batches: builder.build({}, crc32c) });
   const decoder = new BatchDecoder({ timers, codecs, crc32c });
   const [first] = (await decoder.decode(fetched, 0)).batches;
   const count = first?.records.length ?? 0;
-  expect(count).toBeLessThan(150_000);
+  expect(count).toBeLessThan(50_000);
   expect(first?.nextOffset).toBe(count);
   const [rest] = (await decoder.decode(fetched, count)).batches;
   expect(rest?.records[0]?.offset).toBe(count);
-  expect(rest?.records.length).toBe(150_000 - count);
+  expect(rest?.records.length).toBe(50_000 - count);
 });

@@ -5,11 +5,13 @@ import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
 import { BrokerCalls } from '@relevo/server/peers/broker-calls';
 import { oldLeaders } from '@relevo/server/peers/old-leaders';
 import { Access, CLUSTER } from '@relevo/server/services/access';
+import { createFetchBudget } from '@relevo/server/services/memory/fetch-budget';
 import type { Receipt, SendRequest } from '@relevo/server/services/relay/records';
 import { Relay } from '@relevo/server/services/relay/relay';
 import type { RelayDeps } from '@relevo/server/services/relay/relay';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { utf8Encode } from '@relevo/base/bytes';
+import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
 
@@ -19,6 +21,7 @@ export const plainDeps = (
 ): RelayDeps => ({
   ...ports,
   access: new Access(),
+  fetchBudget: createFetchBudget(2 ** 30, { ...ports, metrics: new SimulatedMetrics() }),
   codecs: simulatedCodecs,
   leaders: oldLeaders(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
   image: () => world.image,

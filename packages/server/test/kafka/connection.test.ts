@@ -15,8 +15,8 @@ import { MESSAGE_BYTES_MAX, apiWithCallback } from '@relevo/server/doors/kafka/a
 import type { KafkaApi, Respond } from '@relevo/server/doors/kafka/api';
 import { ARRIVING_BYTES_MAX, Arrivals } from '@relevo/server/doors/kafka/arrivals';
 import { Connection } from '@relevo/server/doors/kafka/connection';
-import { HeldBytes, HELD_BYTES_MAX } from '@relevo/base/held-bytes';
 import { Access } from '@relevo/server/services/access';
+import { createFetchBudget } from '@relevo/server/services/memory/fetch-budget';
 import { Produces } from '@relevo/server/services/produces';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { expect, test } from 'vitest';
@@ -60,7 +60,11 @@ class HandSocket implements Socket {
 class Door {
   nowMs = 0;
   readonly arrivals = new Arrivals();
-  readonly slowReaders = new HeldBytes();
+  readonly fetchBudget = createFetchBudget(12 * MIB, {
+    clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
+    timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
+    metrics: new SimulatedMetrics(),
+  });
   readonly running: Respond<HeartbeatResponse>[] = [];
   readonly warnings: string[] = [];
   readonly #api: KafkaApi;
@@ -97,7 +101,7 @@ class Door {
       clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
       timers: { soon: silent, after: () => ({ cancel: silent }) },
       memory: { take: (length) => new Uint8Array(length), give: silent },
-      ...{ logger, arrivals: this.arrivals, slowReaders: this.slowReaders },
+      ...{ logger, arrivals: this.arrivals, fetchBudget: this.fetchBudget },
       metrics: { answered: silent },
       apis: new Map([[12, api]]),
       requestBytesMax: 100 * MIB,
@@ -233,11 +237,11 @@ test('when clients leave too much unread, the one that is slow for the longest t
     door.answer();
     expect(socket.isPaused).toBe(true);
   }
-  const third = door.connect().connection;
-  door.slowReaders.add(third, HELD_BYTES_MAX - 100);
+  const third = door.fetchBudget.responses.claim();
+  third.set(12 * MIB - 100);
   expect(slow.map(({ socket }) => socket.isOpen)).toEqual([true, true]);
   slow[1]?.connection.onDrain();
-  door.slowReaders.add(third, 100);
+  third.set(12 * MIB);
   expect(slow.map(({ socket }) => socket.isOpen)).toEqual([false, true]);
 });
 

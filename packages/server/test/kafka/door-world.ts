@@ -15,13 +15,14 @@ import {
 } from '@relevo/kafka/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka/gen/produce-request';
 import { ProduceResponseCodec, produceResponse } from '@relevo/kafka/gen/produce-response';
+import { createFetchBudget } from '@relevo/server/services/memory/fetch-budget';
+import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { World } from '@relevo/simulation/world';
 import { apiWithCallback } from '@relevo/server/doors/kafka/api';
 import type { KafkaApi, KafkaCall, Respond } from '@relevo/server/doors/kafka/api';
 import { apiVersions } from '@relevo/server/doors/kafka/apis/18-api-versions';
 import { Arrivals } from '@relevo/server/doors/kafka/arrivals';
 import { Connection } from '@relevo/server/doors/kafka/connection';
-import { HeldBytes } from '@relevo/base/held-bytes';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 export const PRODUCE = 0;
@@ -55,7 +56,6 @@ export class DoorWorld {
   readonly logged: string[] = [];
   ended = 0;
   readonly #arrivals = new Arrivals();
-  readonly #slowReaders = new HeldBytes();
   #client: Ports | undefined;
 
   constructor(seed: string) {
@@ -117,11 +117,16 @@ export class DoorWorld {
         apiVersions({ logger, topics: { metadataVersion: 0 }, apis: () => apis.values() }),
       ].map((api) => [api.key, api]),
     );
+    const fetchBudget = createFetchBudget(2 ** 30, {
+      clock,
+      timers,
+      metrics: new SimulatedMetrics(),
+    });
     await sockets.listen(ADDRESS, (socket) => {
       const connection = new Connection(socket, PLAINTEXT, {
         ...withoutSecurity(),
         ...{ clock, timers, memory, logger, apis, requestBytesMax: REQUEST_BYTES_MAX },
-        ...{ arrivals: this.#arrivals, slowReaders: this.#slowReaders },
+        ...{ arrivals: this.#arrivals, fetchBudget },
         metrics: { answered: () => undefined },
         onEnded: () => void this.ended++,
       });

@@ -41,7 +41,9 @@ import { errorNumber } from '@relevo/server/doors/kafka/error-numbers';
 import type { Answer } from '@relevo/server/doors/kafka/proxy/forwarding';
 import { proxiedApis } from '@relevo/server/doors/kafka/proxy/proxied-apis';
 import { Access, CLUSTER } from '@relevo/server/services/access';
+import { createFetchBudget } from '@relevo/server/services/memory/fetch-budget';
 import { Routing } from '@relevo/server/services/routing';
+import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { expect, test } from 'vitest';
 
 interface Asked<Request> {
@@ -58,6 +60,11 @@ class Cluster {
   readonly asked: Asked<unknown>[] = [];
   readonly client: KafkaClient;
   isOpen = true;
+  readonly fetchBudget = createFetchBudget(12_000, {
+    clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
+    timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
+    metrics: new SimulatedMetrics(),
+  });
   readonly #apis: ReadonlyMap<number, KafkaApi>;
 
   constructor() {
@@ -99,6 +106,7 @@ class Cluster {
       {
         clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
         logger,
+        fetchBudget: this.fetchBudget,
         routing: new Routing(1 as BrokerId, {
           ...{ access: new Access(), image: () => this.#image() },
           topics: { refusal: () => undefined },
@@ -315,6 +323,22 @@ test('a fetch returns what the leaders have', () => {
       [0, 70],
     ],
   ]);
+});
+
+test('records that find no room in the budget are fetched again when there is some', async () => {
+  const cluster = new Cluster();
+  const pool = cluster.fetchBudget.responses;
+  const others = pool.claim();
+  others.set(pool.bytesMax);
+  cluster.leaders = [2, 2];
+  const call = cluster.call<FetchResponse>(1, wanted);
+  cluster.asked[0]?.done(fetched(0, 900));
+  expect([call.responses.length, pool.waiting]).toEqual([0, 1]);
+  others.release();
+  await expect.poll(() => cluster.asked).toHaveLength(2);
+  cluster.asked[1]?.done(fetched(0, 900));
+  expect(sizesIn(call)).toEqual([[[0, 900]]]);
+  expect(pool.bytes).toBe(0);
 });
 
 test('a fetch waits for the first leader that gets a record, and lets the others go', () => {

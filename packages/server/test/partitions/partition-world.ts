@@ -5,6 +5,7 @@
  */
 import { Access } from '@relevo/server/services/access';
 import type { Authorizer } from '@relevo/server/services/access';
+import { createFetchBudget } from '@relevo/server/services/memory/fetch-budget';
 import { Offsets } from '@relevo/server/services/offsets';
 import type { Topics } from '@relevo/server/services/topics';
 import { knownTopics } from '../known-topics.ts';
@@ -360,7 +361,7 @@ export class PartitionWorld {
         syncs: 0,
         manager,
         produces: new Produces({ ...deps, inHandBytesMax }),
-        fetches: new Fetches(deps),
+        fetches: new Fetches({ ...deps, fetchBudget: createFetchBudget(2 ** 30, ports) }),
         offsets: new Offsets(deps),
         topics,
         producerIds: new ProducerIds({

@@ -60,8 +60,8 @@ export class SwarmCluster extends CheckedCluster {
       secrets: () => [CLUSTER_SECRET],
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
-      components: (_id, _ports, { stateless }) =>
-        plan.workloads.includes('http') ? [simulatedDoor(stateless)] : [],
+      components: (_id, _ports, parts) =>
+        plan.workloads.includes('http') ? [simulatedDoor(parts)] : [],
       isRecorded: (partition) => hasRecorder && RECORDED.test(partition),
       onEnded: (id, reason) =>
         void (reason instanceof StartError && reason.kind === 'decommissioned'

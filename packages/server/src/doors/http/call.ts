@@ -7,6 +7,8 @@ import type { Caller } from '../../services/caller.ts';
 import type { ClusterServices } from '../../services/cluster-services.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { InspectionServices } from '../../services/inspection/create-inspection.ts';
+import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
+import type { Claim } from '../../services/memory/memory-pool.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { Relay } from '../../services/relay/relay.ts';
@@ -26,6 +28,7 @@ export interface HttpDoorDeps
     StatelessServices {
   readonly config: NodeConfig;
   readonly relay: Relay;
+  readonly fetchBudget: FetchBudget;
   readonly queues: QueueAdmin;
 }
 
@@ -38,6 +41,8 @@ export interface Call {
   readonly body: Uint8Array;
   /** The client is gone, has lost its login or a right, or the broker stops. */
   readonly signal: AbortSignal;
+  /** Counts the records of the answer until it is sent. */
+  readonly claim: Claim;
 }
 
 export interface StreamEvent<Data> {

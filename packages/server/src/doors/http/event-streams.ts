@@ -1,4 +1,5 @@
 /** Writes server-sent events, as fast as the client reads them. */
+import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
 import { ApiError } from '@relevo/base/errors';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
@@ -23,7 +24,7 @@ export class EventStreams {
   async send(
     events: AsyncIterable<StreamEvent<unknown>>,
     reply: FastifyReply,
-    { caller, signal }: Call,
+    { caller, signal, claim }: Call,
   ): Promise<void> {
     const { quotas, timers, logger } = this.#deps;
     const { raw } = reply;
@@ -37,12 +38,19 @@ export class EventStreams {
       for await (const event of events) {
         signal.throwIfAborted();
         if (!raw.headersSent) begin(reply);
-        const text = textOf(event);
-        const hasRoom = raw.write(text);
-        const waitMs = quotas.charge(caller, 'consumer_byte_rate', text.length);
+        const bytes = Buffer.from(textOf(event));
+        const hasRoom = raw.write(bytes);
+        const waitMs = quotas.charge(caller, 'consumer_byte_rate', bytes.length);
+        if (hasRoom && waitMs === 0) continue;
+        const pageBytes = claim.bytes;
+        // The event is in memory as a value, and as bytes.
+        claim.set(pageBytes + 2 * bytes.length);
+        claim.stalled(() => raw.destroy());
         if (!hasRoom) await once(raw, 'drain', { signal });
         // A socket can drain without a turn of the event loop.
-        if (!hasRoom || waitMs > 0) await pause(timers, waitMs);
+        await pause(timers, waitMs);
+        claim.resumed();
+        claim.set(pageBytes);
       }
       signal.throwIfAborted();
     } catch (thrown) {

@@ -3,6 +3,8 @@
  *
  *     log in ──> wait for the quota ──> read the body ──> check the input ──> handler ──> answer
  */
+import { Buffer } from 'node:buffer';
+import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
@@ -15,6 +17,7 @@ import { apiSecurity, httpListenerName } from '../../config/listener-security.ts
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import { canonicalHost } from '../../services/caller.ts';
 import type { Caller } from '../../services/caller.ts';
+import type { Claim } from '../../services/memory/memory-pool.ts';
 import { patiently, pause } from '../../services/patience.ts';
 import type { Applicant } from '../../services/security/logins.ts';
 import type { Login } from '../../services/security/sessions.ts';
@@ -64,7 +67,7 @@ export class Requests {
     return (reply, origin) =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
-        const { caller, signal } = admitted;
+        const { caller, signal, claim } = admitted;
         await this.#throttle(
           caller,
           request.socket,
@@ -91,7 +94,10 @@ export class Requests {
           route.output.parse(result ?? {}),
         );
         if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
-        return void reply.type('application/json').send(`${text}\n`);
+        // A socket would keep a text and a copy of it.
+        const bytes = Buffer.from(`${text}\n`);
+        claim.set(bytes.length);
+        return void reply.type('application/json; charset=utf-8').send(bytes);
       });
   }
 
@@ -125,6 +131,7 @@ export class Requests {
     const onClose = (): void => ending.abort(invalid('the client has closed the connection'));
     raw.once('close', onClose);
     this.#open.add(ending);
+    const claim = this.#deps.fetchBudget.responses.claim();
     try {
       await work({
         caller: { principal: session?.principal ?? ANONYMOUS, ...from },
@@ -132,11 +139,13 @@ export class Requests {
         login,
         headers,
         signal: ending.signal,
+        claim,
       });
     } finally {
       raw.off('close', onClose);
       this.#open.delete(ending);
       session?.close();
+      releaseWhenSent(claim, raw, request.socket);
     }
   }
 
@@ -159,4 +168,19 @@ export class Requests {
     this.#counted.add(socket);
     if (waitMs > 0) await pause(timers, waitMs);
   }
+}
+
+function releaseWhenSent(claim: Claim, response: ServerResponse, socket: Socket): void {
+  if (socket.destroyed || response.writableFinished) return claim.release();
+  const release = (): void => {
+    socket.off('close', release);
+    claim.release();
+  };
+  response.once('close', release);
+  // A pipelined response that waits behind another one is not told when the connection ends.
+  if (response.socket === null) socket.setMaxListeners(0).once('close', release);
+  claim.stalled(() => {
+    socket.destroy();
+    release();
+  });
 }

@@ -8,14 +8,13 @@
  * Nothing is read from the connection while
  *
  *     one of its requests waits, or too many run          also for a quota: `ClientThrottle`
- *     or the client does not read its responses           `HeldBytes`
+ *     or the client does not read its responses           `FetchBudget`
  *     or there is no memory for its next request          `Arrivals`
  *     or producers have too many unanswered bytes here    `hold` … `release`
  *
  * What a client has sent before it closes the connection still runs, because it need not wait for a response (acks=0).
  * Only requests that wait for something to tell it, such as Fetch, are stopped.
  */
-import type { Holder, HeldBytes } from '@relevo/base/held-bytes';
 import { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -35,6 +34,8 @@ import { ApiVersionsApi } from '@relevo/kafka/gen/apis';
 import { MalformedMessage } from '@relevo/kafka/versioned';
 import { canonicalHost } from '../../services/caller.ts';
 import type { Caller } from '../../services/caller.ts';
+import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
+import type { Claim } from '../../services/memory/memory-pool.ts';
 import type { ProducerOutlet } from '../../services/produces.ts';
 import { LOGIN_BYTES_MAX } from '../../services/security/logins.ts';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
@@ -54,6 +55,7 @@ import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-proto
 const REQUESTS_MAX = 64;
 /** The same in bytes. */
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
+const TOO_SLOW = 'it reads too slowly, and fetch.memory.max.bytes is used up';
 const DISCONNECTED = 'a Kafka client was disconnected';
 
 export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
@@ -61,10 +63,10 @@ export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly timers: Timers;
   /** For requests that do not arrive in one piece. */
   readonly memory: Memory;
+  readonly fetchBudget: FetchBudget;
   readonly logger: Logger;
   readonly metrics: Pick<DoorMetrics, 'answered'>;
   readonly arrivals: Arrivals;
-  readonly slowReaders: HeldBytes;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   readonly requestBytesMax: number;
   readonly onEnded: () => void;
@@ -93,7 +95,7 @@ interface Pending {
   hurry: (() => void) | undefined;
 }
 
-export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holder {
+export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly client: KafkaClient;
   readonly openedMs: number;
   readonly #socket: Socket;
@@ -101,6 +103,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
   readonly #throttle: ClientThrottle;
   readonly #deps: ConnectionDeps;
   readonly #reader: FrameReader;
+  readonly #unread: Claim;
   /** First those that have started, then those that wait. */
   readonly #queue: Pending[] = [];
   /** Nothing has arrived yet. */
@@ -135,6 +138,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
   ) {
     this.#socket = socket;
     this.#deps = deps;
+    this.#unread = deps.fetchBudget.responses.claim();
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
     this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
     this.#throttle = new ClientThrottle(deps, () => this.#advance());
@@ -200,7 +204,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
 
   onDrain(): void {
     this.#blockedMs = undefined;
-    this.#deps.slowReaders.remove(this);
+    this.#unread.release();
     this.#advance();
   }
 
@@ -488,7 +492,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving, Holde
       else if (!this.#socket.send(response, onSent)) {
         this.#blockedMs ??= this.#deps.clock.monotonicMs();
         const bytes = response.reduce((sum, part) => sum + part.length, 0);
-        this.#deps.slowReaders.add(this, bytes);
+        this.#unread.set(this.#unread.bytes + bytes);
+        this.#unread.stalled(() => this.client.close(TOO_SLOW));
       }
       if (isMutated('fetched-memory-used-again')) onSent?.();
     }

@@ -5,6 +5,7 @@ import type { Component } from '../../component.ts';
 import { usesDialedHost } from '../../config/kafka-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
+import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
 import type { ShareSessions } from '../../services/queues/share-sessions.ts';
 import type { Routing } from '../../services/routing.ts';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';
@@ -84,6 +85,7 @@ import { StalledProducers } from './stalled-producers.ts';
 export interface KafkaDoorDeps
   extends Omit<ApiDeps, 'config' | 'brokerId' | 'endpoints'>, GroupServices, TransactionServices {
   readonly memory: Memory;
+  readonly fetchBudget: FetchBudget;
   readonly cryptography: Cryptography;
   readonly metrics: Metrics;
   readonly sockets: Sockets;

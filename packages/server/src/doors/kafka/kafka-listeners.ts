@@ -1,5 +1,4 @@
 /** The addresses at which clients of the Kafka protocol connect, and their connections. */
-import { HeldBytes } from '@relevo/base/held-bytes';
 import { parseHostPort } from '@relevo/base/host-port';
 import type {
   Clock,
@@ -16,6 +15,7 @@ import { kafkaListenerName } from '../../config/kafka-config.ts';
 import { securityOf } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
+import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
 import type { Produces } from '../../services/produces.ts';
 import { LOGIN_TIMEOUT_MS } from '../../services/security/logins.ts';
 import type { Topics } from '../../services/topics.ts';
@@ -41,6 +41,7 @@ export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps 
   readonly clock: Clock;
   readonly timers: Timers;
   readonly memory: Memory;
+  readonly fetchBudget: FetchBudget;
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
@@ -59,7 +60,6 @@ export class KafkaListeners {
   readonly #listeners: Listener[] = [];
   readonly #connections = new Set<Connection>();
   readonly #arrivals = new Arrivals();
-  readonly #slowReaders = new HeldBytes();
   readonly #metrics: DoorMetrics;
   #review: TimerHandle | undefined;
 
@@ -83,7 +83,7 @@ export class KafkaListeners {
       const listener = await sockets.listen(address, (socket) => {
         const connection: Connection = new Connection(socket, options, {
           ...{ ...this.#deps, metrics: this.#metrics, apis },
-          ...{ arrivals: this.#arrivals, slowReaders: this.#slowReaders },
+          arrivals: this.#arrivals,
           requestBytesMax: this.#config['socket.request.max.bytes'],
           onEnded: () => {
             detach();

@@ -19,7 +19,7 @@ const GRACE_CHECK_EVERY_MS = 10;
 const JOINED_BYTES_MAX = 16 * 1024 * 1024;
 
 export type MqttDoorDeps = Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'> &
-  Pick<ConnectionDeps, 'mqtt' | 'logins' | 'sessions' | 'quotas'>;
+  Pick<ConnectionDeps, 'mqtt' | 'logins' | 'sessions' | 'quotas' | 'fetchBudget'>;
 
 export class MqttDoor implements Component {
   readonly name = 'the MQTT protocol';
@@ -42,7 +42,6 @@ export class MqttDoor implements Component {
     const shared = {
       config,
       budget: this.#budget,
-      unread: new HeldBytes(),
       unhandled: new HeldBytes(),
       counters: new DoorMetrics(metrics, () => this.#connections.size),
       isStopping: () => this.#isStopping,

@@ -1,6 +1,8 @@
 /** What a connection sends: one write for each turn of the event loop, and no more than its client reads. */
-import type { HeldBytes, Holder } from '@relevo/base/held-bytes';
+import type { Holder } from '@relevo/base/held-bytes';
 import type { Socket, Timers } from '@relevo/base/ports';
+import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
+import type { Claim } from '../../services/memory/memory-pool.ts';
 import type { Template } from './encode.ts';
 import { WriteBatch } from './write-batch.ts';
 
@@ -10,7 +12,7 @@ const UNREAD_ANSWERS_MAX = 4096;
 
 export interface OutboundDeps {
   readonly timers: Timers;
-  readonly unread: HeldBytes;
+  readonly fetchBudget: FetchBudget;
 }
 
 export interface OutboundEvents extends Holder {
@@ -21,6 +23,7 @@ export class Outbound {
   readonly #socket: Socket;
   readonly #events: OutboundEvents;
   readonly #deps: OutboundDeps;
+  readonly #unread: Claim;
   #batch: WriteBatch | undefined;
   #state: 'flowing' | 'blocked' | 'ended' = 'flowing';
   #unreadAnswers = 0;
@@ -29,6 +32,7 @@ export class Outbound {
     this.#socket = socket;
     this.#events = events;
     this.#deps = deps;
+    this.#unread = deps.fetchBudget.responses.claim();
   }
 
   get hasRoom(): boolean {
@@ -56,7 +60,7 @@ export class Outbound {
   drained(): void {
     if (this.#state === 'blocked') this.#state = 'flowing';
     this.#unreadAnswers = 0;
-    this.#deps.unread.remove(this.#events);
+    this.#unread.release();
   }
 
   /** Closes the socket after what is queued. Later packets are dropped. */
@@ -84,6 +88,7 @@ export class Outbound {
     if (batch.deliveredBytes > 0) this.#events.onDelivered(batch.deliveredBytes);
     if (this.#socket.send(batch.finish())) return;
     this.#state = 'blocked';
-    this.#deps.unread.add(this.#events, batch.bytes);
+    this.#unread.set(this.#unread.bytes + batch.bytes);
+    this.#unread.stalled(() => this.#events.close());
   }
 }

@@ -144,6 +144,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
 
   #feedOwner(holder: ShareMember, receiveBytesMax: number): FeedOwner {
     return {
+      caller: this.#call.caller,
       holder,
       receiveBytesMax,
       wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,

@@ -19,6 +19,7 @@ import type { PartitionIo, Refusal } from '../../partitions/partition-io.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
 import type { Access } from '../access.ts';
 import type { Caller } from '../caller.ts';
+import type { FetchBudget } from '../memory/fetch-budget.ts';
 import type { Topics } from '../topics.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
@@ -33,6 +34,7 @@ export interface WorkerDeps extends Pick<
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
   readonly access: Access;
+  readonly fetchBudget: FetchBudget;
   readonly topics: Topics;
   readonly queueSettings: QueueSettings;
 }

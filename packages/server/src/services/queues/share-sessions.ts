@@ -12,6 +12,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
+import type { Timers } from '@relevo/base/ports';
 import { checkGroupId, checkLength } from '@relevo/coordination/groups/heartbeat-checks';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
@@ -26,8 +27,11 @@ import type {
 import type { Access } from '../access.ts';
 import type { Caller } from '../caller.ts';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '../fetches.ts';
+import type { FetchBudget } from '../memory/fetch-budget.ts';
+import type { Claim } from '../memory/memory-pool.ts';
 import { ENTRIES_MAX, checkCount } from '../request-limits.ts';
 import type { Topics } from '../topics.ts';
+import { acquireWithin } from './budgeted-acquire.ts';
 import type { QueueSettings } from './queue-settings.ts';
 import { giveBack } from './share-source.ts';
 import type { OfCaller, ShareSource } from './share-source.ts';
@@ -71,7 +75,9 @@ export interface ShareOutcome extends AcquireOutcome {
 }
 
 export interface ShareSessionsDeps extends ShareLevelDeps {
+  readonly timers: Timers;
   readonly access: Access;
+  readonly fetchBudget: FetchBudget;
   readonly topics: Topics;
   readonly queueSettings: QueueSettings;
   readonly shares: ShareSource;
@@ -136,10 +142,13 @@ export class ShareSessions {
       partitions: acknowledging,
     });
     const fetches = epoch !== CLOSE_EPOCH && request.maxRecords > 0;
+    const claim = this.#deps.fetchBudget.responses.claim();
     const [outcome, parts] = await Promise.all([
       acknowledged,
-      fetches ? this.#acquire(caller, session, request, onGone) : [],
+      fetches ? this.#acquire(caller, session, request, onGone, claim) : [],
     ]);
+    // By then the connection counts the response.
+    if (claim.bytes > 0) this.#deps.timers.soon(() => claim.release());
     // A session that has ended meanwhile has released the records.
     return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };
   }
@@ -183,6 +192,7 @@ export class ShareSessions {
     session: Session,
     request: ShareFetch,
     onGone: (stop: () => void) => void,
+    claim: Claim,
   ): Promise<Parts> {
     const { source, holder } = session;
     const { maxRecords, isStrict } = request;
@@ -201,7 +211,8 @@ export class ShareSessions {
     return new Promise((resolve) => {
       let unsent: Parts = [];
       let isGone = false;
-      const cancel = source.acquire(wanted, ({ partitions }) => {
+      const pool = this.#deps.fetchBudget.responses;
+      const cancel = acquireWithin({ source, pool, claim }, wanted, ({ partitions }) => {
         if (isGone || !this.#isOpen(session)) giveBack(source, holder, partitions);
         else unsent = partitions;
         resolve([...unsent, ...refused]);

@@ -9,7 +9,9 @@ import type { LockedJobs } from '@relevo/client-core/work/leader-messages';
 import type { TopicImage } from '@relevo/controller/image';
 import type { PartitionAddress } from '../../partitions/partition-io.ts';
 import type { AcquireOutcome, AcquireRefusal, ShareMember } from '../../shares/share-io.ts';
+import type { Caller } from '../caller.ts';
 import { decodeJobs } from './acquired-jobs.ts';
+import { acquireWithin } from './budgeted-acquire.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 import type { WorkerDeps } from './queue-stream.ts';
 
@@ -21,6 +23,7 @@ const REFUSED_MS = 100;
 const PAUSES_PER_WARNING = 100;
 
 export interface FeedOwner {
+  readonly caller: Caller;
   readonly holder: ShareMember;
   /** The largest message that the worker can receive. */
   readonly receiveBytesMax: number;
@@ -121,9 +124,7 @@ export class TopicFeed {
         break;
       }
       const wasWaiting = this.#isDrained;
-      const outcome = await this.#acquire(partitions);
-      if (outcome.partitions.length === 0 && !wasWaiting) this.#reportDrained();
-      else await this.#deliver(outcome);
+      await this.#feed(partitions);
       // A worker with much credit must not keep the event loop to itself.
       if (this.#credit > 0 && wasWaiting === this.#isDrained) {
         await new Promise<void>((resume) => this.#deps.timers.soon(resume));
@@ -133,9 +134,14 @@ export class TopicFeed {
     this.#owner.onIdle();
   }
 
-  async #acquire(partitions: readonly PartitionAddress[]): Promise<AcquireOutcome> {
+  async #feed(partitions: readonly PartitionAddress[]): Promise<void> {
+    const { shares: source, fetchBudget, timers } = this.#deps;
+    const pool = fetchBudget.responses;
+    const claim = pool.claim();
+    const wasWaiting = this.#isDrained;
     const request = {
       ...this.#owner.holder,
+      caller: this.#owner.caller,
       partitions: [partitions],
       maxRecords: Math.min(this.#credit, JOBS_AT_ONCE),
       maxBytes: JOBS_BYTES_AIM,
@@ -143,10 +149,16 @@ export class TopicFeed {
       maxWaitMs: this.#isDrained ? WAIT_MS : 0,
     };
     const outcome = await new Promise<AcquireOutcome>((resolve) => {
-      this.#endWait = this.#deps.shares.acquire(request, resolve);
+      this.#endWait = acquireWithin({ source, pool, claim }, request, resolve);
     });
     this.#endWait = undefined;
-    return outcome;
+    try {
+      if (outcome.partitions.length === 0 && !wasWaiting) this.#reportDrained();
+      else await this.#deliver(outcome);
+    } finally {
+      // By then the stream counts the message.
+      if (claim.bytes > 0) timers.soon(() => claim.release());
+    }
   }
 
   #reportDrained(): void {

@@ -1,4 +1,5 @@
 /** The relay of a broker, and what the broker does as a leader for the relays of all brokers. */
+import { ApiError } from '@relevo/base/errors';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
 import type {
@@ -12,6 +13,7 @@ import type {
 import { oldLeaders } from '../../peers/old-leaders.ts';
 import { CLUSTER } from '../access.ts';
 import type { FetchedPart } from '../fetches.ts';
+import { hasMore } from '../fetches.ts';
 import type { RecordServices } from '../record-services.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
@@ -41,10 +43,22 @@ function defineLeaders({ brokerCalls, produces, fetches, offsets }: CreateRelayD
   const append = (request: LeaderAppend): Promise<AppendAnswer> =>
     new Promise((done) => produces.produce(CLUSTER, { ...request, leaderEpoch: -1 }, done));
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
-    new Promise((done) => {
+    new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
       fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1 }, (parts, release) => {
-        done(parts.map(fetchedOf));
+        // A caller that does not wait would take an empty answer for the end of the log.
+        if (
+          request.maxWaitMs === 0 &&
+          parts.every(isEmpty) &&
+          parts.some((part) => hasMore(request, part))
+        )
+          fail(
+            new ApiError(
+              'THROTTLED',
+              'slow consumers use all of fetch.memory.max.bytes: try again later',
+            ),
+          );
+        else done(parts.map(fetchedOf));
         release();
       });
     });
@@ -63,6 +77,9 @@ function defineLeaders({ brokerCalls, produces, fetches, offsets }: CreateRelayD
     offsets: brokerCalls.define('relay.offsets', lookUp, { older: old.offsets }),
   };
 }
+
+const isEmpty = ({ outcome }: FetchedPart): boolean =>
+  outcome.kind === 'records' && outcome.batches.length === 0;
 
 function fetchedOf({ target: { topicId, partition }, outcome }: FetchedPart): Fetched {
   const { kind } = outcome;

@@ -3,7 +3,7 @@ import type { Crc32c, Timers } from '@relevo/base/ports';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
-import { readBatchHeader } from '@relevo/record/batch-header';
+import { ATTRIBUTES_AT, COMPRESSION_MASK, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -28,12 +28,34 @@ export interface DecodedBatches {
   readonly damage: BatchError | undefined;
   /** The offset after the damaged batch; undefined if its header cannot be read. */
   readonly afterDamage: number | undefined;
+  /** About the memory that the records use besides the response. */
+  readonly memoryBytes: number;
 }
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
 export const RECORDS_PER_TURN = 2_000;
 /** Decoding of a response stops when its batches have given this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
+
+/** About the memory of the objects for a record or a header, and the least that one has in a batch. */
+const OBJECT_BYTES = 256;
+const ENCODED_BYTES_MIN = 8;
+/** A larger result is shared only while it is made. */
+const SHARED_BYTES_MAX = 1024 * 1024;
+
+/** The memory to set aside for decoding. A single record can still be larger. */
+export function expectedBytes({ batches }: FetchedBatches): number {
+  try {
+    for (const { at, complete } of batchesOf(batches)) {
+      if (complete && ((batches[at + ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) !== 0)
+        return 2 * EXPANDED_BYTES_AIM;
+    }
+  } catch (error) {
+    // Decoding reports the damage.
+    if (!(error instanceof BatchError)) throw error;
+  }
+  return Math.min(EXPANDED_BYTES_AIM, (batches.length * OBJECT_BYTES) / ENCODED_BYTES_MIN);
+}
 
 export interface BatchDecoderDeps {
   readonly timers: Timers;
@@ -65,8 +87,9 @@ export class BatchDecoder {
   async #decode(fetched: FetchedBatches, from: number): Promise<DecodedBatches> {
     const { partition, aborted, batches: bytes } = fetched;
     const batches: DecodedBatch[] = [];
-    const progress = { partition, from, room: EXPANDED_BYTES_AIM };
+    const progress = { partition, from, room: EXPANDED_BYTES_AIM, memoryBytes: 0 };
     const filter = new BatchFilter(aborted);
+    let damage: BatchError | undefined;
     let after: number | undefined;
     try {
       for (const { at, complete } of batchesOf(bytes)) {
@@ -84,22 +107,27 @@ export class BatchDecoder {
             : { nextOffset, leaderEpoch, records: [] },
         );
         after = undefined;
-        if (progress.room > 0) continue;
-        // A slow consumer that holds the response must not keep that much alive.
-        this.#decoded.delete(fetched);
-        break;
+        if (progress.room <= 0) break;
       }
-      return { batches, damage: undefined, afterDamage: undefined };
     } catch (error) {
       if (!(error instanceof BatchError)) throw error;
-      return { batches, damage: error, afterDamage: after };
+      damage = error;
     }
+    const { memoryBytes } = progress;
+    // A slow consumer that holds the response must not keep that much alive.
+    if (memoryBytes > SHARED_BYTES_MAX) this.#decoded.delete(fetched);
+    return { batches, damage, afterDamage: after, memoryBytes };
   }
 
   async #batch(
     bytes: Uint8Array,
     { compression, nextOffset, partitionLeaderEpoch: leaderEpoch }: BatchHeader,
-    progress: { readonly partition: number; readonly from: number; room: number },
+    progress: {
+      readonly partition: number;
+      readonly from: number;
+      room: number;
+      memoryBytes: number;
+    },
   ): Promise<DecodedBatch> {
     const { codecs, timers } = this.#deps;
     const origin = { partition: progress.partition, leaderEpoch };
@@ -108,6 +136,7 @@ export class BatchDecoder {
     try {
       const cursor = await openRecords(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX, { hold });
       const isHuge = compression !== 'none' && cursor.bytes.length > EXPANDED_BYTES_AIM;
+      if (compression !== 'none' && !isHuge) progress.memoryBytes += cursor.bytes.length;
       for (let count = 1; cursor.next(); count++) {
         if (count % RECORDS_PER_TURN === 0)
           await new Promise<void>((resume) => timers.soon(resume));
@@ -115,7 +144,9 @@ export class BatchDecoder {
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
         const record = plainRecord(cursor, origin);
         const size = sizeOf(record);
-        progress.room -= size;
+        const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
+        progress.room -= Math.max(size, objectBytes);
+        progress.memoryBytes += objectBytes + (isHuge ? size : 0);
         // A view would keep the whole batch alive. A record that cannot be sent ends the call.
         records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyOf(record) : record);
       }

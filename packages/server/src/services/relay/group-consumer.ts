@@ -348,6 +348,7 @@ export class GroupConsumer {
     while (!this.#isOver && !this.#isFinishing && !this.#isBlocked) {
       if (this.#deliveries.length >= this.#unprocessedMax || !this.#member.hasLease) return;
       const next = this.#nextPortion();
+      if (next?.held.reader?.hasRecords !== true) this.#resumeReader();
       if (next === undefined) return;
       const { held, portion } = next;
       const last = portion.records.at(-1);
@@ -359,6 +360,11 @@ export class GroupConsumer {
       const delivery = { delivery: number, topic: held.topic, ...portion };
       if (!this.#sink.deliver(delivery)) this.#isBlocked = true;
     }
+  }
+
+  /** One reader takes the place of one that has run empty. All at once would displace each other's records. */
+  #resumeReader(): void {
+    for (const { reader } of this.#held.values()) if (reader?.resume() === true) return;
   }
 
   #nextPortion(): { held: Held; portion: Portion } | undefined {

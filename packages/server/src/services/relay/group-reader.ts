@@ -62,6 +62,8 @@ export class GroupReader {
   #failures = 0;
   #retry: TimerHandle | undefined;
   #isStopped = false;
+  /** Its records were dropped for lack of memory, and it reads nothing until `resume`. */
+  #isSuspended = false;
 
   constructor(deps: GroupReaderDeps, options: GroupReaderOptions, events: GroupReaderEvents) {
     this.#deps = deps;
@@ -92,8 +94,27 @@ export class GroupReader {
         this.#readTo = next;
         if (next.offset > this.#next.offset) this.#events.ready();
       },
+      reclaim: () => {
+        if (this.#records.length === 0) return;
+        this.#consumer?.stop();
+        this.#readTo = undefined;
+        this.#records = [];
+        this.#isSuspended = true;
+      },
       end: (error) => void this.#failed(error),
     });
+  }
+
+  get hasRecords(): boolean {
+    return this.#records.length > 0;
+  }
+
+  /** False: it was not suspended. */
+  resume(): boolean {
+    if (!this.#isSuspended || this.#isStopped) return false;
+    this.#isSuspended = false;
+    this.start();
+    return true;
   }
 
   stop(): void {

@@ -42,7 +42,7 @@ export interface FetchWaiter {
   /** The consumer does not wait any more. */
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
-  readonly wantsEmpty: boolean;
+  readonly wantsEmpty: () => boolean;
   readonly fetched: (answer: Fetched) => void;
   /** The leader did not answer. */
   readonly failed: (error: ApiError) => void;
@@ -177,7 +177,7 @@ export class LeaderFetches {
     const isEmpty = fetched.kind === 'records' && fetched.batches.length === 0;
     const waiting: FetchWaiter[] = [];
     for (const waiter of waiters) {
-      if (isEmpty && !waiter.wantsEmpty) waiting.push(waiter);
+      if (isEmpty && !waiter.wantsEmpty()) waiting.push(waiter);
       else this.#deliveries.push({ waiter, answer: fetched });
     }
     this.#requeue(lane, at, waiting);

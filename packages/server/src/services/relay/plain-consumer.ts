@@ -1,6 +1,7 @@
 /**
  * One consumer of a topic. It has one fetch per partition in flight, decodes the responses and
- * passes the records to its sink. It fetches only as fast as the sink takes them.
+ * passes the records to its sink. It fetches only as fast as the sink takes them. Each step waits for
+ * room in the `FetchBudget`. While the sink is full, responses may be dropped, and are then fetched again.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
@@ -10,18 +11,24 @@ import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { whyNoLeader } from '../../metadata/no-leader.ts';
-import type { Fetched, FetchedBatches, OffsetLookUp } from '../../peers/leaders.ts';
+import type { FetchedBatches, OffsetLookUp } from '../../peers/leaders.ts';
 import type { Access } from '../access.ts';
 import type { Caller } from '../caller.ts';
+import type { FetchBudget } from '../memory/fetch-budget.ts';
+import type { Claim } from '../memory/memory-pool.ts';
 import { checkCount } from '../request-limits.ts';
-import { inMessages } from './consumed-messages.ts';
+import { inMessages, sizeOf } from './consumed-messages.ts';
 import type { BatchDecoder } from './decoded-batches.ts';
+import { expectedBytes } from './decoded-batches.ts';
 import type { LeaderFetches } from './leader-fetches.ts';
 import type { LeaderOffsets } from './leader-offsets.ts';
+import { ReadAhead } from './read-ahead.ts';
 import { LogTruncated, ReadError } from './records.ts';
 import type { ConsumeRequest, ConsumedRecord, NextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
+/** With more than this waiting, the other partitions stop asking their leaders. */
+const QUEUED_BYTES_MAX = 2 * 1024 * 1024;
 /** How long a partition may be unreadable before the call ends with an error. */
 export const UNREADABLE_MAX_MS = 10_000;
 /** How often data that arrived damaged from the leader is fetched again before the call ends. */
@@ -40,6 +47,7 @@ export interface PlainConsumerDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly access: Access;
+  readonly fetchBudget: FetchBudget;
   readonly decoder: BatchDecoder;
   readonly fetches: LeaderFetches;
   readonly offsets: LeaderOffsets;
@@ -76,11 +84,14 @@ export class PlainConsumer {
   readonly #sink: RecordSink;
   readonly #topic: TopicImage;
   readonly #positions: readonly Position[];
+  readonly #reads = new Set<ReadAhead>();
+  /** The bytes of the responses that wait for their turn. */
+  #queuedBytes = 0;
   #blocked = false;
   /** Called when the sink has room again, or the call has ended. */
   readonly #waiting: (() => void)[] = [];
   #ended = false;
-  /** Number of records sent, or about to be sent. */
+  /** Number of records sent. */
   #sentCount = 0;
   /** Responses that are not completely sent yet. */
   #sending = 0;
@@ -137,6 +148,7 @@ export class PlainConsumer {
 
   drained(): void {
     this.#blocked = false;
+    for (const read of this.#reads) read.resumed();
     this.#resumeAll();
     this.#fetchMore();
   }
@@ -144,6 +156,7 @@ export class PlainConsumer {
   /** The client is gone, or the broker stops. */
   stop(): void {
     this.#ended = true;
+    for (const read of this.#reads) read.drop();
     this.#resumeAll();
   }
 
@@ -265,9 +278,22 @@ export class PlainConsumer {
   }
 
   /** Each partition is answered separately, as soon as it has records. */
-  #fetch(leader: BrokerId, position: Position): void {
-    const failed = (error: unknown): void => this.#failedWith(error, [position]);
+  #fetch(
+    leader: BrokerId,
+    position: Position,
+    read: ReadAhead = new ReadAhead(this.#deps.fetchBudget),
+  ): void {
+    this.#reads.add(read);
+    const forget = (): void => {
+      read.drop();
+      this.#reads.delete(read);
+    };
+    const failed = (error: unknown): void => {
+      forget();
+      this.#failedWith(error, [position]);
+    };
     const taken = (): void => {
+      forget();
       position.busy = false;
       this.#fetchMore();
     };
@@ -283,12 +309,32 @@ export class PlainConsumer {
     this.#deps.fetches.fetch(leader, at, {
       upTo: this.#request.upTo,
       isGone: () => this.#ended,
-      wantsEmpty: !position.isInLog,
+      wantsEmpty: () =>
+        !position.isInLog ||
+        read.fetched.bytes > 0 ||
+        this.#blocked ||
+        this.#queuedBytes > QUEUED_BYTES_MAX,
       fetched: (answer) => {
+        const bytes = answer.kind === 'records' ? answer.batches.length : 0;
+        if (!read.fetched.trySet(bytes)) {
+          void this.#untilFetchable(read, bytes).then(
+            () => this.#ended || this.#fetch(leader, position, read),
+          );
+          return;
+        }
+        read.answer = answer;
+        if (this.#blocked) this.#stall(read);
+        this.#queuedBytes += bytes;
         // One at a time, and only into a sink with room: a small response may become large.
         this.#receiving = this.#receiving
-          .then(() => this.#whileBlocked())
-          .then(() => (this.#ended ? undefined : this.#receive(position, answer)))
+          .then(() => {
+            this.#queuedBytes -= bytes;
+            return this.#receive(position, read);
+          })
+          // A full sink may still hold the records.
+          .then(() =>
+            this.#hasEnough() || this.#isAtEnd(position) ? undefined : this.#whileBlocked(),
+          )
           .then(taken)
           .catch(failed);
       },
@@ -296,7 +342,23 @@ export class PlainConsumer {
     });
   }
 
-  async #receive(position: Position, fetched: Fetched): Promise<void> {
+  async #untilFetchable(read: ReadAhead, bytes: number): Promise<void> {
+    do {
+      read.fetched.release();
+      await this.#whileBlocked();
+    } while (!this.#ended && (await read.fetched.wait(bytes, Infinity)) && this.#blocked);
+  }
+
+  #stall(read: ReadAhead): void {
+    read.stalled(() => this.#sink.reclaim?.());
+  }
+
+  /** Fills `read.messages`, and advances the position. Undefined: the response was dropped. */
+  async #decode(position: Position, read: ReadAhead): Promise<Decoded | undefined> {
+    await this.#whileBlocked();
+    const fetched = read.answer;
+    if (fetched?.kind === 'records') await read.decoded.wait(expectedBytes(fetched), Infinity);
+    if (fetched === undefined || this.#ended) return undefined;
     // Not when the fetch is sent: it may wait for hours, and the rules may change meanwhile.
     this.#deps.access.check(this.#caller, 'fetch', 'topic', this.#topic.name);
     const name = partitionName(this.#topic.name, position.partition);
@@ -308,17 +370,25 @@ export class PlainConsumer {
     position.failsSinceMs = undefined;
     position.isInLog = true;
     const records: ConsumedRecord[] = [];
-    const before = position.offset ?? 0;
-    const damage = await this.#decodeAll(position, fetched, records);
+    const damage = await this.#decodeAll(position, fetched, records, read.decoded);
     const { maxRecords } = this.#request;
     const left = maxRecords === 0 ? records.length : Math.max(0, maxRecords - this.#sentCount);
     const some = left < records.length ? records.slice(0, left) : records;
-    if (this.#ended) return;
-    this.#sentCount += some.length;
+    const { messages, tooLarge } = inMessages(some, name);
+    read.messages = [...messages];
+    return { damage, tooLarge };
+  }
+
+  async #receive(position: Position, read: ReadAhead): Promise<void> {
+    const before = position.offset ?? 0;
+    const decoded = await this.#decode(position, read);
+    if (decoded === undefined) return;
+    const { damage, tooLarge } = decoded;
     this.#sending++;
-    await this.#send(some, name);
+    const isSent = await this.#send(position, read);
     this.#sending--;
-    if (this.#ended) return;
+    if (isSent && tooLarge !== undefined) this.#end(tooLarge);
+    if (this.#ended || !isSent) return;
     const { offset = 0, endOffset = Infinity, lastEpoch = -1 } = position;
     // The fetch may have gone past the end, but those records were not sent.
     const isPast = offset > endOffset && offset > before;
@@ -337,14 +407,33 @@ export class PlainConsumer {
     throw new Refetch('CORRUPT_MESSAGE', damage.error.message);
   }
 
-  async #send(records: readonly ConsumedRecord[], name: string): Promise<void> {
-    const { messages, tooLarge } = inMessages(records, name);
-    for (const [at, message] of messages.entries()) {
-      if (at > 0) await this.#untilRoom();
-      if (this.#ended) return;
-      if (!this.#sink.records(message)) this.#blocked = true;
+  /** False: the rest was dropped, and the position is back at its start. */
+  async #send(position: Position, read: ReadAhead): Promise<boolean> {
+    while (read.messages.length > 0 && !this.#ended) {
+      const bytes = nextBytes(read);
+      if (!read.response.trySet(bytes)) await read.response.wait(bytes, Infinity);
+      const next = this.#sendNext(read);
+      if (next === undefined) break;
+      await this.#untilRoom();
+      if (read.answer !== undefined) continue;
+      position.offset = next.offset;
+      position.lastEpoch = next.leaderEpoch;
+      return false;
     }
-    if (tooLarge !== undefined) this.#end(tooLarge);
+    return true;
+  }
+
+  /** Returns the position after the message, unless it was the last one. */
+  #sendNext(read: ReadAhead): NextOffset | undefined {
+    const message = read.messages.shift() ?? [];
+    const last = message.at(-1);
+    if (last === undefined) return undefined;
+    const isLast = read.messages.length === 0;
+    this.#sentCount += message.length;
+    this.#blocked = !this.#sink.records(message);
+    read.response.release();
+    if (this.#blocked) for (const each of this.#reads) this.#stall(each);
+    return isLast ? undefined : { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
   }
 
   /**
@@ -355,11 +444,13 @@ export class PlainConsumer {
     position: Position,
     fetched: FetchedBatches,
     into: ConsumedRecord[],
+    claim: Claim,
   ): Promise<Damage | undefined> {
-    const { batches, damage, afterDamage } = await this.#deps.decoder.decode(
+    const { batches, damage, afterDamage, memoryBytes } = await this.#deps.decoder.decode(
       fetched,
       position.offset ?? 0,
     );
+    claim.set(memoryBytes);
     for (const { nextOffset, leaderEpoch, records } of batches) {
       const from = position.offset ?? 0;
       const end = position.endOffset ?? Infinity;
@@ -449,6 +540,15 @@ export class PlainConsumer {
     return topic?.partitions[partition]?.leader ?? NO_BROKER;
   }
 }
+
+/** What ends the decoded records of a response early. */
+interface Decoded {
+  readonly damage: Damage | undefined;
+  readonly tooLarge: ReadError | undefined;
+}
+
+const nextBytes = ({ messages: [next = []] }: ReadAhead): number =>
+  next.reduce((sum, record) => sum + sizeOf(record), 0);
 
 /** Why fetched data cannot be read; `onTheWay`: it was damaged after the leader sent it. */
 interface Damage {

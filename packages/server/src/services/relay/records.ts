@@ -82,6 +82,8 @@ export interface RecordSink {
   records(records: readonly ConsumedRecord[]): boolean;
   /** All records below `next` were sent. Markers and aborted records move it too. */
   advanced?(next: NextOffset, partition: number): void;
+  /** The sink is full, and others need the memory: it should drop the records that it holds. */
+  reclaim?(): void;
   /** The last call. Without an error: all requested records were sent. */
   end(error?: ApiError): void;
 }

@@ -59,6 +59,7 @@ export class Relay implements Component {
       reader = new PlainConsumer(this.#deps, caller, request, {
         records: (records) => sink.records(records),
         advanced: (next, partition) => sink.advanced?.(next, partition),
+        reclaim: () => sink.reclaim?.(),
         end,
       });
       reader.start();

@@ -6,7 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
-import { WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
 import type { HeldJob, OnOutcome } from '@relevo/client-core/work/held-job';
 import type {
   GivenAction,
@@ -25,6 +25,7 @@ import type { BrokerCalls, BrokerStream } from '../../peers/broker-calls.ts';
 import { olderWork } from '../../peers/older-work.ts';
 import { CLUSTER } from '../access.ts';
 import type { Caller } from '../caller.ts';
+import type { Claim } from '../memory/memory-pool.ts';
 import { QueueMember } from '../queues/queue-member.ts';
 import type { Subscription } from '../queues/queue-member.ts';
 import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from '../queues/queue-stream.ts';
@@ -35,6 +36,8 @@ import { sizeOf } from './consumed-messages.ts';
 
 /** The part of the client id that goes into the member id. */
 const CLIENT_ID_LENGTH = 100;
+/** How long room is kept for a job that was given back. Another worker may have taken it. */
+const ROOM_KEPT_MS = 1_000;
 
 export interface WorkRequest {
   /** Only in the first message. */
@@ -98,6 +101,10 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #leaders = new Map<string, BrokerId>();
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
+  /** The room for the next message, until the stream counts it. */
+  readonly #room: Claim;
+  #lacksRoom = false;
+  #lastJobBytes = Infinity;
   #member: QueueMember | undefined;
   #session: WorkSession | undefined;
   #credit = 0;
@@ -110,6 +117,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   constructor(call: QueueCall<WorkResponse>, deps: RelayDeps) {
     this.#call = call;
     this.#deps = deps;
+    this.#room = deps.fetchBudget.responses.claim();
   }
 
   onMessage({ subscribe, credit, acknowledgements }: WorkRequest): void {
@@ -149,6 +157,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
 
   stop(): void {
     this.#isEnding = true;
+    this.#room.release();
     this.#session?.abort('the call of the worker has ended');
     void this.#member?.leave();
   }
@@ -172,7 +181,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
         this.#deps.openAt(this.#leaders.get(address) ?? NO_BROKER, caller, events),
     };
     this.#session = new WorkSession(options, deps, {
-      demand: () => ({ free: this.#free, prefetch: 0 }),
+      demand: () => ({ free: Math.min(this.#free, this.#jobsWithRoom), prefetch: 0 }),
       onHeard: () => this.#flush(),
       onFailed: this.#call.fail,
     });
@@ -188,8 +197,16 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     });
   }
 
+  /** Leaders send all that is asked for, and what does not fit must be given back. */
+  get #jobsWithRoom(): number {
+    const { isTight, readBytes } = this.#deps.fetchBudget.responses;
+    return isTight ? Math.max(1, Math.floor(readBytes / this.#lastJobBytes)) : Infinity;
+  }
+
   get #free(): number {
-    return this.#isBlocked ? 0 : Math.min(this.#credit, WORKER_JOBS_MAX - this.#jobs.size);
+    return this.#isBlocked || this.#lacksRoom
+      ? 0
+      : Math.min(this.#credit, WORKER_JOBS_MAX - this.#jobs.size);
   }
 
   #acknowledge({ id, action: given }: JobAcknowledgement): void {
@@ -232,6 +249,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
       if (jobs.length + this.#outcomes.length + this.#lost.length === 0) break;
       const response = { jobs, outcomes: this.#outcomes.splice(0), lost: this.#lost.splice(0) };
       if (!this.#call.stream.send(response)) this.#isBlocked = true;
+      if (!this.#lacksRoom) this.#room.release();
     }
     this.#reviewPause();
   }
@@ -242,6 +260,14 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     for (let bytes = 0; this.#free > 0 && bytes < JOBS_BYTES_AIM;) {
       const job = this.#session?.take();
       if (job === undefined) break;
+      const size = sizeOf(job.record);
+      bytes += size;
+      this.#lastJobBytes = size;
+      if (!this.#room.trySet(bytes)) {
+        job.origin.acknowledge(job, GIVE_BACK);
+        void this.#awaitRoom(size);
+        break;
+      }
       const id = this.#nextId++;
       this.#credit--;
       this.#jobs.set(id, job);
@@ -250,11 +276,21 @@ class RelayedWorker implements QueueStream<WorkRequest> {
         this.#lost.push(outcomeOf(id, failure));
         this.#flushSoon();
       };
-      bytes += sizeOf(job.record);
       const lockMs = Math.max(0, Math.floor(job.lockEndMs - this.#deps.clock.monotonicMs()));
       jobs.push({ ...job.record, id, topic: job.topic, attempt: job.attempt, lockMs });
+      job.record = { ...job.record, key: undefined, value: undefined, headers: [] };
     }
     return jobs;
+  }
+
+  async #awaitRoom(bytes: number): Promise<void> {
+    this.#lacksRoom = true;
+    await this.#room.wait(bytes, Infinity);
+    this.#lacksRoom = false;
+    this.#session?.demandChanged();
+    this.#deps.timers.after(ROOM_KEPT_MS, () => {
+      if (!this.#lacksRoom) this.#room.release();
+    });
   }
 
   /** The stream is paused while too many acknowledgements wait, or the caller does not read. */

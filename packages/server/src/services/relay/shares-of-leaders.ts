@@ -8,7 +8,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Logger, Random } from '@relevo/base/ports';
+import type { Logger, Random, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '../../metadata/partition-image.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
@@ -19,6 +19,8 @@ import type {
   AcquireRequest,
   ShareMember,
 } from '../../shares/share-io.ts';
+import type { FetchBudget } from '../memory/fetch-budget.ts';
+import { acquireWithin } from '../queues/budgeted-acquire.ts';
 import { giveBack } from '../queues/share-source.ts';
 import type { OfCaller, ShareSource } from '../queues/share-source.ts';
 
@@ -31,8 +33,10 @@ export interface SharesOfLeadersDeps {
   readonly image: () => ClusterImage;
   readonly logger: Logger;
   readonly random: Random;
+  readonly timers: Timers;
   readonly brokerCalls: Pick<BrokerCalls, 'define'>;
   readonly shares: ShareSource;
+  readonly fetchBudget: FetchBudget;
 }
 
 interface Search {
@@ -59,11 +63,21 @@ export class SharesOfLeaders implements ShareSource {
     this.#deps = deps;
     // On the leader: at most one for each share session of the other brokers.
     const cancels = new Map<string, () => void>();
-    this.#acquire = calls.define('proxy.acquire', ({ id, request }) =>
-      new Promise<AcquireOutcome>((resolve) =>
-        cancels.set(id, shares.acquire(request, resolve)),
-      ).finally(() => cancels.delete(id)),
-    );
+    this.#acquire = calls.define('proxy.acquire', ({ id, request }) => {
+      const pool = deps.fetchBudget.responses;
+      const claim = pool.claim();
+      // This broker's own callers count the records themselves.
+      const acquire: ShareSource['acquire'] = (...call) =>
+        id.startsWith(`${deps.nodeId}:`)
+          ? shares.acquire(...call)
+          : acquireWithin({ source: shares, pool, claim }, ...call);
+      return new Promise<AcquireOutcome>((resolve) =>
+        cancels.set(id, acquire(request, resolve)),
+      ).finally(() => {
+        cancels.delete(id);
+        if (claim.bytes > 0) deps.timers.soon(() => claim.release());
+      });
+    });
     this.#cancel = calls.define('proxy.cancelAcquire', async (id) => cancels.get(id)?.());
     this.#acknowledge = calls.define(
       'proxy.acknowledge',

@@ -23,7 +23,8 @@ const LOOK_MS = 250;
 /** A take that does not wait tries this often if others are faster. */
 const ROUNDS_MIN = 10;
 
-export interface GroupTake extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal'> {
+export interface GroupTake
+  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim'> {
   readonly start: 'earliest' | 'latest';
   readonly leaseMs: number;
 }

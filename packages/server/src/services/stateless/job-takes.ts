@@ -13,6 +13,7 @@ import type { Admin } from '../admin.ts';
 import type { Caller } from '../caller.ts';
 import { pause } from '../patience.ts';
 import { decodeJobs } from '../queues/acquired-jobs.ts';
+import { acquireWithin } from '../queues/budgeted-acquire.ts';
 import { shareAction } from '../queues/leader-stream.ts';
 import { checkReadable } from '../queues/queue-checks.ts';
 import { QueueMember } from '../queues/queue-member.ts';
@@ -31,7 +32,7 @@ const IDLE_MS = 5_000;
 const WAIT_MS = 2_000;
 const RETRY_MS = 50;
 
-export type JobTake = InGroup & Pick<PageRequest, 'limit' | 'waitMs' | 'signal'>;
+export type JobTake = InGroup & Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim'>;
 
 export interface JobLock extends PartitionAddress {
   readonly member: string;
@@ -86,7 +87,7 @@ export class JobTakes {
       const maxWaitMs = Math.min(WAIT_MS, Math.max(0, endMs - clock.monotonicMs()));
       const outcome = await this.#acquire(
         { ...holder, partitions, maxRecords, maxBytes: PAGE_BYTES, isStrict: true, maxWaitMs },
-        signal,
+        request,
       );
       if (signal.aborted) {
         giveBack(sharesOfLeaders, holder, outcome.partitions);
@@ -129,10 +130,12 @@ export class JobTakes {
     for (const key of this.#memberships.keys()) this.#leave(key);
   }
 
-  #acquire(request: OfCaller<AcquireRequest>, signal: AbortSignal): Promise<AcquireOutcome> {
+  #acquire(request: OfCaller<AcquireRequest>, { signal, claim }: JobTake): Promise<AcquireOutcome> {
+    const { sharesOfLeaders: source, fetchBudget } = this.#deps;
     let cancel = (): void => undefined;
     const outcome = new Promise<AcquireOutcome>(
-      (done) => (cancel = this.#deps.sharesOfLeaders.acquire(request, done)),
+      (done) =>
+        (cancel = acquireWithin({ source, pool: fetchBudget.responses, claim }, request, done)),
     );
     signal.addEventListener('abort', cancel);
     return outcome.finally(() => signal.removeEventListener('abort', cancel));

@@ -8,11 +8,14 @@ import type { Caller } from '../caller.ts';
 import type { ReadEnd } from '../fetches.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
+import type { FetchBudget } from '../memory/fetch-budget.ts';
+import type { Claim } from '../memory/memory-pool.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
+import { copyOf } from '../relay/decoded-batches.ts';
 import type { ConsumeRequest, ConsumedRecord, NextOffset } from '../relay/records.ts';
 import type { Relay } from '../relay/relay.ts';
 
-/** An answer ends with the record that reaches this size. */
+/** An answer ends with the record that reaches this size, or earlier if memory is short. */
 export const PAGE_BYTES: number = 4 * 1024 * 1024;
 
 export type Start =
@@ -39,6 +42,8 @@ export interface PageRequest {
   readonly waitMs: number;
   /** Ends the wait. */
   readonly signal: AbortSignal;
+  /** Counts the page, in place of the one before. The caller releases it. */
+  readonly claim: Claim;
 }
 
 export interface Page {
@@ -50,6 +55,7 @@ export interface Page {
 export interface PagesDeps {
   readonly timers: Timers;
   readonly access: Access;
+  readonly fetchBudget: FetchBudget;
   readonly relay: Relay;
   readonly offsets: LogOffsets;
 }
@@ -110,6 +116,7 @@ export class Pages {
   /** A partition without a leader is an error only if the others have nothing. */
   async read(caller: Caller, request: PageRequest): Promise<Page> {
     const { topic, positions, limit, upTo, waitMs } = request;
+    request.claim.release();
     for (const partition of positions.keys()) checkPartition(topic, partition);
     const led = [...positions.keys()].filter(
       (partition) => topic.partitions[partition]?.leader !== NO_BROKER,
@@ -146,13 +153,16 @@ export class Pages {
   /** Without `stopAtEnd`, it waits for the first records. */
   #collect(
     caller: Caller,
-    { topic, positions: from, limit, upTo, waitMs, signal }: PageRequest,
+    { topic, positions: from, limit, upTo, waitMs, signal, claim }: PageRequest,
     what: Pick<ConsumeRequest, 'partitions' | 'stopAtEnd'>,
   ): Promise<Omit<Page, 'atEnd'>> {
     const { relay, timers } = this.#deps;
+    const pool = this.#deps.fetchBudget.responses;
     const positions = new Map(from);
     const records: ConsumedRecord[] = [];
     let bytes = 0;
+    const shared = new WeakSet<ArrayBufferLike>();
+    let sharedBytes = 0;
     const advanced = ({ offset, leaderEpoch }: NextOffset, partition: number): void => {
       positions.delete(partition);
       positions.set(partition, { offset, leaderEpoch });
@@ -167,13 +177,22 @@ export class Pages {
         else resolve({ records: records.sort((a, b) => a.partition - b.partition), positions });
       };
       const stop = (): void => end();
-      const isFull = (): boolean => records.length === limit || bytes >= PAGE_BYTES;
       const take = (some: readonly ConsumedRecord[]): boolean => {
+        // Records are views, which keep their whole batch alive.
+        const isCopied = pool.isTight;
+        const buffer = (some[0]?.value ?? some[0]?.key)?.buffer;
+        if (!isCopied && buffer !== undefined && !shared.has(buffer)) {
+          shared.add(buffer);
+          sharedBytes += buffer.byteLength;
+        }
+        const bytesMax = Math.max(bytes + 1, Math.min(PAGE_BYTES, pool.readBytes));
+        const isFull = (): boolean => records.length === limit || bytes >= bytesMax;
         for (const record of some) {
           if (isFull()) break;
-          records.push(record);
+          records.push(isCopied ? copyOf(record) : record);
           bytes += sizeOf(record);
         }
+        claim.set(Math.max(bytes, sharedBytes));
         const last = records.at(-1);
         if (last !== undefined)
           advanced({ offset: last.offset + 1, leaderEpoch: last.leaderEpoch }, last.partition);

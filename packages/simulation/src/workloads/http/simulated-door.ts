@@ -8,6 +8,7 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import type { Component } from '@relevo/server/component';
+import type { BrokerParts } from '@relevo/server/node-types';
 import type { Caller } from '@relevo/server/services/caller';
 import type { StatelessServices } from '@relevo/server/services/stateless/create-stateless';
 import type { Taken } from '@relevo/server/services/stateless/group-leases';
@@ -22,9 +23,12 @@ import type { Placed } from './http-history.ts';
 /** The input and output of each operation. */
 interface Operations {
   send: [{ topic: string; key: string; values: readonly string[] }, Placed[]];
-  take: [Omit<GroupTake, 'signal'>, { records: Placed[]; taken: Taken } | undefined];
+  take: [Omit<GroupTake, 'signal' | 'claim'>, { records: Placed[]; taken: Taken } | undefined];
   commit: [Taken, void];
-  takeJobs: [Omit<JobTake, 'signal'>, { value: string; attempt: number; lock: JobLock }[]];
+  takeJobs: [
+    Omit<JobTake, 'signal' | 'claim'>,
+    { value: string; attempt: number; lock: JobLock }[],
+  ];
   acknowledge: [{ group: string; lock: JobLock; decision: Decision }, void];
 }
 
@@ -42,11 +46,13 @@ export type Answer<Of extends Name> =
 
 const NO_ANSWER = { code: 'REQUEST_TIMED_OUT', message: 'there was no answer' } as const;
 
-export function simulatedDoor(services: StatelessServices): Component {
+export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): Component {
   const served = route(method(), (request, stream, { principal, listener, address }) => {
     const caller = { principal, listener, address, clientId: '', protocol: 'http' };
     const ending = new AbortController();
-    void answerOf(handlersOf(services, caller, ending.signal), request).then((answer) => {
+    const call = { signal: ending.signal, claim: fetchBudget.responses.claim() };
+    void answerOf(handlersOf(stateless, caller, call), request).then((answer) => {
+      call.claim.release();
       if (!ending.signal.aborted) stream.send(answer);
     });
     return { onEnd: () => ending.abort() };
@@ -89,7 +95,7 @@ async function answerOf<Of extends Name>(
 const handlersOf = (
   { keyedSends, groupTakes, jobTakes }: StatelessServices,
   caller: Caller,
-  signal: AbortSignal,
+  call: Pick<JobTake, 'signal' | 'claim'>,
 ): Handlers => ({
   send: async ({ topic, key, values }) => {
     const source = values.map((value) => utf8Encode(value));
@@ -103,7 +109,7 @@ const handlersOf = (
     }));
   },
   take: async (input) => {
-    const { records = [], taken } = (await groupTakes.take(caller, { ...input, signal })) ?? {};
+    const { records = [], taken } = (await groupTakes.take(caller, { ...input, ...call })) ?? {};
     const placed = records.map(({ partition, offset, value }) => ({
       partition,
       offset,
@@ -113,7 +119,7 @@ const handlersOf = (
   },
   commit: (taken) => groupTakes.commit(caller, taken),
   takeJobs: async (input) => {
-    const jobs = await jobTakes.take(caller, { ...input, signal });
+    const jobs = await jobTakes.take(caller, { ...input, ...call });
     return jobs.map(({ record, attempt, lock }) => ({
       value: textOf(record.value),
       attempt,

@@ -12,8 +12,9 @@ export const groupHandlers = ({
   groupAdmin,
   overview,
 }: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
-  takeRecords: async (input, { caller, signal }) => {
-    const { records = [], taken } = (await groupTakes.take(caller, { ...input, signal })) ?? {};
+  takeRecords: async (input, { caller, signal, claim }) => {
+    const { records = [], taken } =
+      (await groupTakes.take(caller, { ...input, signal, claim })) ?? {};
     return {
       records: records.map((record) => shown(record, input)),
       token: taken && TAKE_TOKEN.write(taken),

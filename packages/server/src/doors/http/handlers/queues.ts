@@ -19,8 +19,8 @@ export function queueHandlers({
     action: JobAction,
   ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_TOKEN.read(token), action);
   return {
-    takeJobs: async (input, { caller, signal }) => {
-      const jobs = await jobTakes.take(caller, { ...input, group: input.queue, signal });
+    takeJobs: async (input, { caller, signal, claim }) => {
+      const jobs = await jobTakes.take(caller, { ...input, group: input.queue, signal, claim });
       return {
         jobs: jobs.map(({ record, lock, attempt, lockMs }) => ({
           token: JOB_TOKEN.write(lock),

@@ -101,7 +101,7 @@ async function write(
 async function place(
   { pages }: HttpDoorDeps,
   input: Reading,
-  { caller, signal }: Call,
+  { caller, signal, claim }: Call,
   cursor: Cursor | undefined,
 ): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
   const topic = await pages.open(
@@ -129,7 +129,7 @@ async function place(
   )) {
     positions.set(partition, { offset: from, leaderEpoch: -1 });
   }
-  return { topic, topicId: topic.id, isWhole, positions, upTo, signal };
+  return { topic, topicId: topic.id, isWhole, positions, upTo, signal, claim };
 }
 
 async function* follow(
@@ -142,20 +142,27 @@ async function* follow(
   // A client that reconnects before the first record must not begin at a later `latest`.
   yield { event: 'ready', id: cursorText(at), data: {} };
   while (!call.signal.aborted) {
-    const page = await deps.pages.read(call.caller, {
-      ...at,
-      limit: RECORDS_MAX,
-      waitMs: QUIET_MS,
-    });
-    const cursor = { ...at, positions: new Map(at.positions) };
-    for (const record of page.records) {
-      cursor.positions.set(record.partition, {
-        offset: record.offset + 1,
-        leaderEpoch: record.leaderEpoch,
-      });
-      yield { id: cursorText(cursor), data: shown(record, input) };
-    }
-    if (page.records.length === 0) yield {};
-    at = await place(deps, input, call, { ...at, positions: page.positions });
+    const positions = yield* eventsOfPage(deps, input, call, at);
+    at = await place(deps, input, call, { ...at, positions });
   }
+}
+
+/** Returns the positions after the page. Its records are garbage then, also if the next page must wait. */
+async function* eventsOfPage(
+  { pages }: HttpDoorDeps,
+  input: Reading,
+  { caller }: Call,
+  at: Awaited<ReturnType<typeof place>>,
+): AsyncGenerator<StreamEvent<ApiRecord>, Cursor['positions']> {
+  const page = await pages.read(caller, { ...at, limit: RECORDS_MAX, waitMs: QUIET_MS });
+  const cursor = { ...at, positions: new Map(at.positions) };
+  for (const record of page.records) {
+    cursor.positions.set(record.partition, {
+      offset: record.offset + 1,
+      leaderEpoch: record.leaderEpoch,
+    });
+    yield { id: cursorText(cursor), data: shown(record, input) };
+  }
+  if (page.records.length === 0) yield {};
+  return page.positions;
 }

@@ -20,6 +20,8 @@ import type {
   FetchableTopicResponse,
   PartitionData,
 } from '@relevo/kafka/gen/fetch-response';
+import type { FetchBudget } from '../../../services/memory/fetch-budget.ts';
+import type { Claim } from '../../../services/memory/memory-pool.ts';
 import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -36,6 +38,7 @@ const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
 interface FetchDeps {
   readonly routing: Routing;
+  readonly fetchBudget: FetchBudget;
   readonly clock: Clock;
 }
 
@@ -65,7 +68,7 @@ class ProxiedFetch {
   readonly #topics: ReadonlyMap<BrokerId, readonly FetchTopic[]>;
   #deadlineMs: number;
   /** The last answer of each leader. */
-  readonly #found = new Map<BrokerId, Found>();
+  readonly #found = new Map<BrokerId, Found & { readonly claim: Claim }>();
   /** Requests without an answer, with the functions that cancel them. */
   readonly #open = new Map<BrokerId, () => void>();
   #isOver = false;
@@ -85,7 +88,11 @@ class ProxiedFetch {
       context.deps.routing.leader(routed, topic, topicId, partition),
     );
     // Each leader may use an equal share.
-    const room = Math.min(request.maxBytes, PROXIED_FETCH_BYTES_MAX);
+    const room = Math.min(
+      request.maxBytes,
+      PROXIED_FETCH_BYTES_MAX,
+      context.deps.fetchBudget.responses.readBytes,
+    );
     const maxBytes = Math.ceil(room / Math.max(1, this.#topics.size));
     this.#request = { ...request, ...NO_SESSION, maxBytes };
   }
@@ -138,24 +145,51 @@ class ProxiedFetch {
     }
   }
 
-  #ask(broker: BrokerId, request: FetchRequest, then: (found: Found) => void): void {
-    const { api, ask } = this.#context;
+  /** Records that find no room in the budget are dropped, and fetched again when there is some. */
+  #ask(
+    broker: BrokerId,
+    request: FetchRequest,
+    then: (found: Found) => void,
+    claim: Claim = this.#context.deps.fetchBudget.responses.claim(),
+  ): void {
+    const { api, ask, deps } = this.#context;
     let isAnswered = false;
+    const keep = (found: Found): void => {
+      this.#open.delete(broker);
+      this.#found.get(broker)?.claim.release();
+      this.#found.get(broker)?.release();
+      this.#found.set(broker, { ...found, claim });
+      then(found);
+    };
+    const askAgain = async (bytes: number, empty: FetchResponse): Promise<void> => {
+      const stop = (): void => claim.release();
+      this.#open.set(broker, stop);
+      const hasRoom = await claim.wait(bytes);
+      if (this.#open.get(broker) !== stop) return;
+      if (hasRoom) this.#ask(broker, { ...request, maxWaitMs: 0 }, then, claim);
+      else keep({ response: empty, release: () => undefined });
+    };
     const cancel = ask<FetchRequest, FetchResponse>(broker, api, request, this.#call, (answer) => {
       isAnswered = true;
-      this.#open.delete(broker);
       const found = foundIn(answer, request);
-      if (this.#isOver) {
+      const bytes = bytesIn(found.response);
+      const hasHadRoom = broker === deps.routing.localId || claim.bytes > 0;
+      if (this.#isOver) found.release();
+      else if (hasHadRoom || claim.trySet(bytes)) {
+        claim.set(bytes);
+        keep(found);
+      } else {
         found.release();
-        return;
+        void askAgain(bytes, withoutRecords(found.response));
       }
-      this.#found.get(broker)?.release();
-      this.#found.set(broker, found);
-      then(found);
     });
     if (isAnswered) return;
     if (this.#isOver) cancel();
-    else this.#open.set(broker, cancel);
+    else
+      this.#open.set(broker, () => {
+        cancel();
+        claim.release();
+      });
   }
 
   #leftMs(): number {
@@ -191,6 +225,8 @@ class ProxiedFetch {
     this.#respond(fetchResponse({ errorCode: errorCode ?? 0, responses, nodeEndpoints }), () => {
       for (const { release } of found) release();
     });
+    // The connection counts the response from here on.
+    for (const { claim } of found) claim.release();
   }
 
   #end(): void {
@@ -201,7 +237,10 @@ class ProxiedFetch {
   #discard(): void {
     for (const cancel of this.#open.values()) cancel();
     this.#open.clear();
-    for (const { release } of this.#found.values()) release();
+    for (const { release, claim } of this.#found.values()) {
+      release();
+      claim.release();
+    }
     this.#found.clear();
   }
 }
@@ -212,6 +251,14 @@ const bytesIn = ({ responses }: FetchResponse): number =>
       sum + partitions.reduce((bytes, { records }) => bytes + (records?.length ?? 0), 0),
     0,
   );
+
+const withoutRecords = (response: FetchResponse): FetchResponse => ({
+  ...response,
+  responses: response.responses.map((topic) => ({
+    ...topic,
+    partitions: topic.partitions.map((one) => ({ ...one, records: NO_BYTES })),
+  })),
+});
 
 /** The client must know at once. */
 const isUrgent = ({ errorCode, responses }: FetchResponse): boolean =>

@@ -15,6 +15,7 @@
  * Nothing is repeated here: errors reach the client, and it tries again.
  */
 import type { Clock, Logger } from '@relevo/base/ports';
+import type { FetchBudget } from '../../../services/memory/fetch-budget.ts';
 import type { Routing } from '../../../services/routing.ts';
 import type { KafkaApi } from '../api.ts';
 import { askWith } from './ask.ts';
@@ -32,6 +33,7 @@ export interface ProxyDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly routing: Routing;
+  readonly fetchBudget: FetchBudget;
   readonly forwarding: Pick<Forwarding, 'ask'>;
 }
 

@@ -1,0 +1,47 @@
+/** Counts the unsent messages of the streams that carry records towards the `FetchBudget`. */
+import type { MessageStream, Route } from '@relevo/base/ports';
+import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
+import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';
+import { PeersService } from '@relevo/rpc/gen/cluster/peers';
+import { memberPath } from './security/member-routes.ts';
+import type { MemoryPool } from './services/memory/memory-pool.ts';
+import { BYTE_QUOTAS } from './doors/grpc/throttled-stream.ts';
+
+/** Other brokers relay the records of these streams. They serve many clients, so they are never reset. */
+const RELAYING: ReadonlySet<string> = new Set(
+  [
+    CoordinatorsService.calls.path,
+    KafkaForwardingService.forward.path,
+    PeersService.stream.path,
+  ].flatMap((path) => [path, memberPath(path)]),
+);
+
+export function budgeted(route: Route, pool: MemoryPool): Route {
+  const { path } = route.method;
+  const isConsumer = BYTE_QUOTAS.get(path) === 'consumer_byte_rate';
+  if (route.kind === 'unary' || !(isConsumer || RELAYING.has(path))) return route;
+  const counted = (stream: MessageStream<unknown>): MessageStream<unknown> => {
+    const claim = pool.claim();
+    stream.limitQueue?.({
+      bytesMax: () => (pool.isTight ? 0 : pool.readBytes),
+      onChange: (bytes, reset) => {
+        if (bytes === 0) return claim.release();
+        if (bytes < claim.bytes) claim.resumed();
+        claim.set(bytes);
+        if (isConsumer) claim.stalled(reset);
+      },
+    });
+    return stream;
+  };
+  return route.kind === 'bidi'
+    ? {
+        ...route,
+        kind: 'bidi',
+        handler: (stream, context) => route.handler(counted(stream), context),
+      }
+    : {
+        ...route,
+        kind: 'serverStream',
+        handler: (request, stream, context) => route.handler(request, counted(stream), context),
+      };
+}

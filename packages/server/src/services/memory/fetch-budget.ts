@@ -1,0 +1,59 @@
+/**
+ * The memory that one broker spends on records for consumers of all protocols. Each stage has a pool of
+ * its own, so that records never wait for memory that is held by the records behind them:
+ *
+ *     batches:        log ──────────────────────────> responses ──> socket
+ *     plain records:  leader ──> fetched ──> decoded ──┘
+ *
+ * Replication and the coordinators read their logs without it.
+ */
+import type { Measured, Ports } from '@relevo/base/ports';
+import { MemoryPool } from './memory-pool.ts';
+
+/** A client has at least this long to read a response. */
+const UNREAD_GRACE_MS = 3_000;
+
+export interface FetchBudget {
+  /** Responses, until the system has taken them. To reclaim one, its client is disconnected. */
+  readonly responses: MemoryPool;
+  /** What the relay has read ahead. To reclaim it, it is dropped, and read again later. */
+  readonly fetched: MemoryPool;
+  readonly decoded: MemoryPool;
+}
+
+export function createFetchBudget(
+  bytesMax: number,
+  deps: Pick<Ports, 'clock' | 'timers' | 'metrics'>,
+): FetchBudget {
+  const sixth = Math.floor(bytesMax / 6);
+  const pools = {
+    responses: new MemoryPool({ bytesMax: bytesMax - 2 * sixth, graceMs: UNREAD_GRACE_MS }, deps),
+    fetched: new MemoryPool({ bytesMax: sixth, graceMs: 0 }, deps),
+    decoded: new MemoryPool({ bytesMax: sixth, graceMs: 0 }, deps),
+  };
+  const byPool = (field: 'bytes' | 'bytesMax' | 'waiting' | 'reclaims') => (): Measured[] =>
+    Object.entries(pools).map(([pool, values]) => ({ value: values[field], labels: { pool } }));
+  const { metrics } = deps;
+  metrics.measure(
+    'relevo_fetch_memory_bytes',
+    'Memory that holds records for consumers.',
+    byPool('bytes'),
+  );
+  metrics.measure(
+    'relevo_fetch_memory_limit_bytes',
+    'The memory that records for consumers may use.',
+    byPool('bytesMax'),
+  );
+  metrics.measure(
+    'relevo_fetch_memory_waiting_reads',
+    'Reads that wait for memory.',
+    byPool('waiting'),
+  );
+  metrics.measure(
+    'relevo_fetch_memory_reclaims_total',
+    'Slow consumers that were disconnected (responses), or whose records are read again (other pools).',
+    byPool('reclaims'),
+    'counter',
+  );
+  return pools;
+}

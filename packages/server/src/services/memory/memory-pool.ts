@@ -1,0 +1,228 @@
+/**
+ * Counts the memory that many readers share. The fuller it is, the more it asks of them:
+ *
+ *     filling ──> reads shrink ──> full: reads wait ──> memory is reclaimed from stalled readers
+ */
+import type { Ports, TimerHandle } from '@relevo/base/ports';
+
+/** Below the timeouts of clients, and of calls between brokers. */
+const WAIT_MAX_MS = 5_000;
+const REVIEW_MS = 250;
+const READ_BYTES_MIN = 256 * 1024;
+/** The longest time for which a stalled reader is spared. */
+const SPARED_MS = 60_000;
+
+// These are parts of the limit.
+/** Reads have their smallest size from here on, which leaves the rest for many readers. */
+const TIGHT = 1 / 4;
+/** A claim up to this size is small. Small claims have a reserve that large ones cannot use up. */
+const SMALL = 1 / 64;
+const RESERVE = 1 / 8;
+/** If all readers are slow, some must still finish: the oldest keep this much. */
+const SPARED = 1 / 4;
+/** Not everything can wait for room. Above this, stalled readers get no grace. */
+const CEILING = 3 / 2;
+
+export interface PoolOptions {
+  readonly bytesMax: number;
+  /** How long a stalled reader keeps memory that others need. */
+  readonly graceMs: number;
+}
+
+/** The memory of one reader. */
+export interface Claim {
+  readonly bytes: number;
+  /** Counts memory that is in use already, whether it fits or not. */
+  set(bytes: number): void;
+  /** Like `set`, if there is room. */
+  trySet(bytes: number): boolean;
+  /** Gives up its memory, and waits for this much. False: it was released, or the time is over (default: 5 s). */
+  wait(bytes: number, waitMs?: number): Promise<boolean>;
+  /** From now on only the client can free the memory. `reclaim` must lead to `release`, and is called at most once. */
+  stalled(reclaim: () => void): void;
+  resumed(): void;
+  /** The claim can be used again. */
+  release(): void;
+}
+
+interface Account {
+  bytes: number;
+  waiter: Waiter | undefined;
+}
+
+interface Waiter {
+  readonly account: Account;
+  readonly bytes: number;
+  readonly deadlineMs: number;
+  readonly done: (isGranted: boolean) => void;
+}
+
+export class MemoryPool {
+  readonly bytesMax: number;
+  readonly #graceMs: number;
+  readonly #deps: Pick<Ports, 'clock' | 'timers'>;
+  readonly #waiters: Waiter[] = [];
+  /** The oldest comes first. */
+  readonly #stalled = new Map<
+    Account,
+    { readonly sinceMs: number; readonly reclaim: () => void }
+  >();
+  /** These were reclaimed, and will soon be released. */
+  readonly #leaving = new Set<Account>();
+  #bytes = 0;
+  #smallBytes = 0;
+  #reclaims = 0;
+  #grants = 0;
+  #timer: TimerHandle | undefined;
+
+  constructor({ bytesMax, graceMs }: PoolOptions, deps: Pick<Ports, 'clock' | 'timers'>) {
+    this.bytesMax = bytesMax;
+    this.#graceMs = graceMs;
+    this.#deps = deps;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get waiting(): number {
+    return this.#waiters.length;
+  }
+
+  get reclaims(): number {
+    return this.#reclaims;
+  }
+
+  get isTight(): boolean {
+    return this.#bytes >= TIGHT * this.bytesMax;
+  }
+
+  /** How much one reader should take now. */
+  get readBytes(): number {
+    return Math.max(READ_BYTES_MIN, Math.floor((TIGHT * this.bytesMax - this.#bytes) / 8));
+  }
+
+  claim(): Claim {
+    const account: Account & Claim = {
+      bytes: 0,
+      waiter: undefined,
+      set: (bytes) => this.#set(account, bytes),
+      trySet: (bytes) => this.#trySet(account, bytes),
+      wait: (bytes, waitMs = WAIT_MAX_MS) => this.#wait(account, bytes, waitMs),
+      stalled: (reclaim) => this.#stall(account, reclaim),
+      resumed: () => void this.#stalled.delete(account),
+      release: () => this.#release(account),
+    };
+    return account;
+  }
+
+  #count(account: Account, bytes: number): void {
+    if (this.#isSmall(account.bytes)) this.#smallBytes -= account.bytes;
+    if (this.#isSmall(bytes)) this.#smallBytes += bytes;
+    this.#bytes += bytes - account.bytes;
+    account.bytes = bytes;
+  }
+
+  #isSmall(bytes: number): boolean {
+    return bytes <= SMALL * this.bytesMax;
+  }
+
+  /** A batch may be larger than the pool, so half of the pool is enough for anything. */
+  #lacking(account: Account, bytes: number): number {
+    if (this.#isSmall(bytes) && this.#smallBytes + bytes <= RESERVE * this.bytesMax) return 0;
+    return this.#bytes - account.bytes + Math.min(bytes, this.bytesMax / 2) - this.bytesMax;
+  }
+
+  #set(account: Account, bytes: number): void {
+    this.#count(account, bytes);
+    this.#reclaim(this.#bytes - CEILING * this.bytesMax, 0);
+    this.#grant();
+  }
+
+  #trySet(account: Account, bytes: number): boolean {
+    if (bytes > account.bytes) {
+      if (this.#waiters.length > 0 && !this.#isSmall(bytes)) return false;
+      if (this.#graceMs === 0) this.#reclaim(this.#lacking(account, bytes), 0);
+      if (this.#lacking(account, bytes) > 0) return false;
+    }
+    this.#set(account, bytes);
+    return true;
+  }
+
+  async #wait(account: Account, bytes: number, waitMs: number): Promise<boolean> {
+    this.#release(account);
+    if (this.#trySet(account, bytes)) return true;
+    const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
+    return new Promise((done) => {
+      account.waiter = { account, bytes, deadlineMs, done };
+      this.#waiters.push(account.waiter);
+      this.#reviewLater();
+    });
+  }
+
+  #stall(account: Account, reclaim: () => void): void {
+    if (account.bytes === 0 || this.#stalled.has(account) || this.#leaving.has(account)) return;
+    this.#stalled.set(account, { sinceMs: this.#deps.clock.monotonicMs(), reclaim });
+    if (this.#graceMs === 0 && this.#waiters.length > 0)
+      this.#deps.timers.soon(() => this.#review());
+  }
+
+  #release(account: Account): void {
+    if (account.waiter !== undefined) this.#endWait(account.waiter, false);
+    this.#stalled.delete(account);
+    this.#leaving.delete(account);
+    this.#count(account, 0);
+    this.#grant();
+  }
+
+  /** The oldest and the newest take turns: a fast reader asks often, and must not wait behind all slow ones each time. */
+  #grant(): void {
+    for (let next; (next = this.#waiters.at(this.#grants % 2 === 0 ? 0 : -1)); this.#grants++) {
+      if (this.#lacking(next.account, next.bytes) > 0) return;
+      this.#count(next.account, next.bytes);
+      this.#endWait(next, true);
+    }
+  }
+
+  #endWait(waiter: Waiter, isGranted: boolean): void {
+    this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
+    waiter.account.waiter = undefined;
+    waiter.done(isGranted);
+  }
+
+  #reviewLater(): void {
+    this.#timer ??= this.#deps.timers.after(REVIEW_MS, () => {
+      this.#timer = undefined;
+      this.#review();
+    });
+  }
+
+  #review(): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const wanted = this.#waiters.reduce((sum, { bytes }) => sum + bytes, 0);
+    if (wanted > 0) this.#reclaim(this.#bytes + wanted - this.bytesMax, this.#graceMs);
+    for (const late of this.#waiters.filter(({ deadlineMs }) => deadlineMs <= nowMs))
+      this.#endWait(late, false);
+    this.#grant();
+    if (this.#waiters.length > 0) this.#reviewLater();
+  }
+
+  #reclaim(bytes: number, graceMs: number): void {
+    if (bytes <= 0) return;
+    const nowMs = this.#deps.clock.monotonicMs();
+    let left = [...this.#leaving].reduce((rest, account) => rest - account.bytes, bytes);
+    let spared = graceMs > 0 ? SPARED * this.bytesMax : 0;
+    for (const [account, { sinceMs, reclaim }] of this.#stalled) {
+      if (left <= 0 || nowMs - sinceMs < graceMs) return;
+      if (account.bytes <= spared && nowMs - sinceMs < SPARED_MS) {
+        spared -= account.bytes;
+        continue;
+      }
+      left -= account.bytes;
+      this.#stalled.delete(account);
+      this.#leaving.add(account);
+      this.#reclaims++;
+      reclaim();
+    }
+  }
+}

@@ -1,0 +1,54 @@
+/**
+ * Acquires jobs within the `FetchBudget`. Their size is known only afterwards. If they do not fit, they are given
+ * back, so that they use neither memory nor locks during the wait, and are acquired again when there is room.
+ */
+import type { AcquireOutcome, AcquireRequest } from '../../shares/share-io.ts';
+import type { Claim, MemoryPool } from '../memory/memory-pool.ts';
+import { giveBack } from './share-source.ts';
+import type { OfCaller, ShareSource } from './share-source.ts';
+
+/** See `ShareIo.acquire`. The jobs are counted in `claim`, which the caller releases. */
+export function acquireWithin(
+  {
+    source,
+    pool,
+    claim,
+  }: { readonly source: ShareSource; readonly pool: MemoryPool; readonly claim: Claim },
+  request: OfCaller<AcquireRequest>,
+  done: (outcome: AcquireOutcome) => void,
+): () => void {
+  let isCancelled = false;
+  let isWaiting = false;
+  const acquire = (maxWaitMs: number, then: typeof done): (() => void) =>
+    source.acquire(
+      { ...request, maxWaitMs, maxBytes: Math.min(request.maxBytes, pool.readBytes) },
+      then,
+    );
+  const retry = async (bytes: number, lockDurationMs: number): Promise<void> => {
+    isWaiting = true;
+    const hasRoom = !isCancelled && (await claim.wait(bytes));
+    isWaiting = false;
+    if (!hasRoom || isCancelled) return done({ partitions: [], lockDurationMs });
+    cancel = acquire(0, (outcome) => {
+      claim.set(bytesOf(outcome));
+      done(outcome);
+    });
+  };
+  let cancel = acquire(request.maxWaitMs, (outcome) => {
+    const bytes = bytesOf(outcome);
+    if (claim.trySet(bytes)) return done(outcome);
+    giveBack(source, request, outcome.partitions);
+    void retry(bytes, outcome.lockDurationMs);
+  });
+  return () => {
+    isCancelled = true;
+    if (isWaiting) claim.release();
+    cancel();
+  };
+}
+
+const bytesOf = ({ partitions }: AcquireOutcome): number =>
+  partitions.reduce(
+    (sum, part) => sum + (part.kind === 'acquired' ? (part.plainBytes ?? part.batches.length) : 0),
+    0,
+  );

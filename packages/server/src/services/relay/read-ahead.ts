@@ -1,0 +1,49 @@
+/**
+ * One response of a leader on its way to a consumer, and its memory. Only this object refers to the records while
+ * they wait, so that dropping them frees them.
+ */
+import type { Fetched } from '../../peers/leaders.ts';
+import type { FetchBudget } from '../memory/fetch-budget.ts';
+import type { Claim } from '../memory/memory-pool.ts';
+import type { ConsumedRecord } from './records.ts';
+
+export class ReadAhead {
+  /** Undefined: it has not arrived yet, or was dropped. */
+  answer: Fetched | undefined;
+  /** The decoded records that are not sent yet. */
+  messages: (readonly ConsumedRecord[])[] = [];
+  readonly fetched: Claim;
+  readonly decoded: Claim;
+  /** The room for the next message, until the sink counts it. */
+  readonly response: Claim;
+
+  constructor({ fetched, decoded, responses }: FetchBudget) {
+    this.fetched = fetched.claim();
+    this.decoded = decoded.claim();
+    this.response = responses.claim();
+  }
+
+  /** Until `resumed`, it is dropped if others need the memory. */
+  stalled(onDropped: () => void): void {
+    if (this.answer === undefined) return;
+    const reclaim = (): void => {
+      this.drop();
+      onDropped();
+    };
+    this.fetched.stalled(reclaim);
+    this.decoded.stalled(reclaim);
+  }
+
+  resumed(): void {
+    this.fetched.resumed();
+    this.decoded.resumed();
+  }
+
+  drop(): void {
+    this.answer = undefined;
+    this.messages = [];
+    this.fetched.release();
+    this.decoded.release();
+    this.response.release();
+  }
+}
