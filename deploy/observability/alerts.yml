@@ -302,8 +302,8 @@ groups:
         annotations:
           summary: '{{ $labels.group }} is stalled at offset {{ $labels.offset }} of {{ $labels.topic }}-{{ $labels.partition }}'
           description: >-
-            Group {{ $labels.group }} has not got past the record at offset {{ $labels.offset }} (key
-            "{{ $labels.key }}") of {{ $labels.topic }}-{{ $labels.partition }} for {{ $value |
+            Group {{ $labels.group }} has not got past the record at offset {{ $labels.offset }}{{ with $labels.key }} (key
+            "{{ . }}"){{ end }} of {{ $labels.topic }}-{{ $labels.partition }} for {{ $value |
             humanizeDuration }}, although its consumer is alive. Usually the record makes its handler
             fail again and again, or wait for something. `relevo group describe {{ $labels.group }}`
             names the consumer: look at its log.

@@ -58,6 +58,11 @@ afterAll(() => cluster.destroy());
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number =>
   a.name < b.name ? -1 : 1;
 
+test('the key of the record at which a group is stalled is not shown', () => {
+  expect(exposition).toMatch(/^relevo_group_stalled_seconds\{.*key=""/m);
+  expect(exposition).not.toContain('"k1"');
+});
+
 test('the table has every metric with its type and labels', () => {
   const exposed = new Map(exposedMetrics(exposition).map((facts) => [facts.name, facts]));
   const documented = documentedMetrics().map(({ name, type, labels }) => ({

@@ -2,7 +2,7 @@
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
 import type { GroupSettings } from '@relevo/coordination/groups/group-settings';
 import type { z } from 'zod';
-import { GIB, KIB, MIB, integer, milliseconds } from './setting-types.ts';
+import { GIB, KIB, MIB, boolean, integer, milliseconds } from './setting-types.ts';
 import { shareGroupFields } from './share-group-config.ts';
 import type { ShareGroupConfig } from './share-group-config.ts';
 
@@ -10,8 +10,9 @@ const INT32_MAX = 2 ** 31 - 1;
 
 /** Its default depends on another setting. */
 type Derived = 'offsets.topic.replication.factor';
-type Fields = Readonly<Record<Exclude<keyof GroupConfig, Derived>, z.ZodType<number>>> &
-  Readonly<Record<Derived, z.ZodType<number | undefined>>>;
+type Fields = {
+  readonly [Name in Exclude<keyof GroupConfig, Derived>]: z.ZodType<GroupConfig[Name]>;
+} & Readonly<Record<Derived, z.ZodType<number | undefined>>>;
 
 export const groupFields: Fields = {
   'offsets.topic.num.partitions': integer(1, PARTITIONS_PER_TOPIC_MAX).default(50),
@@ -31,6 +32,7 @@ export const groupFields: Fields = {
   ...shareGroupFields,
   'group.stall.ms': milliseconds(1000).default(60_000),
   'metrics.groups.max': integer(0, 100_000).default(200),
+  'metrics.record.keys': boolean.default(false),
   'metrics.groups.interval.ms': milliseconds(100).default(10_000),
 };
 
@@ -90,6 +92,11 @@ export interface GroupConfig extends ShareGroupConfig {
    * If there are more, the first ones by name have them. Default: 200.
    */
   readonly 'metrics.groups.max': number;
+  /**
+   * Whether the label `key` of `relevo_group_stalled_seconds` has the record's key. All who can read the metrics
+   * then see it, whatever their rights on the topic. Default: false.
+   */
+  readonly 'metrics.record.keys': boolean;
   /** How often coordinators compute the metrics of their groups. Default: 10,000. */
   readonly 'metrics.groups.interval.ms': number;
 }

@@ -133,6 +133,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'A group counts as stalled if it has been at the same record for this long, although the member that has the partition is alive. `relevo group describe`, a metric and an alert then name the record.',
   'metrics.groups.max':
     'The maximum number of groups with metrics of their own, on each broker that coordinates groups. If there are more, the first ones by name have them.',
+  'metrics.record.keys':
+    "Whether the label `key` of `relevo_group_stalled_seconds` has the record's key. All who can read the metrics then see it, whatever their rights on the topic.",
   'metrics.groups.interval.ms': 'How often coordinators compute the metrics of their groups.',
   'share.coordinator.state.topic.num.partitions':
     'Partitions of `__share_group_state`, the topic with the state of all queues. Only used when the topic is created, with the first share group.',

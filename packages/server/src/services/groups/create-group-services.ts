@@ -43,7 +43,11 @@ export function createGroupServices(
   const groupAdmin = new GroupAdmin({ ...deps, groupService, statuses: newStatuses() });
   const monitor = new GroupMonitor(
     { ...deps, statuses: newStatuses() },
-    { groupsMax: config['metrics.groups.max'], intervalMs: config['metrics.groups.interval.ms'] },
+    {
+      groupsMax: config['metrics.groups.max'],
+      intervalMs: config['metrics.groups.interval.ms'],
+      showsKeys: config['metrics.record.keys'],
+    },
   );
   const component: Component = {
     name: 'services for groups',

@@ -49,6 +49,8 @@ export interface GroupMonitorOptions {
   readonly groupsMax: number;
   /** `metrics.groups.interval.ms`. */
   readonly intervalMs: number;
+  /** `metrics.record.keys`. */
+  readonly showsKeys: boolean;
 }
 
 export class GroupMonitor {
@@ -226,7 +228,8 @@ export class GroupMonitor {
             partitions.flatMap((partition) => {
               const { stall } = partition;
               if (stall === undefined) return [];
-              const place = { offset: String(stall.offset), key: shortened(stall.key) };
+              const key = this.#options.showsKeys ? shortened(stall.key) : '';
+              const place = { offset: String(stall.offset), key };
               const labels = { ...labelsOf(group, partition), ...place };
               return [{ labels, value: Math.max(0, clock.wallMs() - stall.sinceMs) / 1000 }];
             }),
