@@ -123,7 +123,12 @@ export function createSecurity(
         before.credentials !== now.credentials && !isMutated('old-password-lingers');
       if (isOn() && (isNewMode || hasNewPasswords)) sessions.sweep();
       if (isNewMode) audit.flush();
-      if (isNewMode || before.acls !== now.acls || before.roleMembers !== now.roleMembers)
+      if (
+        isNewMode ||
+        before.acls !== now.acls ||
+        before.roleMembers !== now.roleMembers ||
+        before.deletedUsers !== now.deletedUsers
+      )
         access.rulesChanged();
     },
     stop: () => sessions.stop(),

@@ -16,6 +16,8 @@ import type { PatienceDeps } from '../patience.ts';
 import type { ConsumedRecord } from '../relay/records.ts';
 import { uncommitted } from './group-leases.ts';
 import type { Committed, GroupLeases, GroupProgress, InGroup, Taken } from './group-leases.ts';
+import { OpenTakes } from './open-takes.ts';
+import type { OpenTake, OpenTakesDeps } from './open-takes.ts';
 import type { PageRequest, Pages } from './pages.ts';
 
 /** A waiting take looks for partitions that have become free this often. */
@@ -34,7 +36,7 @@ export interface TakenRecords {
   readonly taken: Taken;
 }
 
-export interface GroupTakesDeps extends PatienceDeps {
+export interface GroupTakesDeps extends OpenTakesDeps, PatienceDeps {
   readonly access: Access;
   readonly pages: Pages;
   readonly leases: GroupLeases;
@@ -44,6 +46,7 @@ export interface GroupTakesDeps extends PatienceDeps {
 
 export class GroupTakes {
   readonly #deps: GroupTakesDeps;
+  readonly #open: OpenTakes<OpenTake & Taken>;
   readonly #progress: (where: InGroup) => Promise<GroupProgress>;
   readonly #acquire: (taken: Taken & { readonly leaseMs: number }) => Promise<Taken['spans']>;
   readonly #commit: (taken: Taken) => Promise<boolean>;
@@ -56,6 +59,11 @@ export class GroupTakes {
       leases.acquire(taken, taken.leaseMs),
     );
     this.#commit = atCoordinator(deps, 'leases.commit', (taken) => leases.commit(taken));
+    // If the call fails, the lease expires.
+    this.#open = new OpenTakes(
+      deps,
+      (taken) => void Promise.allSettled([this.#acquire({ ...taken, leaseMs: 0 })]),
+    );
   }
 
   /** Undefined: no free partition has records. */
@@ -67,7 +75,11 @@ export class GroupTakes {
       const topic = await pages.open(caller, request.topic);
       const waitMs = Math.min(LOOK_MS, Math.max(0, endMs - clock.monotonicMs()));
       const outcome = await this.#round(caller, topic, { ...request, waitMs });
-      if (typeof outcome === 'object') return outcome;
+      if (typeof outcome === 'object') {
+        const { taken } = outcome;
+        this.#open.add(taken.id, { ...taken, caller, operation: 'commitOffsets' }, request.leaseMs);
+        return outcome;
+      }
       if (waitMs === 0 && (outcome === 'nothing' || round >= ROUNDS_MIN)) break;
     }
     return undefined;
@@ -75,7 +87,7 @@ export class GroupTakes {
 
   async commit(caller: Caller, taken: Taken): Promise<void> {
     this.#check(caller, taken);
-    if (await this.#commit(taken)) return;
+    if (await this.#commit(taken)) return this.#open.finished(taken.id);
     const message =
       'the group has moved on since this take, or another take has its records now: take again';
     throw new ApiError('INVALID_RECORD_STATE', message);

@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { JobAction, JobRecord } from '@relevo/client-core/work/leader-messages';
@@ -23,6 +24,8 @@ import { giveBack } from '../queues/share-source.ts';
 import type { OfCaller, ShareSource } from '../queues/share-source.ts';
 import type { PartitionAddress, Refusal } from '../topics.ts';
 import type { InGroup } from './group-leases.ts';
+import { OpenTakes } from './open-takes.ts';
+import type { OpenTake } from './open-takes.ts';
 import { PAGE_BYTES } from './pages.ts';
 import type { PageRequest } from './pages.ts';
 
@@ -60,12 +63,14 @@ interface Membership {
 
 export class JobTakes {
   readonly #deps: JobTakesDeps;
+  readonly #open: OpenTakes<OpenTake & ShareMember>;
   readonly #untilMetadata: BrokerCall<number, void>;
   /** By topic and queue. */
   readonly #memberships = new Map<string, Membership>();
 
   constructor(deps: JobTakesDeps) {
     this.#deps = deps;
+    this.#open = new OpenTakes(deps, (holder) => deps.sharesOfLeaders.releaseAll(holder));
     this.#untilMetadata = deps.brokerCalls.define('untilMetadata', (wanted) =>
       deps.admin.untilImage(({ index }) => index >= wanted),
     );
@@ -94,7 +99,10 @@ export class JobTakes {
         break;
       }
       const jobs = await this.#decode(holder, outcome);
-      if (jobs.length > 0) return jobs;
+      if (jobs.length > 0) {
+        this.#holds(holder, topic);
+        return jobs;
+      }
       const refusal = outcome.partitions.find((part) => part.kind === 'refused');
       const error = refusal && new ApiError(refusal.code, refusal.message);
       const leftMs = endMs - clock.monotonicMs();
@@ -113,7 +121,7 @@ export class JobTakes {
     { member, offset, ...at }: JobLock,
     given: JobAction,
   ): Promise<void> {
-    const { access, topics, sharesOfLeaders } = this.#deps;
+    const { access, image, topics, sharesOfLeaders } = this.#deps;
     access.check(caller, 'takeJobs', 'group', group);
     const action = topics.refusal(caller, 'takeJobs', at) ?? checkedAction(given);
     const refusal = await new Promise<Refusal | undefined>((done) => {
@@ -124,10 +132,18 @@ export class JobTakes {
       return sharesOfLeaders.acknowledge({ caller, group, member, at, acknowledgements }, done);
     });
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+    const topic = image().topicsById.get(at.topicId as Uuid)?.name;
+    if (given.case === 'renew' && topic !== undefined)
+      this.#holds({ caller, group, member }, topic);
   }
 
   stop(): void {
     for (const key of this.#memberships.keys()) this.#leave(key);
+  }
+
+  #holds(holder: OfCaller<ShareMember>, topic: string): void {
+    const lockMs = this.#deps.queueSettings.of(holder.group).recordLockDurationMs;
+    this.#open.add(holder.member, { ...holder, topic, operation: 'takeJobs' }, lockMs);
   }
 
   #acquire(request: OfCaller<AcquireRequest>, { signal, claim }: JobTake): Promise<AcquireOutcome> {

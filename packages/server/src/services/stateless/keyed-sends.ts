@@ -15,7 +15,8 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
-import type { TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
 import { tokensOf } from '@relevo/record/receipt-token';
@@ -64,6 +65,7 @@ interface Batch extends Portion {
 
 export interface KeyedSendsDeps extends PatienceDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
   readonly access: Access;
+  readonly image: () => ClusterImage;
   readonly relay: Relay;
   readonly producerIds: Pick<ProducerIds, 'take'>;
   readonly keys: Coordinators<KeyCalls>;
@@ -80,12 +82,14 @@ export class KeyedSends {
 
   /** After any error, the same request can be repeated. Each user has its own keys in each topic. */
   async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
-    const { access, relay, producerIds } = this.#deps;
+    const { access, image, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
-    const key = this.#digest(
-      utf8Encode(JSON.stringify([userOf(caller.principal), topic.id, request.key])),
-    );
+    const user = userOf(caller.principal);
+    // The keys of a deleted user must not swallow the records of a new one with its name.
+    const epoch = userEpoch(image(), user);
+    const owner = epoch === 0 ? user : [user, epoch];
+    const key = this.#digest(utf8Encode(JSON.stringify([owner, topic.id, request.key])));
     const digest = this.#digest(
       utf8Encode(request.source.map((part) => this.#digest(part)).join()),
     );

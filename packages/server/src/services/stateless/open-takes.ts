@@ -1,0 +1,76 @@
+/**
+ * The takes that this broker has answered, and whose leases or locks may still hold. No connection ends when their
+ * caller loses a right or is deleted, so they are given back from here. Otherwise they could block a group for hours.
+ */
+import type { Clock } from '@relevo/base/ports';
+import { userEpoch } from '@relevo/controller/parts/deleted-users';
+import type { Known } from '../access.ts';
+import { userOf } from '../caller.ts';
+import type { Caller } from '../caller.ts';
+import type { InGroup } from './group-leases.ts';
+
+/** Older ones are left to expire. */
+const TAKES_MAX = 20_000;
+
+export interface OpenTake extends InGroup {
+  readonly caller: Caller;
+  readonly operation: 'commitOffsets' | 'takeJobs';
+}
+
+interface Entry<Take> {
+  readonly take: Take;
+  readonly userEpoch: number;
+  readonly endMs: number;
+}
+
+export interface OpenTakesDeps extends Known {
+  readonly clock: Clock;
+}
+
+export class OpenTakes<Take extends OpenTake> {
+  readonly #deps: OpenTakesDeps;
+  readonly #giveBack: (take: Take) => void;
+  /** By id, oldest first. */
+  readonly #entries = new Map<string, Entry<Take>>();
+
+  /** `giveBack` must be harmless for a take that is finished. */
+  constructor(deps: OpenTakesDeps, giveBack: (take: Take) => void) {
+    this.#deps = deps;
+    this.#giveBack = giveBack;
+    deps.access.onChange(() => this.#review());
+  }
+
+  add(id: string, take: Take, holdsMs: number): void {
+    const { access, clock } = this.#deps;
+    if (take.caller.principal.kind !== 'user' && access.isOpen(take.caller)) return;
+    const nowMs = clock.monotonicMs();
+    this.#entries.delete(id);
+    for (const [oldest, { endMs }] of this.#entries) {
+      if (endMs > nowMs && this.#entries.size < TAKES_MAX) break;
+      this.#entries.delete(oldest);
+    }
+    this.#entries.set(id, { take, userEpoch: this.#epochOf(take), endMs: nowMs + holdsMs });
+  }
+
+  finished(id: string): void {
+    this.#entries.delete(id);
+  }
+
+  #review(): void {
+    const { access } = this.#deps;
+    for (const [id, entry] of this.#entries) {
+      const { caller, operation, group, topic } = entry.take;
+      const isAllowed =
+        this.#epochOf(entry.take) <= entry.userEpoch &&
+        access.allows(caller, operation, 'group', group) &&
+        access.allows(caller, operation, 'topic', topic);
+      if (isAllowed) continue;
+      this.#entries.delete(id);
+      this.#giveBack(entry.take);
+    }
+  }
+
+  #epochOf({ caller }: Take): number {
+    return userEpoch(this.#deps.image(), userOf(caller.principal));
+  }
+}
