@@ -42,6 +42,30 @@ export const CLUSTER_NAME = 'kafka-cluster';
 /** The user name of callers that have not logged in. */
 export const ANONYMOUS_NAME = 'ANONYMOUS';
 
+/** All that rules look at in a caller. It is stored with work that a broker does later with that caller's rights. */
+export interface Actor {
+  readonly user: string;
+  /** From the claim of its token. */
+  readonly roles: readonly string[];
+  readonly isAdmin: boolean;
+  /** Its IP address; empty: unknown. */
+  readonly host: string;
+}
+
+/** Equal for equal actors. */
+export const actorKey = (actor: Actor | undefined): string =>
+  actor === undefined ? '' : JSON.stringify([actor.user, actor.roles, actor.isAdmin, actor.host]);
+
+/** A queue writes dead letters with the rights of the user who has set their topic. */
+export interface DeadLetterRight {
+  readonly queue: string;
+  readonly topic: string;
+  /** Empty: nobody is known, so no rule applies. */
+  readonly user: string;
+  /** False: failed jobs stay unfinished. */
+  readonly allowed: boolean;
+}
+
 export interface Right {
   readonly action: Action;
   readonly type: ResourceType;

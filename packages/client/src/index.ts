@@ -153,7 +153,7 @@ export type {
   TopicConfig,
 } from './admin-options.ts';
 export type { AuditEvent } from '@relevo/base/audit-event';
-export type { Acl, Right } from '@relevo/base/rights';
+export type { Acl, DeadLetterRight, Right } from '@relevo/base/rights';
 export type { SaslOptions, SecurityOptions } from './security/connection-options.ts';
 export type {
   Grant,

@@ -12,6 +12,7 @@ import type {
   ProducerId,
   Uuid,
 } from '@relevo/base/ids';
+import type { Actor } from '@relevo/base/rights';
 import type { FeatureLevels, SupportedFeatures } from './features.ts';
 import type { MoveReason } from './parts/assignment.ts';
 import type { BalancerImage } from './parts/balancer.ts';
@@ -374,6 +375,8 @@ export interface AlterGroupConfig {
   readonly unset: readonly string[];
   /** `set` leaves the values that the group already has. For the defaults of an application. */
   readonly onlyIfUnset: boolean;
+  /** Who sets the dead-letter topic in `set`. Undefined: nobody is known. */
+  readonly owner: Actor | undefined;
 }
 
 export interface AlterBrokerSettings {

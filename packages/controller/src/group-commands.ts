@@ -1,15 +1,16 @@
 /** Changes the settings of a group. The group need not exist: its settings must be there before it first reads. */
 import { ApiError } from '@relevo/base/errors';
+import { actorKey } from '@relevo/base/rights';
 import type { AlterGroupConfig, Decision, Nothing } from './commands.ts';
-import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from './features.ts';
-import { checkGroupSetting, checkGroupSettingName } from './group-config.ts';
+import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL, levelOf } from './features.ts';
+import { DEAD_LETTER_SETTING, checkGroupSetting, checkGroupSettingName } from './group-config.ts';
 import type { ClusterImage } from './image.ts';
 import { flawOfGroupId } from './parts/groups.ts';
-import type { GroupSettingRecord } from './parts/groups.ts';
+import type { GroupRecord, GroupSettingRecord } from './parts/groups.ts';
 
 /** Every node keeps these settings in memory. */
 export const GROUPS_WITH_SETTINGS_MAX = 10_000;
-/** The total of the group ids, names and values in a snapshot, in characters. */
+/** The total of the group ids, names, values and owners in a snapshot, in characters. */
 const SETTINGS_SIZE_MAX = 4_000_000;
 
 /** Throws UNSUPPORTED_VERSION while some nodes of the cluster cannot serve share groups. */
@@ -24,8 +25,9 @@ export function checkShareGroupsLevel(image: Pick<ClusterImage, 'features'>): vo
 
 export function decideAlterGroupConfig(
   image: ClusterImage,
-  { group, set, unset, onlyIfUnset }: Omit<AlterGroupConfig, 'kind'>,
+  change: Omit<AlterGroupConfig, 'kind'>,
 ): Decision<Nothing> {
+  const { group, set, unset, onlyIfUnset } = change;
   checkShareGroupsLevel(image);
   const flaw = flawOfGroupId(group);
   if (flaw !== undefined) throw new ApiError('INVALID_GROUP_ID', flaw);
@@ -45,11 +47,27 @@ export function decideAlterGroupConfig(
     if (present?.has(name) !== true) checkGroupSettingName(name);
     else records.push({ kind: 'groupSetting', groupId: group, name, value: undefined });
   }
-  return { records, atomic: true, response: {} };
+  return { records: [...records, ...ownerChange(image, change)], atomic: true, response: {} };
 }
 
-function checkRoom({ groupSettings }: ClusterImage, group: string): void {
+/** Whoever sets the dead-letter topic becomes its owner, even if the name stays the same. */
+function ownerChange(
+  image: ClusterImage,
+  { group, set, unset, onlyIfUnset, owner: caller }: Omit<AlterGroupConfig, 'kind'>,
+): GroupRecord[] {
+  if (levelOf(image.features, METADATA_VERSION) < OWNERS_LEVEL) return [];
+  const topic = unset.includes(DEAD_LETTER_SETTING) ? '' : set.get(DEAD_LETTER_SETTING);
+  const isKept = onlyIfUnset && image.groupSettings.get(group)?.has(DEAD_LETTER_SETTING) === true;
+  if (topic === undefined || isKept) return [];
+  const owner = topic === '' ? undefined : caller;
+  const [before, after] = [actorKey(image.deadLetterOwners.get(group)), actorKey(owner)];
+  if (after.length > before.length) checkRoom(image, group);
+  return after === before ? [] : [{ kind: 'deadLetterOwner', groupId: group, owner }];
+}
+
+function checkRoom({ groupSettings, deadLetterOwners }: ClusterImage, group: string): void {
   let size = 0;
+  for (const owner of deadLetterOwners.values()) size += actorKey(owner).length;
   for (const [id, config] of groupSettings) {
     for (const [name, value] of config) size += id.length + name.length + value.length;
   }

@@ -48,6 +48,8 @@ export interface ShareSettings {
   readonly resultRetentionMs: number;
 }
 
+export const DEAD_LETTER_SETTING = 'errors.deadletterqueue.topic.name';
+
 const HOUR_MS = 3600 * 1000;
 const DAY_MS = 24 * HOUR_MS;
 
@@ -121,7 +123,7 @@ const DEAD_LETTER_TOPIC: Setting = {
 };
 
 const SETTINGS: ReadonlyMap<string, Setting> = new Map([
-  ['errors.deadletterqueue.topic.name', DEAD_LETTER_TOPIC],
+  [DEAD_LETTER_SETTING, DEAD_LETTER_TOPIC],
   ['share.auto.offset.reset', OFFSET_RESET],
   ['share.delivery.count.limit', integer('deliveryCountLimit')],
   ['share.heartbeat.interval.ms', integer('heartbeatIntervalMs')],

@@ -22,7 +22,7 @@ import type { CounterRecord, CountersState } from './parts/counters.ts';
 import { DELETED_USER_FIELDS, DELETED_USER_RECORDS } from './parts/deleted-users.ts';
 import type { DeletedUsersState, UserDeletion } from './parts/deleted-users.ts';
 import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
-import type { GroupSettingRecord, GroupsState } from './parts/groups.ts';
+import type { GroupRecord, GroupsState } from './parts/groups.ts';
 import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
 import { PARTITION_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
@@ -51,7 +51,7 @@ export type MetadataRecord =
   | BrokerSettingRecord
   | TopicRecord
   | PartitionRecord
-  | GroupSettingRecord
+  | GroupRecord
   | UserDeletion
   | SecurityRecord
   | ChangeClaim

@@ -1,5 +1,5 @@
 import type { AlterGroupConfig } from '@relevo/controller/commands';
-import { METADATA_VERSION, SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
+import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
 import { GROUPS_WITH_SETTINGS_MAX } from '@relevo/controller/group-commands';
 import {
   SHARE_DEFAULTS,
@@ -48,6 +48,23 @@ test('settings of a group override the defaults of the broker, survive a snapsho
   expect(imageHash(imageFromRecords(imageToRecords(image), image))).toBe(imageHash(image));
   cluster.run(change({}, { unset: Object.keys(set) }));
   expect([cluster.image.groupSettings.size, image.groupSettings.size]).toEqual([0, 1]);
+});
+
+test('who sets the dead-letter topic is stored once all nodes know of it, and goes with the topic', () => {
+  const name = 'errors.deadletterqueue.topic.name';
+  const owner = { user: 'anna', roles: ['ops'], isAdmin: false, host: '::1' };
+  const cluster = upgraded();
+  cluster.run(change({ [name]: 'dead' }, { owner }));
+  expect(cluster.image.deadLetterOwners.size).toBe(0);
+  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: OWNERS_LEVEL }]);
+  cluster.run(change({ [name]: 'dead' }, { owner }));
+  cluster.run(change({ 'share.paused': 'true' }, { owner: { ...owner, user: 'ben' } }));
+  const { image } = cluster;
+  expect(imageFromRecords(imageToRecords(image), image).deadLetterOwners.get('mail')).toEqual(
+    owner,
+  );
+  cluster.run(change({}, { unset: [name] }));
+  expect(cluster.image.deadLetterOwners.size).toBe(0);
 });
 
 test('the defaults of an application do not replace what an operator has set', () => {

@@ -106,6 +106,8 @@ export interface Shard<Request, Response, Notice> {
   nextDeadlineMs(): number | undefined;
   /** Topics were created, deleted or changed. */
   topicsChanged(names: ReadonlySet<string>, now: Now): Decision<Response, Notice>;
+  /** Users may have gained or lost rights. */
+  rightsChanged?(): Decision<Response, Notice>;
   /** Applies a record, during loading and after each decision. Must accept records of unknown types. */
   replay(record: CoordinatorRecord, at: ReplayedAt): void;
   /** Like `replay`. Only for shards that write in transactions. */

@@ -89,6 +89,7 @@ export class Coordinator {
   markers = 0;
   nowMs = 0;
   shareTimes = { sessionTimeoutMs: 45_000, heartbeatIntervalMs: 1000 };
+  mayDescribe = (_user: string, _topic: string): boolean => true;
   shard: GroupShard;
   readonly #newMemberId: () => string;
   readonly #waiting = new Map<CallId, Asked>();
@@ -112,6 +113,7 @@ export class Coordinator {
       topics: this.topics,
       newMemberId: this.#newMemberId,
       shareTimes: () => this.shareTimes,
+      mayDescribe: ({ user }, topic) => this.mayDescribe(user, topic),
     });
   }
 

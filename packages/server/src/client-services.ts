@@ -27,6 +27,7 @@ import type { Access } from './services/access.ts';
 import type { Admin } from './services/admin.ts';
 import type { Balancing } from './services/balancing.ts';
 import type { BrokerSettings } from './services/broker-settings.ts';
+import { callerFor } from './services/caller.ts';
 import { createGroupServices } from './services/groups/create-group-services.ts';
 import { LagHistory } from './services/groups/lag-history.ts';
 import { LogOffsets } from './services/groups/log-offsets.ts';
@@ -84,14 +85,22 @@ export function clientServices(
   const records = createRecordServices(config, nodeDeps);
   const { relay, leaders } = createRelay({ ...nodeDeps, ...records });
   const deps = { ...nodeDeps, ...records, relay, leaders };
+  const { access } = deps;
   const offsets = new LogOffsets(deps);
-  const { groups, component: groupCoordinators } = createGroups(config, deps);
+  const { groups, component: groupCoordinators } = createGroups(config, {
+    ...deps,
+    mayDescribe: (actor, topic) => access.allows(callerFor(actor), 'joinGroup', 'topic', topic),
+  });
+  access.onChange(() => groups.rightsChanged());
   const { component: transactionCoordinators, ...running } = createTransactions(config, {
     ...deps,
     groups,
   });
   const transactionServices = createTransactionServices(config, { ...deps, ...running, groups });
-  const { shares, component: sharePartitions } = createShares(config, deps);
+  const { shares, component: sharePartitions } = createShares(config, {
+    ...deps,
+    mayWrite: (actor, topic) => !access.refusal(callerFor(actor), 'produce', 'topic', topic),
+  });
   const queueDeps = {
     ...deps,
     nodeId,

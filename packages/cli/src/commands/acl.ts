@@ -7,6 +7,7 @@ import { action, withClusterOptions, type CommandContext, type Host } from '../c
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { table } from '../output.ts';
 import { momentOption } from '../position.ts';
+import { watchQueues, withQueues } from '../security/affected-queues.ts';
 import {
   aclCommandLine,
   principalOf,
@@ -88,8 +89,12 @@ const adding =
     const grant = { ...whoIs(who), ...tasksOf(options) };
     const { security } = (await context.connect()).admin;
     const { mode } = await security.check({ rights: [] });
+    const affected = verb === 'deny' ? await watchQueues(security) : undefined;
     const rules = await security[verb](grant);
-    context.out.result({ rules }, () => rulesTable(context, rules));
+    const queues = (await affected?.(rules)) ?? [];
+    context.out.result({ rules, queues }, (shown) =>
+      withQueues(rulesTable(context, rules), shown.queues),
+    );
     noteMode(context, mode);
   };
 
@@ -100,13 +105,17 @@ async function revoke(
 ): Promise<void> {
   const grant = { ...whoIs(who), ...tasksOf(options), denial: options.denial === true };
   const { security } = (await context.connect()).admin;
+  const affected = await watchQueues(security);
   const removed = await security.revoke(grant);
   if (removed.length === 0) {
     throw new CommandError(
       'no rule has exactly these names and this host, so nothing was revoked; "relevo acl why" shows the rule that decides',
     );
   }
-  context.out.result({ removed }, () => `removed:\n${rulesTable(context, removed)}`);
+  const queues = await affected(grant.denial ? [] : removed);
+  context.out.result({ removed, queues }, (shown) =>
+    withQueues(`removed:\n${rulesTable(context, removed)}`, shown.queues),
+  );
   if (grant.denial || !('user' in grant) || context.out.json) return;
   // A caller that has revoked its own right to ask has nothing left to be told of.
   const [asked] = await Promise.allSettled([

@@ -3,6 +3,7 @@ import { Command } from 'commander';
 import { ApiError } from '@relevo/base/errors';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { table } from '../output.ts';
+import { watchQueues, withQueues } from '../security/affected-queues.ts';
 import { plural } from '../units.ts';
 
 export function roleCommand(host: Host): Command {
@@ -55,21 +56,23 @@ async function remove(
   );
   if (stranger !== undefined)
     throw notFound(`"${stranger}" is not in role "${role}", so nobody was removed`);
+  const affected = await watchQueues(security);
   await security.alterRole({ role, remove: removed });
-  out.result(
-    { role, removed },
-    (shown) => `removed ${shown.removed.join(', ')} from role ${shown.role}`,
+  out.result({ role, removed, queues: await affected() }, (shown) =>
+    withQueues(`removed ${shown.removed.join(', ')} from role ${shown.role}`, shown.queues),
   );
 }
 
 async function deleteRole({ out, connect }: CommandContext, role: string): Promise<void> {
   const { security } = (await connect()).admin;
+  const affected = await watchQueues(security);
   const { members, rules } = await security.deleteRole({ role });
   if (members.length + rules.length === 0) throw notFound(`there is no role "${role}"`);
-  out.result(
-    { role, deleted: true },
-    (shown) =>
+  out.result({ role, deleted: true, queues: await affected() }, (shown) =>
+    withQueues(
       `deleted role ${shown.role}: ${plural(members.length, 'member')}, ${plural(rules.length, 'rule')}`,
+      shown.queues,
+    ),
   );
 }
 

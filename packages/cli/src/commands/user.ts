@@ -5,6 +5,7 @@ import { ApiError } from '@relevo/base/errors';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { table } from '../output.ts';
 import { pathOption } from '../path-option.ts';
+import { watchQueues, withQueues } from '../security/affected-queues.ts';
 import { passwordFromStdin, secretIn } from '../security/secret-input.ts';
 
 const PASSWORD_BYTES = 20;
@@ -85,8 +86,11 @@ async function remove({ out, connect }: CommandContext, user: string): Promise<v
     [...users, ...members].some((one) => one.user === user) ||
     rules.some(({ principal, deny }) => !deny && principal === `User:${user}`);
   if (!isKnown) throw unknownUser(user);
+  const affected = await watchQueues(security);
   await security.deleteUser({ user });
-  out.result({ user, deleted: true }, (shown) => `deleted user ${shown.user}`);
+  out.result({ user, deleted: true, queues: await affected() }, (shown) =>
+    withQueues(`deleted user ${shown.user}`, shown.queues),
+  );
 }
 
 async function list({ out, connect }: CommandContext): Promise<void> {

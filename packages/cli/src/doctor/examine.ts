@@ -97,6 +97,11 @@ class Examination {
       if ((cluster.answer?.underMinIsr ?? 0) > 0) await this.#askMinInSync(channel, metadata);
       const isControlled = (cluster.answer?.controllerId ?? -1) >= 0;
       const activity = isControlled ? await this.#askActivity(channel) : undefined;
+      const hasRules = service.kind === 'relevo' && service.node.aclMode !== 'off';
+      const rights =
+        isControlled && hasRules
+          ? await this.#ask(channel, SecurityService.listDeadLetterRights, {})
+          : {};
       await Promise.all(looks);
       await this.#lookForOtherWays(service, metadata);
       return {
@@ -105,6 +110,7 @@ class Examination {
         cluster: cluster.answer,
         clusterRefusal: cluster.error?.message,
         activity,
+        deadLetterRights: rights.answer?.queues,
       };
     });
   }

@@ -1,5 +1,6 @@
 /** Checks certificates, and settings that are only meant for the time in which a cluster is being secured. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import { deadLetterText } from '../security/affected-queues.ts';
 import { isoTime } from '../time.ts';
 import { knownNodes, type Facts } from './facts.ts';
 import { trouble, well, type Finding } from './findings.ts';
@@ -66,4 +67,18 @@ export function judgeRights(facts: Facts): Finding[] {
     ),
   ];
   return isEnforced && findings.length === 0 ? [well('rights', 'cluster', 'enforced')] : findings;
+}
+
+export function judgeDeadLetters({ given }: Facts): Finding[] {
+  const all = given.find((one) => one.deadLetterRights !== undefined)?.deadLetterRights ?? [];
+  const again =
+    'set errors.deadletterqueue.topic.name again with "relevo queue alter", as the user whose rights should count';
+  return all
+    .filter(({ user, allowed }) => user === '' || !allowed)
+    .map((right) =>
+      trouble('warn', 'rights', `queue ${right.queue}`, {
+        found: `it ${deadLetterText(right)}`,
+        change: right.allowed ? again : `grant that with "relevo acl allow", or ${again}`,
+      }),
+    );
 }

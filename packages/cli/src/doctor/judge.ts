@@ -5,7 +5,7 @@ import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from '.
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
-import { judgeCertificates, judgeRights } from './judge-security.ts';
+import { judgeCertificates, judgeDeadLetters, judgeRights } from './judge-security.ts';
 import { judgeAdvertised, judgeGiven, judgeNames } from './judge-addresses.ts';
 
 export const judge = (facts: Facts): readonly Finding[] => [
@@ -24,5 +24,6 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeSecret(facts),
   ...judgeCertificates(facts),
   ...judgeRights(facts),
+  ...judgeDeadLetters(facts),
   ...judgeRoundTrips(facts),
 ];

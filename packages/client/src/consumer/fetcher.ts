@@ -23,7 +23,12 @@ import { FetchChannel } from './fetch-channel.ts';
 import type { SentFetch } from './fetch-channel.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
+/** The time that a group has to take away a partition that its member may no longer read. */
+const REFUSAL_GRACE_MS = 3_000;
+
 export interface FetcherEvents {
+  /** Whether only a pattern has named its topic. */
+  isOfPattern(reader: PartitionReader): boolean;
   onData(reader: PartitionReader): void;
   /** The next offset is not in the log. The error includes the log's range. */
   onOutOfRange(reader: PartitionReader, error: RelevoError): void;
@@ -254,11 +259,17 @@ export class Fetcher {
         `to ${highWatermark}; seek to an offset in this range, or set onOutOfRange`;
       reader.loseFetchOffset(logStartOffset);
       this.#events.onOutOfRange(reader, new RelevoError(code, message));
-    } else if (ERRORS[code].retriable) {
+    } else if (ERRORS[code].retriable || this.#waitsForGroup(reader, code)) {
       this.#onRetriable(reader, code, answer);
     } else {
       this.#events.onFailed(reader, brokerError(reader.name, answer.error, answer.message));
     }
+  }
+
+  #waitsForGroup(reader: PartitionReader, code: ErrorCode): boolean {
+    if (code !== 'TOPIC_AUTHORIZATION_FAILED' || !this.#events.isOfPattern(reader)) return false;
+    const nowMs = this.#deps.ports.clock.monotonicMs();
+    return nowMs - (reader.stall?.sinceMs ?? nowMs) < REFUSAL_GRACE_MS;
   }
 
   #onRetriable(reader: PartitionReader, code: ErrorCode, answer: FetchedPartition): void {

@@ -43,6 +43,8 @@ export interface PartitionSetDeps {
 }
 
 export interface PartitionSetEvents {
+  /** Whether only a pattern has named the topic. Default: no. */
+  readonly isOfPattern?: (topic: string) => boolean;
   /** Asked before each read. False: nothing is returned now. Call `serve` when that has changed. */
   readonly mayRead?: () => boolean;
   /** A partition will start at this offset, the end of its log. Reading begins when the promise is fulfilled. */
@@ -104,6 +106,7 @@ export class PartitionSet<Key, Value> {
     this.#fetcher = new Fetcher(deps, settings, {
       onData: (reader) => this.#onData(reader),
       onOutOfRange: (reader, error) => this.#onOutOfRange(reader, error),
+      isOfPattern: ({ topic }) => events.isOfPattern?.(topic) ?? false,
       onDiverging: (reader, from) => this.#onDiverging(reader, from),
       onStalled: ({ topic, partition }, code, message, forMs) =>
         options.onStalled?.({ topic, partition, code, message, forMs }),

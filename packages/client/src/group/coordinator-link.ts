@@ -256,12 +256,14 @@ export class CoordinatorLink {
   #onEnd(stream: MessageStream<MemberRequest>, error: RpcError | undefined): void {
     if (this.#stream !== stream) return;
     this.#stream = undefined;
+    const code = error?.code;
+    // The group takes this for a lost connection. If only a pattern has named the topic, the member goes on without it.
+    const isRevocation = code === 'TOPIC_AUTHORIZATION_FAILED';
     // Only a broker sends codes, so it has ended the stream itself.
-    const isByBroker = error === undefined || error.code !== undefined;
+    const isByBroker = error === undefined || (code !== undefined && !isRevocation);
     this.#events.onEnded(isByBroker ? 'ended by the coordinator' : 'cut');
     this.#forgetAnswers();
-    const code = error?.code;
-    if (code !== undefined && !ERRORS[code].retriable) {
+    if (code !== undefined && !isRevocation && !ERRORS[code].retriable) {
       this.#events.onFailed(callError(`group "${this.#group}"`, error));
       return;
     }

@@ -74,6 +74,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#signal = options.signal;
     this.#partitions = new PartitionSet(options, settings.reading, deps, {
       mayRead: () => this.#assignments.membership.mayRead(),
+      isOfPattern: (topic) => !settings.topics.includes(topic),
       onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
       onFailed: (error) => this.#fail(error),
       onNoStart: (readers, error) => this.#onNoStart(readers, error),

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { AuditEvent } from '@relevo/base/audit-event';
 import { aclKey } from '@relevo/base/rights';
-import type { Acl, Right } from '@relevo/base/rights';
+import type { Acl, DeadLetterRight, Right } from '@relevo/base/rights';
 import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
 import {
   SecurityService,
@@ -192,6 +192,13 @@ export class SecurityAdmin {
   ): Promise<RightsAnswer<Right>> {
     checkNames('call of security.check', options, { rights: true, ...QUESTION });
     return this.#check(options, list('rights', options.rights));
+  }
+
+  /** The queues that have a dead-letter topic, sorted, and whether they may write to it. */
+  async deadLetterRights(options: AdminCallOptions = {}): Promise<readonly DeadLetterRight[]> {
+    checkNames('call of security.deadLetterRights', options, CALL);
+    const what = 'listing the rights of queues';
+    return (await this.#calls.read(SecurityService.listDeadLetterRights, {}, what, options)).queues;
   }
 
   /** A role needs no creation: it is its rules and its members. */

@@ -1,4 +1,5 @@
 /** The settings of groups. Members and offsets are not metadata: the coordinators keep them. */
+import type { Actor } from '@relevo/base/rights';
 import { flawOfText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
@@ -9,6 +10,17 @@ const GROUP_ID_MAX = 1024;
 export interface GroupsState {
   /** By group and name, as text; see `group-config.ts`. A group without settings has no entry. */
   readonly groupSettings: ReadonlyMap<string, ReadonlyMap<string, string>>;
+  /** By group: who has set its dead-letter topic. Dead letters are written with these rights. */
+  readonly deadLetterOwners: ReadonlyMap<string, Actor>;
+}
+
+export type GroupRecord = GroupSettingRecord | DeadLetterOwner;
+
+interface DeadLetterOwner {
+  readonly kind: 'deadLetterOwner';
+  readonly groupId: string;
+  /** Undefined: nobody is known. */
+  readonly owner: Actor | undefined;
 }
 
 export interface GroupSettingRecord {
@@ -22,7 +34,16 @@ export interface GroupSettingRecord {
 export const flawOfGroupId = (id: string): string | undefined =>
   flawOfText('the group id', id, 1, GROUP_ID_MAX);
 
-export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupSettingRecord> = {
+export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupRecord> = {
+  deadLetterOwners: {
+    empty: new Map(),
+    snapshot: ({ deadLetterOwners }) =>
+      sortedByKey(deadLetterOwners).map(([groupId, owner]) => ({
+        kind: 'deadLetterOwner',
+        groupId,
+        owner,
+      })),
+  },
   groupSettings: {
     empty: new Map(),
     snapshot: ({ groupSettings }) =>
@@ -37,7 +58,17 @@ export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupSettingRecord> = {
   },
 };
 
-export const GROUP_RECORDS: RecordDefinitions<GroupSettingRecord, Draft<GroupsState>> = {
+export const GROUP_RECORDS: RecordDefinitions<GroupRecord, Draft<GroupsState>> = {
+  deadLetterOwner: {
+    parse: (fields) => ({ kind: 'deadLetterOwner', ...fields }),
+    flaw: ({ groupId }) => flawOfGroupId(groupId),
+    replay({ groupId, owner }, { state, writable }) {
+      const owners = writable(state.deadLetterOwners);
+      if (owner === undefined) owners.delete(groupId);
+      else owners.set(groupId, owner);
+      state.deadLetterOwners = owners;
+    },
+  },
   groupSetting: {
     parse: (fields) => ({ kind: 'groupSetting', ...fields }),
     flaw: ({ groupId, name, value }) =>

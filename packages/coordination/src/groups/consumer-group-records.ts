@@ -18,7 +18,7 @@ import {
 } from '@relevo/kafka/gen/record-kinds';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import type { ConsumerGroup, MemberFacts } from './consumer-group.ts';
+import type { ConsumerGroup, GroupMember, MemberFacts } from './consumer-group.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import { inOrder, partitionsFrom } from './partitions.ts';
 import type { Rebalance } from './rebalance-history.ts';
@@ -132,12 +132,12 @@ const ownedTopics = (owned: OwnedPartitions): OwnedTopic[] =>
 export const joinRecord = (
   groupId: string,
   memberId: string,
-  joinedMs: number | undefined,
+  member: GroupMember | undefined,
 ): CoordinatorRecord =>
   recordOf(
     groupMemberJoinRecord,
     { groupId, memberId },
-    joinedMs === undefined ? undefined : { joinedMs },
+    member && { joinedMs: member.joinedMs, actors: member.actor ? [member.actor] : [] },
   );
 
 export const rebalanceRecord = (
@@ -272,7 +272,7 @@ export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
   [
     groupMemberJoinRecord.type,
     replayOf(groupMemberJoinRecord, (group, { memberId }, value) => {
-      if (value !== undefined) group.setJoined(memberId, value.joinedMs);
+      if (value !== undefined) group.setJoined(memberId, value.joinedMs, value.actors[0]);
     }),
   ],
   [

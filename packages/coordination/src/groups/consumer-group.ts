@@ -5,12 +5,14 @@
  * new target: who should have which partitions. Members then move to it one by one, see
  * `reconciliation.ts`.
  */
+import type { Actor } from '@relevo/base/rights';
 import type { Caller, GroupState, Subscription } from './group-calls.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, eachPartition, hasPartition } from './partitions.ts';
 import { RebalanceHistory } from './rebalance-history.ts';
 import type { MemberAssignment } from './reconciliation.ts';
 import { NEW_ASSIGNMENT } from './reconciliation.ts';
+import type { TopicVisibility } from './topic-visibility.ts';
 
 /** The epoch of a static member that has left and will be back. */
 export const AWAY_EPOCH = -2;
@@ -38,6 +40,8 @@ export interface GroupMember {
   readonly facts: MemberFacts;
   readonly assignment: MemberAssignment;
   readonly joinedMs: number;
+  /** Whose rights decide what its pattern matches. Members without a pattern have none. */
+  readonly actor?: Actor | undefined;
 }
 
 /** The members of a classic group, as a consumer group starts with them. */
@@ -65,6 +69,7 @@ export const newMember = (id: string): GroupMember => ({
 
 export class ConsumerGroup {
   readonly id: string;
+  readonly visibility: TopicVisibility;
   epoch = 0;
   /** The group epoch for which the targets were made. */
   targetEpoch = 0;
@@ -78,8 +83,9 @@ export class ConsumerGroup {
   readonly #owners = new Map<string, Map<number, string>>();
   readonly #instances = new Map<string, string>();
 
-  constructor(id: string) {
+  constructor(id: string, visibility: TopicVisibility) {
     this.id = id;
+    this.visibility = visibility;
   }
 
   /** Nothing is left of it. */
@@ -112,16 +118,16 @@ export class ConsumerGroup {
   }
 
   /** The names of the topics that the member reads. */
-  *topicsOf({ subscription }: Pick<MemberFacts, 'subscription'>): Generator<string> {
+  *topicsOf({ facts: { subscription }, actor }: GroupMember): Generator<string> {
     yield* subscription.topics;
-    yield* this.patterns.get(subscription.topicPattern) ?? [];
+    yield* this.visibility.visible(this.patterns.get(subscription.topicPattern), actor);
   }
 
   /** The names of all topics that members read. */
   subscribedTopics(): ReadonlySet<string> {
     const names = new Set<string>();
-    for (const { facts } of this.members.values()) {
-      for (const name of this.topicsOf(facts)) names.add(name);
+    for (const member of this.members.values()) {
+      for (const name of this.topicsOf(member)) names.add(name);
     }
     return names;
   }
@@ -160,10 +166,11 @@ export class ConsumerGroup {
     this.#own(memberId, assignment.revoking);
   }
 
-  setJoined(memberId: string, joinedMs: number): void {
+  setJoined(memberId: string, joinedMs: number, actor: Actor | undefined): void {
     this.members.set(memberId, {
       ...(this.members.get(memberId) ?? newMember(memberId)),
       joinedMs,
+      actor,
     });
   }
 

@@ -11,12 +11,14 @@
  *                                         │ the session timeout
  *   session, grace or rebalance time over │ the member is removed, as if it had left
  *   topics appear, grow or go             │ new group epoch, new target
+ *   rights on topics of a pattern change  │ new group epoch, new target
  *
  * Members that can do something after such an event are told to send a heartbeat at once, so a
  * rebalance takes round trips and not heartbeat intervals.
  */
 import { isMutated } from '@relevo/base/mutations';
 import { ApiError } from '@relevo/base/errors';
+import { actorKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, Now } from '../shard.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
 import type { ClassicFacts, GroupMember, MemberFacts, Upgrade } from './consumer-group.ts';
@@ -38,11 +40,13 @@ import type { Partitions } from './partitions.ts';
 import { NO_PARTITIONS, listPartitions, partitionsFrom, samePartitions } from './partitions.ts';
 import { factsAfter } from './member-facts.ts';
 import { listReasons, nameOf, whyChanged, whyRemoved } from './reasons.ts';
-import { hashTopics, rebalance } from './rebalance.ts';
+import { hashTopics, hiddenTopics, rebalance } from './rebalance.ts';
 import { RebalanceWatch } from './rebalance-watch.ts';
 import { reconcile } from './reconciliation.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
 import { PatternSearch, STEPS_PER_SLICE, TopicPatterns } from './topic-patterns.ts';
+import { TopicVisibility } from './topic-visibility.ts';
+import type { MayDescribe } from './topic-visibility.ts';
 
 export interface Outcome<Response> {
   readonly response: Response;
@@ -54,6 +58,8 @@ export interface Outcome<Response> {
 const GROUPS_PER_SLICE = 50;
 /** After so many bytes of records, the other groups wait for the next tick. */
 const TICK_BYTES_MAX = 200_000;
+
+const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
 
 /** For groups whose members move from one protocol to the other. */
 export interface ProtocolMove {
@@ -73,14 +79,16 @@ export class ConsumerGroups {
   readonly #deps: AddedPartitionsDeps;
   readonly #watches = new Map<string, RebalanceWatch>();
   readonly #patterns = new TopicPatterns();
+  readonly #visibility: TopicVisibility;
   readonly #searches = new Set<PatternSearch>();
   /** Groups that may need a new target, and why. */
   readonly #toCheck = new Map<string, string>();
 
-  constructor(settings: GroupSettings, deps: AddedPartitionsDeps) {
+  constructor(settings: GroupSettings, deps: AddedPartitionsDeps, mayDescribe: MayDescribe) {
     this.#settings = settings;
     this.#topics = deps.topics;
     this.#deps = deps;
+    this.#visibility = new TopicVisibility(mayDescribe);
     this.sessions = new MemberSessions({
       sessionTimeoutMs: settings.consumerSessionTimeoutMs,
       disconnectGraceMs: settings.consumerDisconnectGraceMs,
@@ -103,18 +111,24 @@ export class ConsumerGroups {
     const isJoining = request.memberEpoch === 0;
     const known = this.groups.get(request.group);
     if (known === undefined && !isJoining) throw unknownGroup(request.group);
-    const change = new GroupChange(known ?? new ConsumerGroup(request.group), now);
+    const change = new GroupChange(
+      known ?? new ConsumerGroup(request.group, this.#visibility),
+      now,
+    );
     if (upgrade !== undefined) change.startWith(upgrade);
     const owned = request.owned && partitionsFrom(request.owned);
     const before = this.#memberOf(change, request, owned, classic !== undefined);
 
     const facts = factsAfter(before.facts, request, classic);
     const isNew = change.member(before.id) === undefined;
-    change.put({ ...before, facts, joinedMs: isNew ? now.wallMs : before.joinedMs });
+    const actor = actorIn(request, facts);
+    change.put({ ...before, facts, actor, joinedMs: isNew ? now.wallMs : before.joinedMs });
     const readsOthers = this.#changeSubscription(change, before.facts, facts);
     if (isNew) this.#rebalance(change, `member ${nameOf(before.id, facts)} joined`);
     else if (readsOthers) {
       this.#rebalance(change, `member ${nameOf(before.id, facts)} changed its subscription`);
+    } else if (actorKey(actor) !== actorKey(before.actor) && this.#hasOtherTopics(change)) {
+      this.#rebalance(change, RIGHTS_CHANGED);
     }
     const after = this.#reconcile(change, before.id, owned);
 
@@ -144,9 +158,11 @@ export class ConsumerGroups {
     now: Now,
   ): Outcome<ConsumerHeartbeatAnswer> | undefined {
     if (!saysNothingNew(request)) return undefined;
-    const known = this.groups.get(request.group)?.members.get(request.memberId)?.facts.caller;
+    const known = this.groups.get(request.group)?.members.get(request.memberId);
     const { clientId, host } = request.caller;
-    if (known?.clientId !== clientId || known.host !== host) return undefined;
+    if (known?.facts.caller.clientId !== clientId || known.facts.caller.host !== host)
+      return undefined;
+    if (actorKey(actorIn(request, known.facts)) !== actorKey(known.actor)) return undefined;
     const response = this.renew(request, now);
     return response && { response, records: [], notices: [] };
   }
@@ -356,7 +372,7 @@ export class ConsumerGroups {
     search.add(names);
     if (change !== undefined) search.run(STEPS_PER_SLICE, this.#topics);
     if (change === undefined || !search.isComplete) this.#searches.add(search);
-    else change.setPattern(pattern, search.found);
+    else change.setPattern(pattern, new Set(search.found));
   }
 
   /** Topics were created, deleted or changed. The groups are checked in slices, by `tick`. */
@@ -372,6 +388,14 @@ export class ConsumerGroups {
     }
   }
 
+  /** The groups with patterns are checked in slices, by `tick`. */
+  rightsChanged(): void {
+    this.#visibility.rightsChanged();
+    for (const { id, patterns } of this.groups.values()) {
+      if (patterns.size > 0 && !this.#toCheck.has(id)) this.#toCheck.set(id, RIGHTS_CHANGED);
+    }
+  }
+
   #describeTopic(name: string): string {
     const topic = this.#topics.find(name);
     if (topic === undefined) return `topic "${name}" was deleted`;
@@ -382,13 +406,16 @@ export class ConsumerGroups {
   /** True if topics that the members read were created, deleted or changed since the last target. */
   #hasOtherTopics(change: GroupChange): boolean {
     const topics = new Map<string, CatalogTopic>();
-    for (const { facts } of change.members()) {
-      for (const name of change.topicsOf(facts)) {
+    for (const member of change.members()) {
+      for (const name of change.topicsOf(member)) {
         const topic = this.#topics.find(name);
         if (topic !== undefined) topics.set(name, topic);
       }
     }
-    return hashTopics(topics.values()) !== change.before.topicsHash;
+    return (
+      hashTopics(topics.values(), hiddenTopics(change, topics.values())) !==
+      change.before.topicsHash
+    );
   }
 
   // --------------------------------------------------------------------------------------------- time
@@ -488,7 +515,7 @@ export class ConsumerGroups {
     const group = replay(record, (id, isDeletion) => {
       const known = this.groups.get(id);
       if (known !== undefined || isDeletion) return known;
-      const created = new ConsumerGroup(id);
+      const created = new ConsumerGroup(id, this.#visibility);
       this.groups.set(id, created);
       return created;
     });
@@ -548,6 +575,9 @@ export class ConsumerGroups {
     };
   }
 }
+
+const actorIn = ({ actor }: ConsumerHeartbeat, facts: MemberFacts): GroupMember['actor'] =>
+  facts.subscription.topicPattern === '' ? undefined : actor;
 
 const saysNothingNew = (request: ConsumerHeartbeat): boolean =>
   request.memberEpoch > 0 &&

@@ -3,6 +3,7 @@
  * calls. The gRPC messages in `proto/relevo/client/v1/groups.proto` describe the fields that have the same names there.
  */
 import type { ErrorCode } from '@relevo/base/errors';
+import type { Actor } from '@relevo/base/rights';
 import type { ShardMarker, ShardProducer } from '../shard.ts';
 import type { Caller, MemberClaim } from './callers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
@@ -36,6 +37,8 @@ export interface ConsumerHeartbeat {
   readonly assignor: string | undefined;
   readonly owned: readonly Pick<TopicPartitions, 'topicId' | 'partitions'>[] | undefined;
   readonly caller: Caller;
+  /** Whose rights decide what the pattern matches. Default: it matches all topics. */
+  readonly actor?: Actor;
 }
 
 export interface ConsumerHeartbeatAnswer {

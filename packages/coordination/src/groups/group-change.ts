@@ -3,8 +3,9 @@
  * the records that make it so. The group itself stays as it is until they are replayed.
  */
 import { assert } from '@relevo/base/assert';
+import { actorKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, Now } from '../shard.ts';
-import type { Upgrade, ConsumerGroup, GroupMember, MemberFacts } from './consumer-group.ts';
+import type { Upgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
 import { holds } from './consumer-group.ts';
 import {
   assignmentRecord,
@@ -140,9 +141,9 @@ export class GroupChange {
   }
 
   /** The names of the topics that the member reads. */
-  *topicsOf({ subscription }: MemberFacts): Generator<string> {
+  *topicsOf({ facts: { subscription }, actor }: GroupMember): Generator<string> {
     yield* subscription.topics;
-    if (subscription.topicPattern !== '') yield* this.pattern(subscription.topicPattern) ?? [];
+    yield* this.before.visibility.visible(this.pattern(subscription.topicPattern), actor);
   }
 
   rebalance(epoch: number): Rebalance | undefined {
@@ -192,8 +193,11 @@ export class GroupChange {
       if (member.facts !== before?.facts) {
         records.push(factsRecord(groupId, memberId, member.facts));
       }
-      if (member.joinedMs !== before?.joinedMs) {
-        records.push(joinRecord(groupId, memberId, member.joinedMs));
+      if (
+        member.joinedMs !== before?.joinedMs ||
+        actorKey(member.actor) !== actorKey(before.actor)
+      ) {
+        records.push(joinRecord(groupId, memberId, member));
       }
     }
     for (const [pattern, topics] of this.#patterns) {

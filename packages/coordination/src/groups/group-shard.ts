@@ -52,6 +52,7 @@ import { SHARE_RECORD_TYPES } from './share-group.ts';
 import { ShareGroups } from './share-groups.ts';
 import type { ShareTimes } from './share-groups.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
+import type { MayDescribe } from './topic-visibility.ts';
 
 export type GroupCallKind = keyof GroupCalls;
 export type GroupRequest = RequestOf<GroupCalls>;
@@ -70,6 +71,7 @@ export interface GroupShardDeps {
   readonly newMemberId: () => string;
   /** From the settings of a share group. */
   readonly shareTimes: (group: string) => ShareTimes;
+  readonly mayDescribe: MayDescribe;
 }
 
 type GroupDecision = Decision<GroupResponse, GroupNotice>;
@@ -95,7 +97,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     this.#topics = topics;
     const hasOffset = (group: string, topic: string, partition: number): boolean =>
       this.#offsets.has(group, topic, partition);
-    this.#consumers = new ConsumerGroups(settings, { topics, hasOffset });
+    this.#consumers = new ConsumerGroups(settings, { topics, hasOffset }, deps.mayDescribe);
     this.#classic = new ClassicGroups(settings, { ...deps, hasOffset });
     this.#shares = new ShareGroups(settings, {
       ...deps,
@@ -316,6 +318,11 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       this.#shares.nextDeadlineMs(),
       this.#offsets.nextDeadlineMs(),
     );
+  }
+
+  rightsChanged(): GroupDecision {
+    this.#consumers.rightsChanged();
+    return NOTHING;
   }
 
   topicsChanged(names: ReadonlySet<string>, _now: Now): GroupDecision {

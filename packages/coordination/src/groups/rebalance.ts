@@ -22,7 +22,7 @@ export function rebalance(
   const read = new Map<string, CatalogTopic>();
   const assignorMembers: AssignorMember[] = members.map((member) => {
     const topicIds = new Set<string>();
-    for (const name of change.topicsOf(member.facts)) {
+    for (const name of change.topicsOf(member)) {
       const topic = topics.find(name);
       if (topic === undefined) continue;
       read.set(topic.topicId, topic);
@@ -37,7 +37,7 @@ export function rebalance(
   const targets = assign({ members: assignorMembers, topics: read });
   change.epoch++;
   change.targetEpoch = change.epoch;
-  change.topicsHash = hashTopics(read.values());
+  change.topicsHash = hashTopics(read.values(), hiddenTopics(change, read.values()));
 
   const moved = movesTo(targets, change);
   for (const { id } of members) change.setTarget(id, targets.get(id) ?? NO_PARTITIONS);
@@ -101,14 +101,26 @@ function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange):
   return moves;
 }
 
+/** Tells which of the topics that the group reads match the pattern of a member, but are hidden from it. */
+export function hiddenTopics(change: GroupChange, read: Iterable<CatalogTopic>): string[] {
+  const names = [...read].map(({ name }) => name).toSorted();
+  return [...change.members()].flatMap((member) => {
+    const matched = change.pattern(member.facts.subscription.topicPattern);
+    if (matched === undefined) return [];
+    const own = new Set(change.topicsOf(member));
+    const hidden = names.filter((name) => !own.has(name) && matched.has(name));
+    return hidden.length === 0 ? [] : `${member.facts.instanceId ?? member.id} ${hidden.join()}\n`;
+  });
+}
+
 const HASH_PRIME = 0x0100_0193;
 
-/** Changes when one of the topics is created, deleted or gets more partitions. Below 2^53. */
-export function hashTopics(topics: Iterable<CatalogTopic>): number {
+/** Changes when one of the topics is created, deleted or gets more partitions, and with `hidden`. Below 2^53. */
+export function hashTopics(topics: Iterable<CatalogTopic>, hidden: readonly string[] = []): number {
   const texts = [...topics].map(({ topicId, partitionCount }) => `${topicId} ${partitionCount}\n`);
   let low = 0x811c_9dc5;
   let high = 0x9747_b28c;
-  for (const text of texts.toSorted()) {
+  for (const text of texts.concat(hidden).toSorted()) {
     for (let i = 0; i < text.length; i++) {
       low = Math.imul(low ^ text.charCodeAt(i), HASH_PRIME);
       high = Math.imul(high ^ (text.charCodeAt(i) + i), HASH_PRIME);

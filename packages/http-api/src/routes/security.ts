@@ -93,7 +93,8 @@ export const SECURITY_ROUTES = {
   deleteUser: {
     method: 'DELETE',
     path: '/v1/security/users/{user}',
-    summary: 'Delete a user, with its roles and the rules that allow it something',
+    summary:
+      'Delete a user, with its roles, quotas, MQTT sessions, and the rules that allow it something',
     input: z.strictObject({ user: name }),
     output: nothing,
   },

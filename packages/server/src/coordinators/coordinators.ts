@@ -92,6 +92,10 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     if (names.size > 0) this.#host.topicsChanged(names);
   }
 
+  rightsChanged(): void {
+    this.#host.rightsChanged();
+  }
+
   stop(): void {
     this.#host.stop();
   }

@@ -5,6 +5,7 @@ import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { GroupShard } from '@relevo/coordination/groups/group-shard';
+import type { MayDescribe } from '@relevo/coordination/groups/topic-visibility';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Component } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
@@ -34,9 +35,9 @@ export interface CreateGroupsDeps extends Ports {
 
 export function createGroups(
   config: NodeConfig,
-  deps: CreateGroupsDeps,
+  deps: CreateGroupsDeps & { readonly mayDescribe: MayDescribe },
 ): { readonly groups: Groups; readonly component: Component } {
-  const { image, random } = deps;
+  const { image, random, mayDescribe } = deps;
   const topics = new ImageCatalog(image);
   const settings = deps.settings.view(groupSettingsOf);
   const newMemberId = (): string => uuidFromBytes(random.bytes(16));
@@ -46,7 +47,7 @@ export function createGroups(
   const groups = new Groups(
     {
       ...deps,
-      newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes }),
+      newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes, mayDescribe }),
       committed: (offsets) => floors.committed(offsets),
     },
     {

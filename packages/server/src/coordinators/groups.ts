@@ -117,6 +117,10 @@ export class Groups implements GroupHost {
     this.#coordinators.imageChanged(delta);
   }
 
+  rightsChanged(): void {
+    this.#coordinators.rightsChanged();
+  }
+
   stop(): void {
     this.#coordinators.stop();
   }

@@ -14,6 +14,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
 import type { CallId, CallRefusal, Decision, Now, Reply, Shard } from '@relevo/coordination/shard';
+import { NOTHING } from '@relevo/coordination/shard';
 import type { AppendOutcome, HeldPartition, LedPartition } from '../partitions/partition-io.ts';
 import type { AppendRounds } from './append-rounds.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
@@ -211,6 +212,10 @@ export class RunningShard<Request, Response, Notice> {
     const isWaiting = this.#callers.delete(id);
     if (isWaiting) this.#shard.forget(id);
     return isWaiting;
+  }
+
+  rightsChanged(): void {
+    if (this.#state === 'serving') this.#decide(() => this.#shard.rightsChanged?.() ?? NOTHING);
   }
 
   topicsChanged(names: ReadonlySet<string>): void {

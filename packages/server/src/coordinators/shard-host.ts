@@ -129,6 +129,10 @@ export class ShardHost<Request, Response, Notice> {
     for (const { running } of this.#slots.values()) running?.topicsChanged(names);
   }
 
+  rightsChanged(): void {
+    for (const { running } of this.#slots.values()) running?.rightsChanged();
+  }
+
   stop(): void {
     this.#unwatch();
     this.#review?.cancel();

@@ -3,6 +3,7 @@ import type { ApiError } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Principal } from '@relevo/base/ports';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
+import type { Actor } from '@relevo/base/rights';
 import type { Arrival } from '../lifecycle/change-order.ts';
 
 /**
@@ -29,6 +30,21 @@ export interface Caller {
 
 export const userOf = (principal: Principal): string =>
   principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
+
+export function actorOf({ principal, host = '' }: Caller): Actor {
+  const { roles = [], isAdmin = false } = principal.kind === 'user' ? principal : {};
+  return { user: userOf(principal), roles, isAdmin, host };
+}
+
+/** The caller of work that a broker does for a client that may be gone. */
+export const callerFor = ({ user: name, roles, isAdmin, host }: Actor): Caller => ({
+  principal: { kind: 'user', name, roles, isAdmin },
+  listener: '',
+  address: host,
+  host,
+  clientId: '',
+  protocol: 'cluster',
+});
 
 /** An IPv6 address has many spellings. */
 export const canonicalHost = (host: string): string =>

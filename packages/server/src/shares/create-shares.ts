@@ -18,6 +18,7 @@ import { ImageCatalog } from '../coordinators/image-catalog.ts';
 import { BatchCache } from './batch-cache.ts';
 import { DeadLetterReminders } from './dead-letter-reminders.ts';
 import { DeadLetterTopics } from './dead-letter-topics.ts';
+import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
 import { DeliveryLease } from './delivery-lease.ts';
 import type { DeliveryLeaseDeps } from './delivery-lease.ts';
 import { LedShares } from './led-shares.ts';
@@ -33,6 +34,7 @@ const READS_MAX = 3;
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
 type CreateSharesDeps = CreateGroupsDeps &
+  DeadLetterTopicsDeps &
   DeliveryLeaseDeps &
   Pick<ShareDeps, 'standing' | 'producerIds'>;
 

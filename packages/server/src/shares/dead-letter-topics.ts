@@ -7,6 +7,7 @@ import {
   DELIVER_AT_HEADER,
 } from '@relevo/base/queue-headers';
 import type { DeadLetterReason } from '@relevo/base/queue-headers';
+import type { Actor } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import { sizeLimits } from '@relevo/controller/size-limits';
 import type { HeaderInput } from '@relevo/record/batch-builder';
@@ -21,6 +22,7 @@ export interface DeadLetterTopicsDeps {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly brokerCalls: BrokerCalls;
+  readonly mayWrite: (actor: Actor, topic: string) => boolean;
 }
 
 interface Append extends PartitionAddress {
@@ -29,10 +31,12 @@ interface Append extends PartitionAddress {
 
 export class DeadLetterTopics {
   readonly #image: () => ClusterImage;
+  readonly #mayWrite: DeadLetterTopicsDeps['mayWrite'];
   readonly #append: BrokerCall<Append, null>;
 
-  constructor({ image, partitions, brokerCalls }: DeadLetterTopicsDeps) {
+  constructor({ image, partitions, brokerCalls, mayWrite }: DeadLetterTopicsDeps) {
     this.#image = image;
+    this.#mayWrite = mayWrite;
     const appendHere = (request: Append): Promise<null> =>
       new Promise((resolve, reject) => {
         // A letter has more headers than its job and is not compressed, so a single one may exceed `max.message.bytes`.
@@ -44,6 +48,14 @@ export class DeadLetterTopics {
         });
       });
     this.#append = brokerCalls.define('appendDeadLetters', appendHere);
+  }
+
+  /** Throws an ApiError if whoever has set the dead-letter topic of `group` may not write to `name` now. */
+  checkRight(group: string, name: string): void {
+    const owner = this.#image().deadLetterOwners.get(group);
+    if (owner === undefined || this.#mayWrite(owner, name)) return;
+    const message = `user "${owner.user}" has set the dead-letter topic "${name}", and may no longer write to it: grant that right, or set the topic as another user`;
+    throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
   }
 
   /** The partition of the topic `name` that gets the dead letters of `source`. Throws an ApiError. */

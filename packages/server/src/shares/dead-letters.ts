@@ -79,6 +79,7 @@ export class DeadLetters {
     const { deadLetterTopics, settingsOf, crc32c, shareMetrics } = this.#deps;
     const name = settingsOf(id.group).deadLetterTopic;
     if (name === '') return this.#finish(this.#nextOffsets());
+    deadLetterTopics.checkRight(id.group, name);
     const target = deadLetterTopics.targetOf(name, id);
     const pending =
       core.jobs.deadLetters?.topicId === target.topicId ? core.jobs.deadLetters : undefined;
@@ -99,6 +100,8 @@ export class DeadLetters {
       producerEpoch: producerEpoch(0),
       baseSequence: isMutated('share-dead-letter-sequence-reused') ? 0 : batch.sequence,
     };
+    // The steps above can take as long as a failover.
+    deadLetterTopics.checkRight(id.group, name);
     await deadLetterTopics.append(batch, builder.build(options, crc32c));
     this.#last = batch;
     shareMetrics.deadLettered(offsets.length);

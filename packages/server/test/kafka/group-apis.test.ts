@@ -338,13 +338,13 @@ describe('a client that lacks a right', () => {
     const { assignment } = await heartbeat(world, { ...join, subscribedTopicRegex: '.*' });
     expect(assignment?.topicPartitions).toMatchObject([{ topicId: topicIn(world, 10).topicId }]);
     const request = { groupIds: ['billing'], includeAuthorizedOperations: false };
-    const answer = await ask<ConsumerGroupDescribeResponse>(
-      consumerGroupDescribe(world.deps),
-      1,
-      request,
-    );
-    expect(answer.groups).toMatchObject([{ errorCode: REFUSED, members: [] }]);
+    const described = () =>
+      ask<ConsumerGroupDescribeResponse>(consumerGroupDescribe(world.deps), 1, request);
+    const answer = await described();
+    expect(answer.groups).toMatchObject([{ errorCode: 0 }]);
     expect(JSON.stringify(answer)).not.toContain('secret');
+    world.denied = ['describe topic orders'];
+    expect((await described()).groups).toMatchObject([{ errorCode: REFUSED, members: [] }]);
   });
 
   test('finds a group in listings if it may describe the group or the cluster', async () => {

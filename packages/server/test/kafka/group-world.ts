@@ -31,6 +31,7 @@ export class GroupWorld {
       listHere: async () => coordinator.call('listGroups', undefined),
     };
     const access = new Access({ allows: (_, ...right) => !this.denied.includes(right.join(' ')) });
+    coordinator.mayDescribe = (_, topic) => !this.denied.includes(`describe topic ${topic}`);
     const deps = { access, groups, catalog: coordinator.topics } as never;
     this.deps = {
       logger: SILENT_LOGGER,

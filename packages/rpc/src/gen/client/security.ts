@@ -1122,6 +1122,183 @@ function readRightVerdict(decoder: Decoder, end: number): RightVerdict {
   return { allowed, rule };
 }
 
+export interface ListDeadLetterRightsRequest {}
+
+/** Creates a ListDeadLetterRightsRequest. Missing fields get proto3's default. */
+export const listDeadLetterRightsRequest = (): ListDeadLetterRightsRequest => ({});
+
+export const ListDeadLetterRightsRequestCodec: MessageCodec<ListDeadLetterRightsRequest> =
+  messageCodec(
+    sizeListDeadLetterRightsRequest,
+    writeListDeadLetterRightsRequest,
+    readListDeadLetterRightsRequest,
+  );
+
+function sizeListDeadLetterRightsRequest(
+  _message: ListDeadLetterRightsRequest,
+  _encoder: Encoder,
+): number {
+  return 0;
+}
+
+function writeListDeadLetterRightsRequest(
+  _message: ListDeadLetterRightsRequest,
+  _encoder: Encoder,
+): void {}
+
+function readListDeadLetterRightsRequest(
+  decoder: Decoder,
+  end: number,
+): ListDeadLetterRightsRequest {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
+export interface ListDeadLetterRightsResponse {
+  /** By name. */
+  readonly queues: readonly DeadLetterRight[];
+}
+
+/** Creates a ListDeadLetterRightsResponse. Missing fields get proto3's default. */
+export const listDeadLetterRightsResponse = (
+  init: Partial<ListDeadLetterRightsResponse> = {},
+): ListDeadLetterRightsResponse => ({
+  queues: init.queues ?? [],
+});
+
+export const ListDeadLetterRightsResponseCodec: MessageCodec<ListDeadLetterRightsResponse> =
+  messageCodec(
+    sizeListDeadLetterRightsResponse,
+    writeListDeadLetterRightsResponse,
+    readListDeadLetterRightsResponse,
+  );
+
+function sizeListDeadLetterRightsResponse(
+  message: ListDeadLetterRightsResponse,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  for (const item of message.queues)
+    size += 1 + encoder.close(encoder.open(), sizeDeadLetterRight(item, encoder));
+  return size;
+}
+
+function writeListDeadLetterRightsResponse(
+  message: ListDeadLetterRightsResponse,
+  encoder: Encoder,
+): void {
+  for (const item of message.queues) {
+    encoder.byte(10);
+    encoder.nested();
+    writeDeadLetterRight(item, encoder);
+  }
+}
+
+function readListDeadLetterRightsResponse(
+  decoder: Decoder,
+  end: number,
+): ListDeadLetterRightsResponse {
+  const queues: DeadLetterRight[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        queues.push(readDeadLetterRight(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { queues };
+}
+
+export interface DeadLetterRight {
+  readonly queue: string;
+  readonly topic: string;
+  /** Who has set the topic. Empty: nobody is known, so no rule applies. */
+  readonly user: string;
+  /** False: failed jobs stay unfinished. */
+  readonly allowed: boolean;
+}
+
+/** Creates a DeadLetterRight. Missing fields get proto3's default. */
+export const deadLetterRight = (init: Partial<DeadLetterRight> = {}): DeadLetterRight => ({
+  queue: init.queue ?? '',
+  topic: init.topic ?? '',
+  user: init.user ?? '',
+  allowed: init.allowed ?? false,
+});
+
+export const DeadLetterRightCodec: MessageCodec<DeadLetterRight> = messageCodec(
+  sizeDeadLetterRight,
+  writeDeadLetterRight,
+  readDeadLetterRight,
+);
+
+function sizeDeadLetterRight(message: DeadLetterRight, encoder: Encoder): number {
+  let size = 0;
+  if (message.queue !== '') size += 1 + encoder.stringSize(message.queue);
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.user !== '') size += 1 + encoder.stringSize(message.user);
+  if (message.allowed) size += 1 + 1;
+  return size;
+}
+
+function writeDeadLetterRight(message: DeadLetterRight, encoder: Encoder): void {
+  if (message.queue !== '') {
+    encoder.byte(10);
+    encoder.string(message.queue);
+  }
+  if (message.topic !== '') {
+    encoder.byte(18);
+    encoder.string(message.topic);
+  }
+  if (message.user !== '') {
+    encoder.byte(26);
+    encoder.string(message.user);
+  }
+  if (message.allowed) {
+    encoder.byte(32);
+    encoder.bool(message.allowed);
+  }
+}
+
+function readDeadLetterRight(decoder: Decoder, end: number): DeadLetterRight {
+  let queue: string = '';
+  let topic: string = '';
+  let user: string = '';
+  let allowed: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        queue = decoder.string();
+        break;
+      case 18:
+        topic = decoder.string();
+        break;
+      case 26:
+        user = decoder.string();
+        break;
+      case 32:
+        allowed = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { queue, topic, user, allowed };
+}
+
 /**
  * Most clients do not need this service: they send the header `authorization` with each call, as
  * `Basic base64(USER:PASSWORD)` or `Bearer TOKEN`.
@@ -1152,6 +1329,12 @@ export interface SecurityService {
   readonly alterSecurity: Method<AlterSecurityRequest, AlterSecurityResponse, 'unary'>;
   /** What the rules say, whatever acl.mode is. Everybody may ask about themselves. */
   readonly checkRights: Method<CheckRightsRequest, CheckRightsResponse, 'unary'>;
+  /** The queues that have a dead-letter topic, and whose rights they write to it with. */
+  readonly listDeadLetterRights: Method<
+    ListDeadLetterRightsRequest,
+    ListDeadLetterRightsResponse,
+    'unary'
+  >;
 }
 export const SecurityService: SecurityService = {
   describeSecurity: {
@@ -1174,5 +1357,12 @@ export const SecurityService: SecurityService = {
     audience: 'client',
     request: fromClients(CheckRightsRequestCodec),
     response: CheckRightsResponseCodec,
+  },
+  listDeadLetterRights: {
+    path: '/relevo.client.v1.Security/ListDeadLetterRights',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(ListDeadLetterRightsRequestCodec),
+    response: ListDeadLetterRightsResponseCodec,
   },
 };

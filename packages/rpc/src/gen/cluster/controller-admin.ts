@@ -80,6 +80,7 @@ import {
   type SetReplicationFactorRequest,
   SetReplicationFactorRequestCodec,
 } from '../client/moves.ts';
+import { type Actor, ActorCodec } from '../cluster/metadata-records.ts';
 import type { Method } from '@relevo/base/ports';
 
 export interface OrderedChange {
@@ -472,6 +473,8 @@ export interface AlterGroupConfigRequest {
   readonly unset: readonly string[];
   /** `set` leaves the values that the group already has. */
   readonly onlyIfUnset: boolean;
+  /** Who sets the dead-letter topic in `set`. It is stored from metadata.version 12 on. */
+  readonly owner: Actor | undefined;
 }
 
 /** Creates a AlterGroupConfigRequest. Missing fields get proto3's default. */
@@ -482,6 +485,7 @@ export const alterGroupConfigRequest = (
   set: init.set ?? new Map(),
   unset: init.unset ?? [],
   onlyIfUnset: init.onlyIfUnset ?? false,
+  owner: init.owner,
 });
 
 export const AlterGroupConfigRequestCodec: MessageCodec<AlterGroupConfigRequest> = messageCodec(
@@ -496,6 +500,8 @@ function sizeAlterGroupConfigRequest(message: AlterGroupConfigRequest, encoder: 
   for (const [key, value] of message.set) size += 1 + mapEntrySize(key, value, encoder);
   for (const item of message.unset) size += 1 + encoder.stringSize(item);
   if (message.onlyIfUnset) size += 1 + 1;
+  if (message.owner !== undefined)
+    size += 1 + encoder.close(encoder.open(), ActorCodec.size(message.owner, encoder));
   return size;
 }
 
@@ -516,6 +522,11 @@ function writeAlterGroupConfigRequest(message: AlterGroupConfigRequest, encoder:
     encoder.byte(32);
     encoder.bool(message.onlyIfUnset);
   }
+  if (message.owner !== undefined) {
+    encoder.byte(42);
+    encoder.nested();
+    ActorCodec.write(message.owner, encoder);
+  }
 }
 
 function readAlterGroupConfigRequest(decoder: Decoder, end: number): AlterGroupConfigRequest {
@@ -523,6 +534,7 @@ function readAlterGroupConfigRequest(decoder: Decoder, end: number): AlterGroupC
   const set = new Map<string, string>();
   const unset: string[] = [];
   let onlyIfUnset: boolean = false;
+  let owner: Actor | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -538,12 +550,15 @@ function readAlterGroupConfigRequest(decoder: Decoder, end: number): AlterGroupC
       case 32:
         onlyIfUnset = decoder.bool();
         break;
+      case 42:
+        owner = ActorCodec.read(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { groupId, set, unset, onlyIfUnset };
+  return { groupId, set, unset, onlyIfUnset, owner };
 }
 
 export interface AlterGroupConfigResponse {

@@ -174,6 +174,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'clientQuota'; readonly value: ClientQuota }
   | { readonly case: 'appliedChange'; readonly value: AppliedChange }
   | { readonly case: 'userDeletion'; readonly value: UserDeletion }
+  | { readonly case: 'deadLetterOwner'; readonly value: DeadLetterOwner }
   | { readonly case: 'changeClaim'; readonly value: ChangeClaim }
   | { readonly case: undefined };
 
@@ -267,6 +268,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'userDeletion':
       size += 2 + encoder.close(encoder.open(), sizeUserDeletion(message.record.value, encoder));
+      break;
+    case 'deadLetterOwner':
+      size += 2 + encoder.close(encoder.open(), sizeDeadLetterOwner(message.record.value, encoder));
       break;
     case 'changeClaim':
       size += 2 + encoder.close(encoder.open(), sizeChangeClaim(message.record.value, encoder));
@@ -399,6 +403,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeUserDeletion(message.record.value, encoder);
       break;
+    case 'deadLetterOwner':
+      encoder.varint(250);
+      encoder.nested();
+      writeDeadLetterOwner(message.record.value, encoder);
+      break;
     case 'changeClaim':
       encoder.varint(218);
       encoder.nested();
@@ -500,6 +509,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 242:
         record = { case: 'userDeletion', value: readUserDeletion(decoder, decoder.end()) };
+        break;
+      case 250:
+        record = { case: 'deadLetterOwner', value: readDeadLetterOwner(decoder, decoder.end()) };
         break;
       case 218:
         record = { case: 'changeClaim', value: readChangeClaim(decoder, decoder.end()) };
@@ -2765,4 +2777,138 @@ function readChangeClaim(decoder: Decoder, end: number): ChangeClaim {
   }
   decoder.close(end);
   return { sequence, subject, digest };
+}
+
+/** Who has set the dead-letter topic of a queue. Needs metadata.version 12. */
+export interface DeadLetterOwner {
+  readonly groupId: string;
+  /** Absent: nobody is known. */
+  readonly owner: Actor | undefined;
+}
+
+/** Creates a DeadLetterOwner. Missing fields get proto3's default. */
+export const deadLetterOwner = (init: Partial<DeadLetterOwner> = {}): DeadLetterOwner => ({
+  groupId: init.groupId ?? '',
+  owner: init.owner,
+});
+
+export const DeadLetterOwnerCodec: MessageCodec<DeadLetterOwner> = messageCodec(
+  sizeDeadLetterOwner,
+  writeDeadLetterOwner,
+  readDeadLetterOwner,
+);
+
+function sizeDeadLetterOwner(message: DeadLetterOwner, encoder: Encoder): number {
+  let size = 0;
+  if (message.groupId !== '') size += 1 + encoder.stringSize(message.groupId);
+  if (message.owner !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeActor(message.owner, encoder));
+  return size;
+}
+
+function writeDeadLetterOwner(message: DeadLetterOwner, encoder: Encoder): void {
+  if (message.groupId !== '') {
+    encoder.byte(10);
+    encoder.string(message.groupId);
+  }
+  if (message.owner !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    writeActor(message.owner, encoder);
+  }
+}
+
+function readDeadLetterOwner(decoder: Decoder, end: number): DeadLetterOwner {
+  let groupId: string = '';
+  let owner: Actor | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        groupId = decoder.string();
+        break;
+      case 18:
+        owner = readActor(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { groupId, owner };
+}
+
+/** All that rules look at in a caller. */
+export interface Actor {
+  readonly user: string;
+  /** From the claim of its token. */
+  readonly roles: readonly string[];
+  readonly isAdmin: boolean;
+  readonly host: string;
+}
+
+/** Creates a Actor. Missing fields get proto3's default. */
+export const actor = (init: Partial<Actor> = {}): Actor => ({
+  user: init.user ?? '',
+  roles: init.roles ?? [],
+  isAdmin: init.isAdmin ?? false,
+  host: init.host ?? '',
+});
+
+export const ActorCodec: MessageCodec<Actor> = messageCodec(sizeActor, writeActor, readActor);
+
+function sizeActor(message: Actor, encoder: Encoder): number {
+  let size = 0;
+  if (message.user !== '') size += 1 + encoder.stringSize(message.user);
+  for (const item of message.roles) size += 1 + encoder.stringSize(item);
+  if (message.isAdmin) size += 1 + 1;
+  if (message.host !== '') size += 1 + encoder.stringSize(message.host);
+  return size;
+}
+
+function writeActor(message: Actor, encoder: Encoder): void {
+  if (message.user !== '') {
+    encoder.byte(10);
+    encoder.string(message.user);
+  }
+  for (const item of message.roles) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
+  if (message.isAdmin) {
+    encoder.byte(24);
+    encoder.bool(message.isAdmin);
+  }
+  if (message.host !== '') {
+    encoder.byte(34);
+    encoder.string(message.host);
+  }
+}
+
+function readActor(decoder: Decoder, end: number): Actor {
+  let user: string = '';
+  const roles: string[] = [];
+  let isAdmin: boolean = false;
+  let host: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        user = decoder.string();
+        break;
+      case 18:
+        roles.push(decoder.string());
+        break;
+      case 24:
+        isAdmin = decoder.bool();
+        break;
+      case 34:
+        host = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { user, roles, isAdmin, host };
 }

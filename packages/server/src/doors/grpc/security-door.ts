@@ -54,6 +54,9 @@ export const securityRoutes = ({ securityAdmin, passwords }: SecurityServices): 
     );
     return {};
   }),
+  route(methods.listDeadLetterRights, async (_, context) => ({
+    queues: await securityAdmin.deadLetterRights(grpcCaller(context)),
+  })),
   route(methods.checkRights, async (request, context) => ({
     ...(await securityAdmin.check(grpcCaller(context), request)),
     mode: securityAdmin.mode,

@@ -1,14 +1,9 @@
 /** The members that have a stream to this broker, because it coordinates their groups. */
 import type { StreamEvents } from '@relevo/base/ports';
-import type {
-  Caller as Client,
-  MemberInEpoch,
-  RenewalAnswers,
-} from '@relevo/coordination/groups/group-calls';
+import type { MemberInEpoch, RenewalAnswers } from '@relevo/coordination/groups/group-calls';
 import type { Groups } from '../../coordinators/groups.ts';
 import type { Caller } from '../caller.ts';
 import { ENTRIES_PER_TURN, checkCount } from '../request-limits.ts';
-import { clientOf } from './group-service.ts';
 import { MemberStream } from './member-stream.ts';
 import type {
   MemberCall,
@@ -49,12 +44,12 @@ export class GroupMembers implements MemberRegistry {
 
   /**
    * Serves one member. The link is cancelled with NOT_COORDINATOR when its group moves.
-   * Descriptions of the group show `client`.
+   * Descriptions of the group show `client`, and its rights decide what a pattern matches.
    */
   open(
     caller: Caller,
     link: MemberLink,
-    client: Client = clientOf(caller),
+    client: Caller = caller,
   ): Required<StreamEvents<MemberCall>> {
     return new MemberStream(caller, client, link, this.#deps, this);
   }

@@ -3,11 +3,13 @@
  * and what happens if the caller lacks the right on a topic. Those are Kafka's rules:
  *
  *     a subscription names the topic       the heartbeat fails
+ *     a pattern matches it                 the coordinator leaves it out
  *     a commit or a deletion names it      its partitions are refused, the others are changed
  *     all offsets are fetched              it is left out
  *     a member is assigned it              the group is not described
  */
 import { ApiError } from '@relevo/base/errors';
+import type { Actor } from '@relevo/base/rights';
 import type {
   CommitOffsets,
   FetchOffsets,
@@ -19,6 +21,7 @@ import type {
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { CallOfGroup } from '../../coordinators/group-host.ts';
 import type { Access } from '../access.ts';
+import { actorOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 import type { Operation } from '../operations.ts';
 import { checkCount } from '../request-limits.ts';
@@ -64,10 +67,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
       checkCount('topics', subscription?.topics?.length ?? 0);
       checkCount('partitions', entriesIn(owned));
       rights.check(subscription?.topics);
-      const answer = await send(request);
-      // A pattern can match any topic, and the reason may name it.
-      if (answer.assignment?.every(rights.allows) !== false) return answer;
-      return { ...answer, assignment: answer.assignment.filter(rights.allows), reason: '' };
+      return send({ actor: rights.actor, ...request });
     },
   },
   shareHeartbeat: {
@@ -140,11 +140,13 @@ const UNKNOWN_PARTITION = {
 
 /** What `Access` says about the topics of one request. */
 export class TopicRights {
+  readonly actor: Actor;
   readonly allows: (named: Pick<TopicPartitions, 'topic'>) => boolean;
   /** Undefined: it is allowed. */
   readonly refusal: (topic: string) => ApiError | undefined;
 
   constructor(access: Access, caller: Caller, operation: Operation) {
+    this.actor = actorOf(caller);
     this.allows = ({ topic }) => access.allows(caller, operation, 'topic', topic);
     this.refusal = (topic) => access.refusal(caller, operation, 'topic', topic);
   }

@@ -7,7 +7,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Clock, Logger, MessageStream, StreamEvents, Timers } from '@relevo/base/ports';
 import type {
-  Caller as Client,
+  ConsumerHeartbeat,
   MemberInEpoch,
   RenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
@@ -15,7 +15,9 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { MemberAnswer, MemberCall } from '../../peers/member-calls.ts';
 import type { Access } from '../access.ts';
+import { actorOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
+import { clientOf } from './group-service.ts';
 import type { GroupService } from './group-service.ts';
 
 /** Requests without an answer, per stream. At this limit the stream is paused. */
@@ -64,7 +66,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   readonly #registry: MemberRegistry;
   readonly #stream: MemberLink;
   readonly #caller: Caller;
-  readonly #client: Client;
+  readonly #client: Pick<ConsumerHeartbeat, 'caller' | 'actor'>;
   #member: StreamMember | undefined;
   /** From the last answer; undefined: it is not in the group. */
   #epoch: number | undefined;
@@ -79,14 +81,14 @@ export class MemberStream implements StreamEvents<MemberCall> {
 
   constructor(
     caller: Caller,
-    client: Client,
+    client: Caller,
     stream: MemberLink,
     deps: MemberStreamDeps,
     registry: MemberRegistry,
   ) {
     this.#stream = stream;
     this.#caller = caller;
-    this.#client = client;
+    this.#client = { caller: clientOf(client), actor: actorOf(client) };
     this.#deps = deps;
     this.#registry = registry;
   }
@@ -181,7 +183,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
     const { groupService } = this.#deps;
     const caller = this.#caller;
     if (heartbeat !== undefined) {
-      const request = { ...heartbeat, ...this.#memberOf(heartbeat), caller: this.#client };
+      const request = { ...heartbeat, ...this.#memberOf(heartbeat), ...this.#client };
       const answer = await groupService.callHere(caller, 'consumerHeartbeat', request);
       this.#epoch = heartbeat.memberEpoch < 0 ? undefined : answer.memberEpoch;
       return { correlationId, heartbeat: answer };

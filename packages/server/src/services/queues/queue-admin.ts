@@ -34,6 +34,7 @@ import {
   authorizeDeadLetters,
   checkNotOwnTopic,
   checkReadable,
+  deadLetterOwner,
   deadLetterTopicIn,
   whyUnreadable,
 } from './queue-checks.ts';
@@ -148,11 +149,12 @@ export class QueueAdmin {
       checkNotOwnTopic(set, topics);
     }
     const change = { group, set, unset, validateOnly };
+    const owner = deadLetterOwner(this.#access, caller);
     await this.#access.audited(
       caller,
       'alterGroupSettings',
       change,
-      this.#settings.change(change, caller),
+      this.#settings.change({ ...change, owner }, caller),
     );
     return this.#settings.known(group);
   }

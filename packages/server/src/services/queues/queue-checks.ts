@@ -1,10 +1,13 @@
 /** Checks that workers and operators of queues have in common. They throw ApiErrors. */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
+import type { Actor } from '@relevo/base/rights';
+import { DEAD_LETTER_SETTING } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import type { Refusal } from '../../partitions/partition-io.ts';
 import { existingTopic, type Access, type Known } from '../access.ts';
+import { actorOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 
 /** Returns the id of the topic, if a queue can read the partition. */
@@ -36,9 +39,9 @@ export function whyUnreadable(
 
 /** Empty: the settings name none. */
 export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string =>
-  settings.get('errors.deadletterqueue.topic.name') ?? '';
+  settings.get(DEAD_LETTER_SETTING) ?? '';
 
-/** The broker writes dead letters in its own name, so whoever chooses their topic must be allowed to write to it. */
+/** Dead letters are written with the rights of whoever chooses their topic. */
 export function authorizeDeadLetters(
   access: Access,
   caller: Caller,
@@ -47,6 +50,10 @@ export function authorizeDeadLetters(
   const topic = deadLetterTopicIn(settings);
   if (topic !== '') access.check(caller, 'produce', 'topic', topic);
 }
+
+/** A caller without a login counts only where rules apply to it. Otherwise, securing a cluster would stop its queues. */
+export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefined =>
+  caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 
 /** Refuses settings that send dead letters to one of the `topics` that the queue reads. */
 export function checkNotOwnTopic(

@@ -6,6 +6,7 @@ import {
   authorizeDeadLetters,
   checkNotOwnTopic,
   checkReadable,
+  deadLetterOwner,
   deadLetterTopicIn,
 } from './queue-checks.ts';
 import type { QueueCall, WorkerDeps } from './queue-stream.ts';
@@ -48,15 +49,16 @@ export class QueueMember {
 
   /** Joins and stores the settings. Returns the version of the metadata that has them; undefined: the worker has left meanwhile. */
   async join(): Promise<number | undefined> {
-    const { standing, image, queueSettings } = this.#deps;
+    const { access, standing, image, queueSettings } = this.#deps;
     const { group, settings: set } = this.#subscription;
     await this.#retrying(() => standing.untilCurrent());
     this.#admit();
+    const owner = deadLetterOwner(access, this.#call.caller);
     const steps = [
       () => queueSettings.change({ group, set, validateOnly: true }),
       // The heartbeat comes before the settings, because it refuses the name of a consumer group.
       () => this.#beat(),
-      () => queueSettings.change({ group, set }),
+      () => queueSettings.change({ group, set, owner }),
       () => this.#storeDefaults(),
     ];
     for (const step of steps) {

@@ -1,4 +1,5 @@
 /** Reads and changes the settings of share groups, on any broker. The group need not exist. Its users authorize. */
+import type { Actor } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
 import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group-config';
 import type { DescribedGroupSetting, ShareSettings } from '@relevo/controller/group-config';
@@ -26,6 +27,8 @@ interface QueueSettingsChange {
   readonly unset?: readonly string[] | 'others';
   /** `set` leaves the values that the group already has. Default: false. */
   readonly onlyIfUnset?: boolean;
+  /** Who sets the dead-letter topic in `set`. Default: nobody is known. */
+  readonly owner?: Actor | undefined;
   /** Checks the change without making it. Default: false. */
   readonly validateOnly?: boolean;
 }
@@ -62,12 +65,12 @@ export class QueueSettings {
    */
   async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
     const { image, controller, admin, standing } = this.#deps;
-    const { group, set, unset = [], onlyIfUnset = false } = wanted;
+    const { group, set, unset = [], onlyIfUnset = false, owner } = wanted;
     await standing.untilCurrent();
     const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
     const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
     checkCount('settings', set.size + reset.length, SETTINGS_MAX);
-    const change = { group, set, unset: reset, onlyIfUnset };
+    const change = { group, set, unset: reset, onlyIfUnset, owner };
     const { records } = decideAlterGroupConfig(image(), change);
     if (wanted.validateOnly === true || (records.length === 0 && operator === undefined)) return;
     const changedAt = await controller.for(operator ?? {}).alterGroupConfig(change);

@@ -5,7 +5,6 @@ import { oldMemberStream } from '../../peers/member-calls.ts';
 import { CLUSTER } from '../access.ts';
 import type { Caller } from '../caller.ts';
 import type { GroupMembers } from '../groups/group-members.ts';
-import { clientOf } from '../groups/group-service.ts';
 import { GroupConsumer } from './group-consumer.ts';
 import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
 
@@ -28,7 +27,7 @@ export class GroupConsumers implements Component {
       ...deps,
       openMember: brokerCalls.defineStream(
         'member',
-        (caller: Caller, stream) => groupMembers.open(CLUSTER, stream, clientOf(caller)),
+        (caller: Caller, stream) => groupMembers.open(CLUSTER, stream, caller),
         oldMemberStream(brokerCalls),
       ),
       onClosed: (consumer) => this.#consumers.delete(consumer),

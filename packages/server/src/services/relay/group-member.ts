@@ -18,6 +18,7 @@ import type {
   MemberFacts,
   Step,
 } from '@relevo/client-core/group/member-state';
+import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
 import type {
   CommittedOffset,
   MemberClaim,
@@ -27,6 +28,7 @@ import type {
 import type { BrokerStream } from '../../peers/broker-calls.ts';
 import { Link } from '../../peers/link.ts';
 import type { MemberAnswer, MemberCall } from '../../peers/member-calls.ts';
+import type { Known } from '../access.ts';
 import type { Caller } from '../caller.ts';
 import { clientOf } from '../groups/group-service.ts';
 import type { GroupService } from '../groups/group-service.ts';
@@ -37,7 +39,7 @@ const REBALANCE_TIMEOUT_MS = 300_000;
 /** A coordinator that does not answer for this long gets another stream. */
 const ANSWER_MS = 5_000;
 
-export interface GroupMemberDeps {
+export interface GroupMemberDeps extends Known {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -200,7 +202,13 @@ export class GroupMember {
       async (heartbeat) =>
         defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
     );
-    return { ...answer, assignment: answer.assignment && { topics: answer.assignment } };
+    const { access, image } = this.#deps;
+    // An older coordinator assigns all topics that match a pattern.
+    const mayBeOlder = levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL;
+    const topics = answer.assignment?.filter(
+      ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
+    );
+    return { ...answer, assignment: topics && { topics } };
   }
 
   async #ask(call: Omit<MemberCall, 'correlationId'>): Promise<MemberAnswer> {

@@ -1,8 +1,9 @@
 /** Describes and changes users, rights and quotas. */
 import type { Cryptography, Random } from '@relevo/base/ports';
-import type { Right } from '@relevo/base/rights';
+import type { DeadLetterRight, Right } from '@relevo/base/rights';
 import { ITERATIONS_MIN, SALT_BYTES, SCRAM_MECHANISMS, hashOf } from '@relevo/base/scram';
 import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
+import { shareSettingsOf } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { parseRight } from '@relevo/controller/parts/security';
@@ -13,7 +14,7 @@ import type { AclMode } from '../../config/security-config.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { Access } from '../access.ts';
-import { canonicalHost, userOf } from '../caller.ts';
+import { callerFor, canonicalHost, userOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 import { checkCount } from '../request-limits.ts';
 import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
@@ -148,6 +149,20 @@ export class SecurityAdmin {
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < OWNERS_LEVEL) return removals;
     const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
     return [...removals, ...deletions.filter((one) => flawOfRecord(one) === undefined)];
+  }
+
+  /** Sorted by queue. */
+  async deadLetterRights(caller: Caller): Promise<DeadLetterRight[]> {
+    const { access, standing, image } = this.#deps;
+    access.check(caller, 'describeRights', 'cluster');
+    await standing.untilCurrent();
+    return [...image().groupSettings.keys()].toSorted().flatMap((queue) => {
+      const topic = shareSettingsOf(image(), queue).deadLetterTopic;
+      if (topic === '') return [];
+      const owner = image().deadLetterOwners.get(queue);
+      const allowed = !owner || access.allows(callerFor(owner), 'produce', 'topic', topic);
+      return { queue, topic, user: owner?.user ?? '', allowed };
+    });
   }
 
   /** Looks only at rules, so it tells nothing about topics or groups. */

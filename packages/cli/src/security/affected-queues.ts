@@ -1,0 +1,36 @@
+/** Tells an operator which queues a change of rights concerns, because they write dead letters long after they were set up. */
+import { coversAction, coversName } from '@relevo/base/rights';
+import type { Acl, DeadLetterRight, SecurityAdmin } from '@relevo/client';
+
+/**
+ * Call it before a change, and its result afterwards. That returns the queues that have lost their right, and those
+ * that still write to a topic of the `rules`, with other rights.
+ */
+export async function watchQueues(
+  security: SecurityAdmin,
+): Promise<(rules?: readonly Acl[]) => Promise<DeadLetterRight[]>> {
+  const list = async (): Promise<readonly DeadLetterRight[]> => {
+    // The change must also work with older brokers, and for a caller that revokes its own right to ask.
+    const [asked] = await Promise.allSettled([security.deadLetterRights()]);
+    return asked.status === 'fulfilled' ? asked.value : [];
+  };
+  const stopped = new Set((await list()).flatMap(({ queue, allowed }) => (allowed ? [] : queue)));
+  return async (rules = []) => {
+    const writes = rules.filter((rule) => rule.type === 'topic' && coversAction(rule, 'write'));
+    return (await list()).filter(({ queue, topic, allowed }) =>
+      allowed ? writes.some((rule) => coversName(rule, topic)) : !stopped.has(queue),
+    );
+  };
+}
+
+/** Adds a line for each queue to the text of a result. */
+export const withQueues = (text: string, queues: readonly DeadLetterRight[]): string =>
+  [text, ...queues.map((one) => `queue ${one.queue} ${deadLetterText(one)}`)].join('\n');
+
+export function deadLetterText({ topic, user, allowed }: DeadLetterRight): string {
+  if (!allowed)
+    return `keeps its failed jobs unfinished: ${user} has set its dead-letter topic ${topic}, and may not write to it`;
+  return user === ''
+    ? `writes dead letters to ${topic} whatever the rules say: it is not known who has set that topic`
+    : `still writes dead letters to ${topic}, with the rights of ${user}`;
+}
