@@ -73,6 +73,10 @@ export type Mutation =
   | 'missing-segment-passes'
   | 'moved-logs-stay'
   | 'mqtt-delivery-unstored'
+  | 'mqtt-epochs-ignored'
+  | 'mqtt-late-connect-wins'
+  | 'mqtt-same-will-ignored'
+  | 'mqtt-stall-unnoticed'
   | 'mqtt-outbox-renumbered'
   | 'mqtt-packet-ids-forgotten'
   | 'mqtt-queued-is-sent'
@@ -407,6 +411,10 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'watermark-read-twice':
     'a read_committed fetch checks the last stable offset, but then reads up to the high watermark',
   'mqtt-delivery-unstored': 'a message with QoS 2 is sent before its packet id is stored',
+  'mqtt-epochs-ignored': 'a leader appends the messages of a replaced MQTT connection',
+  'mqtt-late-connect-wins': 'a CONNECT that has waited in a broker replaces a newer connection',
+  'mqtt-same-will-ignored': 'a device with a new client id does not wait for its earlier will',
+  'mqtt-stall-unnoticed': 'a broker that was frozen goes on with its MQTT requests at once',
   'mqtt-outbox-renumbered':
     'a batch of the outbox is written again with a new producer id or epoch',
   'mqtt-packet-ids-forgotten':

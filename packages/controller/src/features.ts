@@ -92,6 +92,9 @@ export const MQTT_LEVEL = 11;
 /** From this level on, the metadata has deleted users and the owners of dead-letter topics, and MQTT sessions can be deleted. */
 export const OWNERS_LEVEL = 12;
 
+/** From this level on, MQTT connections have epochs, and coordinators find wills, count, and answer many filters at once. */
+export const MQTT_EPOCHS_LEVEL = 12;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
   [METADATA_VERSION, { min: 0, max: 12 }],

@@ -12,6 +12,7 @@ import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.t
 import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';
+import type { WillIndex } from './will-index.ts';
 
 interface Batch extends BatchProducer {
   /** It has the first entries of its lane. */
@@ -25,7 +26,12 @@ export class Outbox {
   /** By client id. */
   readonly #counts = new Map<string, number>();
   readonly #flushes = new Waiters<string>();
+  readonly #wills: WillIndex;
   #lastId = 0;
+
+  constructor(wills: WillIndex) {
+    this.#wills = wills;
+  }
 
   get bytes(): number {
     return this.#entries.bytes;
@@ -103,6 +109,7 @@ export class Outbox {
 
   #index(id: string, added: OutboxEntry | undefined, removed: OutboxEntry | undefined): void {
     this.#lastId = Math.max(this.#lastId, Number(id));
+    this.#wills.changed(added, removed);
     const entry = added ?? removed;
     if (entry === undefined) return;
     const { topic, partition, clientId } = entry;

@@ -25,6 +25,8 @@ export interface StoredClient extends MqttClient, SessionOwner {
   /** The latest one. Only it may change the session. */
   readonly connection: ConnectionId;
   readonly isResumed: boolean;
+  /** Grows with each connection, so that the leaders of partitions can fence earlier ones. Default: 0. */
+  readonly epoch?: number;
 }
 
 export interface StoredSubscription {
@@ -86,6 +88,8 @@ export interface Lane {
 /** A message on its way into the log. */
 export interface OutboxEntry extends Lane {
   readonly clientId: string;
+  /** It fences the client's connections below this epoch. Default: 0. */
+  readonly epoch?: number;
   /** Its size in a batch. */
   readonly recordBytes: number;
   readonly bytes: Uint8Array;
@@ -110,8 +114,13 @@ export interface OfConnection {
 }
 
 export interface SessionCalls {
-  /** Returns the latest connection, or refuses the user. */
-  admit: [Pick<MqttClient, 'clientId' | 'user'>, StoredClient | null];
+  /** Returns the latest connection with its age, or refuses the user. Older coordinators tell no age. */
+  admit: [
+    Pick<MqttClient, 'clientId' | 'user'>,
+    (StoredClient & { readonly ageMs?: number }) | null,
+  ];
+  /** The clients that have such a will, also in the outbox: see `will-index.ts`. */
+  withWill: [{ readonly key: string }, readonly StoredClient[]];
   /** Takes the session if `replaces` is still its latest connection, so a late copy of the call changes nothing. */
   connect: [
     {

@@ -37,6 +37,7 @@ import { SessionOwners } from './session-owners.ts';
 import type { UserCatalog } from './session-owners.ts';
 import { Table } from './table.ts';
 import { reply } from './waiters.ts';
+import { WillIndex } from './will-index.ts';
 
 const TICK_MS = 200;
 /** Per decision; the others follow with the next one. */
@@ -48,7 +49,7 @@ const ENDED_MAX = 10_000;
 const SHARD_BYTES_MAX = 256 * 1024 * 1024;
 
 export const TAKEN_OVER = 'another connection took over its client id';
-const BROKER_LOST = {
+export const BROKER_LOST: Pick<Request<'leave'>, 'reason' | 'sendsWill'> = {
   reason: 'its broker failed, or lost contact with the cluster',
   sendsWill: true,
 };
@@ -76,12 +77,16 @@ export class SessionShard implements Shard<
     this.#hosts.changed(client, before);
     this.#schedule(id);
   });
-  readonly #wills = new Table<Will>('will', (id) => this.#schedule(id));
+  readonly #willIndex = new WillIndex();
+  readonly #wills = new Table<Will>('will', (id, will, before) => {
+    this.#willIndex.changed(will, before);
+    this.#schedule(id);
+  });
   readonly #subscriptions = new Table<Pick<SessionState, 'subscriptions'>>('subscriptions');
   readonly #progress = new Table<{ progress: Progress; connection: ConnectionId; number: number }>(
     'progress',
   );
-  readonly #outbox = new Outbox();
+  readonly #outbox = new Outbox(this.#willIndex);
   readonly #tables = [
     this.#clients,
     this.#wills,
@@ -108,7 +113,21 @@ export class SessionShard implements Shard<
         const previous = this.#clients.rows.get(request.clientId);
         const refusal = this.#refusal(request.user, previous);
         return this.#decision(
-          refusal ? [{ to, outcome: { refusal } }] : reply(to, previous ?? null),
+          refusal
+            ? [{ to, outcome: { refusal } }]
+            : reply(
+                to,
+                previous ? { ...previous, ageMs: now.wallMs - previous.connectedMs } : null,
+              ),
+        );
+      }
+      case 'withWill': {
+        const ids = this.#willIndex.clientIds(request.key);
+        return this.#decision(
+          reply(
+            to,
+            ids.flatMap((id) => this.#clients.rows.get(id) ?? []),
+          ),
         );
       }
       case 'connect':

@@ -14,6 +14,13 @@ const ROW_BYTES = 300;
 /** The field `bytes` is stored as it is, and the others as JSON. */
 export type Row = object & { readonly bytes?: Uint8Array };
 
+/** The row in the bytes of a stored message. */
+export interface PackedRecord {
+  readonly name: string;
+  readonly headers: readonly (readonly [key: string, base64: string])[];
+  readonly bytes?: Uint8Array;
+}
+
 export function packRow({ bytes = new Uint8Array(), ...fields }: Row): Uint8Array {
   return concatBytes([utf8Encode(`${JSON.stringify(fields)}\n`), bytes]);
 }

@@ -32,6 +32,14 @@ export interface LeaderAppend extends Address {
   readonly batch: Uint8Array;
   /** For a batch of a transaction. */
   readonly transactionalId?: string;
+  readonly fence?: Fence | undefined;
+}
+
+/** Keeps out the records of writers that were replaced: see `services/relay/writer-epochs.ts`. */
+export interface Fence {
+  readonly writers: readonly (readonly [id: string, epoch: number])[];
+  /** The latest one from the leader, or empty. Undefined: the batch fences others, and is never refused for it. */
+  readonly guard?: string;
 }
 
 export interface Appended {
@@ -43,7 +51,13 @@ export interface Appended {
   readonly syncedOn: readonly number[];
 }
 
-export type AppendAnswer = Appended | (Refused & { readonly written: 'no' | 'unknown' });
+export type AppendAnswer =
+  | Appended
+  | (Refused & {
+      readonly written: 'no' | 'unknown';
+      /** Replaces that of the request's fence. */
+      readonly guard?: string;
+    });
 
 export interface FetchPosition extends Address {
   readonly offset: number;

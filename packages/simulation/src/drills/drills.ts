@@ -13,6 +13,7 @@ import type { DrillScript } from './drill.ts';
 import { GROUP_DRILLS } from './group-drills.ts';
 import { MOVE_DRILLS } from './move-drills.ts';
 import { MQTT_DRILLS } from './mqtt-drills.ts';
+import { MQTT_TAKEOVER_DRILLS } from './mqtt-takeover-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 
@@ -24,6 +25,7 @@ export const DRILLS: Readonly<Record<string, DrillScript>> = {
   ...GROUP_DRILLS,
   ...MOVE_DRILLS,
   ...MQTT_DRILLS,
+  ...MQTT_TAKEOVER_DRILLS,
 };
 
 /** Slower than `World.until` polls, so that a script can act while a message is on its way. */

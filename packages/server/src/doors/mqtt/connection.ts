@@ -10,7 +10,7 @@ import type { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { HeldBytes } from '@relevo/base/held-bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
-import type { Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
+import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import { canonicalHost, userOf } from '../../services/caller.ts';
 import type { Caller } from '../../services/caller.ts';
@@ -48,6 +48,7 @@ const TLS_HANDSHAKE = 0x16;
 export interface ConnectionDeps extends ConversationDeps, OutboundDeps, Pick<MqttServices, 'mqtt'> {
   readonly listener: string;
   readonly security: ListenerSecurity;
+  readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly logins: Logins;
@@ -207,18 +208,20 @@ export class Connection implements SocketEvents, OutboundEvents {
   }
 
   async #open(connect: Connect): Promise<void> {
-    const { mqtt, config, logins } = this.#deps;
+    const { mqtt, config, logins, clock } = this.#deps;
+    const arrival = {
+      readMs: clock.monotonicMs(),
+      isAbandoned: () => this.#flow === 'ended' || this.#state === 'closed',
+    };
     const caller = await this.#admit(connect);
     if (caller === undefined) return;
     const { request, told } = termsOf(connect, caller.clientId, config);
-    const session = await mqtt
-      .connect(caller, request, () => this.#flow === 'ended')
-      .catch((error: unknown) => {
-        const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';
-        throw isForeign
-          ? logins.refused({ caller }, 'session', error, userOf(caller.principal))
-          : error;
-      });
+    const session = await mqtt.connect(caller, request, arrival).catch((error: unknown) => {
+      const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';
+      throw isForeign
+        ? logins.refused({ caller }, 'session', error, userOf(caller.principal))
+        : error;
+    });
     if (this.#state === 'closed') {
       session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
       return;

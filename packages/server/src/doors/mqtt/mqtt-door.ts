@@ -18,7 +18,10 @@ const GRACE_CHECK_EVERY_MS = 10;
 /** Clients join many packets into one WebSocket message. */
 const JOINED_BYTES_MAX = 16 * 1024 * 1024;
 
-export type MqttDoorDeps = Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'> &
+export type MqttDoorDeps = Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'
+> &
   Pick<ConnectionDeps, 'mqtt' | 'logins' | 'sessions' | 'quotas' | 'fetchBudget'>;
 
 export class MqttDoor implements Component {

@@ -147,6 +147,7 @@ export class MqttClients {
 }
 
 const shown = ({
+  epoch: _epoch,
   connection: _connection,
   isResumed: _isResumed,
   userEpoch: _userEpoch,

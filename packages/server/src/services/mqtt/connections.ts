@@ -4,7 +4,7 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { brokerId, uuidFromBytes } from '@relevo/base/ids';
+import { uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle } from '@relevo/base/ports';
@@ -15,24 +15,28 @@ import type {
   StoredClient,
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
-import { TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import { CLUSTER } from '../access.ts';
 import { userOf } from '../caller.ts';
 import type { Caller } from '../caller.ts';
 import { patiently } from '../patience.ts';
-import type { ConnectRequest, DeviceSession } from './device.ts';
+import type { Arrival, ConnectRequest, DeviceSession } from './device.ts';
 import { partitionAt } from './mapped-logs.ts';
 import { recordOf } from './messages.ts';
+import { Predecessors } from './predecessors.ts';
 import { outboxEntry, place } from './publisher.ts';
-import { callCoordinator, sessionLost } from './session-store.ts';
-import { CONFIRMED_MS, Session } from './session.ts';
+import { callCoordinator, hasEpochs, sessionLost } from './session-store.ts';
+import { Session } from './session.ts';
 import type { SessionDeps } from './session.ts';
 import { isShared } from './subscriptions.ts';
 import { sessionOwner } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
+/** Between heartbeats, while requests wait for a confirmation. */
+const HURRIED_MS = 200;
+/** No device gives up a CONNECT sooner. */
+const PROMPT_MS = 500;
 /** The time for sessions to store their state when the broker stops. */
 const STOP_MS = 2_000;
 const CLIENT_ID_LENGTH_MAX = 1_024;
@@ -53,7 +57,9 @@ export interface ConnectionsDeps extends SessionDeps {
 export interface OpenRequest extends ConnectRequest {
   readonly clientId: string;
   /** Asked about the latest connection of the client id. */
-  readonly mayReplace: (previous: StoredClient) => boolean;
+  readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
+  /** Asked about other clients with the same will. */
+  readonly mayFollow?: (other: StoredClient) => boolean;
 }
 
 interface Slot {
@@ -68,23 +74,22 @@ export class Connections {
   /** The present state of a session; undefined: the broker has no such connection. */
   readonly inspect: BrokerCall<ConnectionId, SessionState | undefined>;
   readonly #deps: ConnectionsDeps;
-  readonly #evict: BrokerCall<ConnectionId, void>;
+  readonly #predecessors: Predecessors;
   /** By serial. */
   readonly #slots = new Map<number, Slot>();
   #host = '';
   #lastSerial = 0;
   #timer: TimerHandle | undefined;
+  #beatMs = -Infinity;
   #isStopped = false;
 
   constructor(deps: ConnectionsDeps) {
     this.#deps = deps;
-    const find = ({ host, serial }: ConnectionId): Session | undefined =>
-      host === this.#host ? this.#slots.get(serial)?.session : undefined;
-    this.#evict = deps.brokerCalls.define('mqtt.evict', async (id) =>
-      find(id)?.end('takenOver', TAKEN_OVER),
-    );
+    const find = ({ host, serial }: ConnectionId): Slot | undefined =>
+      host === this.#host ? this.#slots.get(serial) : undefined;
+    this.#predecessors = new Predecessors(find, deps);
     this.inspect = deps.brokerCalls.define('mqtt.inspect', async (id) => {
-      const session = find(id);
+      const session = find(id)?.session;
       return session?.isDetached === false
         ? { progress: session.progress, subscriptions: session.subscriptions }
         : undefined;
@@ -98,19 +103,30 @@ export class Connections {
   async connect(
     caller: Caller,
     request: ConnectRequest,
-    isAbandoned: () => boolean,
+    { readMs, isAbandoned }: Arrival,
   ): Promise<DeviceSession> {
     const { clientId } = caller;
     const problem = clientIdProblem(clientId);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
-    return this.open(caller, {
+    const { clock, stalls } = this.#deps;
+    const arrivedMs = isMutated('mqtt-late-connect-wins') ? Infinity : stalls.arrivalMs(readMs);
+    const waitedMs = (): number => clock.monotonicMs() - arrivedMs;
+    const lastSerial = this.#lastSerial;
+    const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
+      waitedMs() > PROMPT_MS && (host !== this.#host || serial > lastSerial);
+    // A device that has given up on this connection may have made a newer one. If it has not, it tries again.
+    const session = await this.open(caller, {
       ...request,
       clientId,
-      // A device that has given up on this connection may have made a newer one.
-      mayReplace: ({ state }) =>
-        !isAbandoned() || (state !== 'connected' && !(state === 'offline' && request.cleanStart)),
+      mayReplace: ({ state, connection, ageMs = Infinity }) =>
+        !(mayBeNewer(connection) && ageMs >= 0 && ageMs < waitedMs()) &&
+        (!isAbandoned() || (state !== 'connected' && !(state === 'offline' && request.cleanStart))),
+      mayFollow: ({ connection }) => !(mayBeNewer(connection) && arrivedMs < stalls.lastEndMs()),
       receiveMaximum: Math.min(request.receiveMaximum, IN_FLIGHT_MAX),
     });
+    if (request.will === undefined || !isAbandoned() || waitedMs() <= PROMPT_MS) return session;
+    session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
+    throw new ApiError('REQUEST_TIMED_OUT', 'the client did not wait for CONNACK');
   }
 
   async open(caller: Caller, request: OpenRequest): Promise<Session> {
@@ -123,7 +139,11 @@ export class Connections {
     this.#beatLater();
     try {
       const state = await this.#take(caller, request, id);
-      const session = new Session({ ...request, ...state, id, caller, onClosed }, this.#deps);
+      const onDoubt = (sinceMs: number): void => this.#hurry(sinceMs);
+      const session = new Session(
+        { ...request, ...state, id, caller, onDoubt, onClosed },
+        this.#deps,
+      );
       if (state.isResumed) await session.resume(state);
       slot.session = session;
       if (this.#isStopped) session.fail(sessionLost());
@@ -154,7 +174,7 @@ export class Connections {
     caller: Caller,
     request: OpenRequest,
     id: OfConnection,
-  ): Promise<SessionState & { isResumed: boolean; confirmedMs: number }> {
+  ): Promise<SessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
     const { clock, nodeId: broker, image, standing } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
     const user = caller === CLUSTER ? '' : userOf(caller.principal);
@@ -164,9 +184,25 @@ export class Connections {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const previous = await callCoordinator(this.#deps, 'admit', { clientId, user }, clientId);
       if (previous !== null && !request.mayReplace(previous)) break;
-      if (previous?.state === 'connected') await this.#askToLeave(previous);
+      if (previous?.state === 'connected') await this.#predecessors.evict(previous);
+      else if (will !== undefined) {
+        const others = await this.#predecessors.withWill(will);
+        if (others.some((other) => request.mayFollow?.(other) === false)) break;
+        await Promise.all(others.map((other) => this.#predecessors.settle(other)));
+      }
       const confirmedMs = clock.monotonicMs();
-      const wanted = { client, replaces: previous?.connection, cleanStart, will };
+      // The clock keeps the epoch growing when the coordinator has forgotten the client.
+      const epoch =
+        hasEpochs(this.#deps) || previous?.epoch !== undefined
+          ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
+          : 0;
+      const wanted = {
+        client: epoch > 0 ? { ...client, epoch } : client,
+        replaces: previous?.connection,
+        cleanStart,
+        // A will fences its own connection.
+        will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
+      };
       const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
       // A copy of the call whose answer was lost may have held the session meanwhile. Then its will is already sent.
       if (state === null && will && !isMutated('mqtt-session-taken-twice')) break;
@@ -176,16 +212,12 @@ export class Connections {
       // A partition that this broker does not know counts as deleted.
       if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
         await patiently(this.#deps, () => standing.untilCurrent());
-      return { ...state, confirmedMs };
+      return { ...state, confirmedMs, epoch };
     }
-    throw new ApiError('COORDINATOR_NOT_AVAILABLE', 'other connections are using this client id');
-  }
-
-  /** The connection stores its progress, so that nothing is sent twice. If it cannot, the coordinator fences it. */
-  async #askToLeave({ broker, connection }: StoredClient): Promise<void> {
-    const known = this.#deps.image().brokers.get(brokerId(broker));
-    if (known?.fenced === false)
-      await this.#atMost(CONFIRMED_MS, this.#evict(known.id, connection));
+    throw new ApiError(
+      'COORDINATOR_NOT_AVAILABLE',
+      'other connections are using this client id or will',
+    );
   }
 
   async #willOf(
@@ -196,39 +228,48 @@ export class Connections {
     const { name } = message;
     const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
     if (refusal !== undefined) throw refusal;
-    const record = place(
-      this.#deps,
-      recordOf(message, utf8Encode(caller.clientId)),
-      await logs.open(mapping.topicOf(name)),
-    );
-    if (record instanceof ApiError) throw record;
-    const entry = outboxEntry(record, message, caller);
+    const record = recordOf(message, utf8Encode(caller.clientId));
+    const placed = place(this.#deps, record, await logs.open(mapping.topicOf(name)));
+    if (placed instanceof ApiError) throw placed;
+    const entry = outboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }
 
   #beatLater(): void {
     if (this.#isStopped) return;
-    const { timers, clock, coordinators, logger } = this.#deps;
+    const { timers, clock } = this.#deps;
     this.#timer ??= timers.after(HEARTBEAT_MS, () => {
       this.#timer = undefined;
       const nowMs = clock.monotonicMs();
-      const byShard = new Map<number, Map<number, Slot>>();
-      for (const [serial, slot] of this.#slots) {
-        slot.session?.review(nowMs);
-        slot.shard ??= coordinators.partitionOf(slot.clientId);
-        if (slot.shard !== undefined)
-          byShard.set(
-            slot.shard,
-            (byShard.get(slot.shard) ?? new Map<number, Slot>()).set(serial, slot),
-          );
-      }
-      for (const slots of byShard.values()) {
-        this.#beat(slots, nowMs).catch((error: unknown) =>
-          logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }),
-        );
-      }
+      for (const { session } of this.#slots.values()) session?.review(nowMs);
+      this.#beatAll(nowMs);
       if (this.#slots.size > 0) this.#beatLater();
     });
+  }
+
+  #hurry(sinceMs: number): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs > sinceMs && (this.#beatMs <= sinceMs || nowMs - this.#beatMs > HURRIED_MS))
+      this.#beatAll(nowMs);
+  }
+
+  #beatAll(nowMs: number): void {
+    const { coordinators, logger } = this.#deps;
+    this.#beatMs = nowMs;
+    const byShard = new Map<number, Map<number, Slot>>();
+    for (const [serial, slot] of this.#slots) {
+      slot.shard ??= coordinators.partitionOf(slot.clientId);
+      if (slot.shard !== undefined)
+        byShard.set(
+          slot.shard,
+          (byShard.get(slot.shard) ?? new Map<number, Slot>()).set(serial, slot),
+        );
+    }
+    for (const slots of byShard.values()) {
+      this.#beat(slots, nowMs).catch((error: unknown) =>
+        logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }),
+      );
+    }
   }
 
   /** `slots` have one coordinator. */

@@ -23,6 +23,7 @@ import { Connections } from './connections.ts';
 import type { ConnectionsDeps } from './connections.ts';
 import { FilterTree } from './filter-tree.ts';
 import { JointWrites } from './joint-writes.ts';
+import type { JointWritesDeps } from './joint-writes.ts';
 import { MappedLogs } from './mapped-logs.ts';
 import type { MappedLogsDeps } from './mapped-logs.ts';
 import { Mapping } from './mapping.ts';
@@ -33,6 +34,7 @@ import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
 import { Shares } from './shares.ts';
 import { userCatalog } from './users.ts';
+import { Stalls } from './stalls.ts';
 
 export interface MqttServices {
   readonly mqtt: Pick<Connections, 'connect'>;
@@ -42,6 +44,7 @@ export interface MqttServices {
 type Deps = CoordinatorsDeps &
   Omit<MappedLogsDeps, 'retained'> &
   Pick<ConnectionsDeps, 'nodeId' | 'access' | 'standing'> &
+  Pick<JointWritesDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
 
 /** Small, because a new coordinator replays all of the segment that is not compacted yet. */
@@ -86,6 +89,7 @@ export function createMqtt(
   const deps: Deps & ConnectionsDeps = {
     ...{ ...node, coordinators, mapping, logs, retainedMessages },
     writes: new JointWrites(node),
+    stalls: new Stalls(node),
     rights: new MqttRights(node),
     subscriptions: new FilterTree(),
     feeds: new Map(),
@@ -104,6 +108,9 @@ export function createMqtt(
   const shares: Shares = new Shares({ ...deps, connections, expirySeconds });
   const component: Component = {
     name: 'MQTT services',
+    start: () => {
+      if (config['listener.mqtt'].length > 0) deps.stalls.watch();
+    },
     imageChanged: (delta) => {
       shares.dropFenced();
       if ([...changedTopics(delta)].some((topic) => mapping.isMapped(topic)))
@@ -111,7 +118,7 @@ export function createMqtt(
     },
     stop: async (isAbrupt) => {
       await connections.stop(isAbrupt);
-      for (const part of [coordinators, retained, retainedMessages]) part.stop();
+      for (const part of [coordinators, retained, retainedMessages, deps.stalls]) part.stop();
     },
   };
   return { mqtt: connections, mqttClients: new MqttClients({ ...deps, connections }), component };

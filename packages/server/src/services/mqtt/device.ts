@@ -28,6 +28,13 @@ export interface ConnectRequest {
   readonly will?: { readonly message: Message; readonly delaySeconds: number } | undefined;
 }
 
+/** Tells whether the device may have given up a CONNECT, and sent a newer one. */
+export interface Arrival {
+  /** By the monotonic clock. */
+  readonly readMs: number;
+  readonly isAbandoned: () => boolean;
+}
+
 export interface SubscribeRequest {
   /** As the client has written it, with any `$share/GROUP/`. */
   readonly filter: string;

@@ -1,72 +1,187 @@
-/** Joins the records of all connections for one partition into one call of the relay, which costs more than a small record. */
-import type { ApiError } from '@relevo/base/errors';
-import { retrying } from '../../shares/retries.ts';
+/**
+ * Joins the records of all connections for one partition into batches, with one in flight. Each attempt needs all its
+ * connections to be confirmed since the leader's guard arrived (`relay/writer-epochs.ts`). If one is not, the batch is
+ * taken apart. If it may be in the log already, it cannot change: it waits, or all its connections fail.
+ */
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
+import type { TopicImage } from '@relevo/controller/image';
+import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
+import type { AppendAnswer, LeaderAppend, Leaders } from '../../peers/leaders.ts';
 import { pause } from '../patience.ts';
-import type { PatienceDeps } from '../patience.ts';
-import { SEND_RECORDS_MAX, SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';
-import type { PlainRecord } from '../relay/records.ts';
+import type { LeaderWriter } from '../relay/leader-writer.ts';
+import type { JobRecord } from '../relay/plain-jobs.ts';
+import { SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';
 import type { Relay } from '../relay/relay.ts';
+import { hasEpochs, sessionLost } from './session-store.ts';
+import type { SessionStoreDeps } from './session-store.ts';
 
-const CALL_BYTES = 1024 * 1024;
+const BATCH_BYTES = 1024 * 1024;
+const POLL_MS = 10;
 
-export interface JointWritesDeps extends PatienceDeps {
+export interface JointWritesDeps extends Omit<SessionStoreDeps, 'coordinators'> {
   readonly relay: Relay;
+  readonly leaders: Leaders;
 }
 
-export interface PlacedRecord extends PlainRecord {
-  readonly topic: string;
+/** The connection that a record is from. */
+export interface Author {
+  readonly clientId: string;
+  readonly epoch: number;
+  /** No more of its records may be written. */
+  readonly hasFailed: boolean;
+  /** Whether it held its session after this time. If that is unknown, its coordinator is asked. */
+  isConfirmedSince(ms: number): boolean;
+  fail(error: unknown): void;
+}
+
+export interface PlacedRecord {
+  readonly topic: TopicImage;
   readonly partition: number;
-  /** Its size in a batch. */
-  readonly bytes: number;
+  readonly record: JobRecord;
+  /** The largest batch that the topic accepts. */
+  readonly batchBytes: number;
 }
 
-interface Call {
-  readonly records: PlacedRecord[];
-  readonly written: Promise<void>;
-  /** For more bytes. None is left once it has started. */
-  room: number;
+interface Entry {
+  readonly placed: PlacedRecord;
+  readonly author: Author;
+  readonly endMs: number;
+  readonly written: () => void;
+  readonly reject: (error: unknown) => void;
+}
+
+interface Batch {
+  readonly authors: readonly Author[];
+  /** The attempts that may have written it. */
+  doubts: number;
+  isTakenApart: boolean;
 }
 
 export class JointWrites {
   readonly #deps: JointWritesDeps;
-  /** The last unfinished call, by topic and partition. */
-  readonly #last = new Map<string, (Call | undefined)[]>();
+  /** By topic id and partition. */
+  readonly #lanes = new Map<TopicImage['id'], (Lane | undefined)[]>();
 
   constructor(deps: JointWritesDeps) {
     this.#deps = deps;
   }
 
-  /** If it fails, so do the records that wait behind it. So none overtakes it. */
-  write(record: PlacedRecord): Promise<void> {
-    let call = this.#last.get(record.topic)?.[record.partition];
-    if (call === undefined || call.room <= 0 || call.records.length === SEND_RECORDS_MAX)
-      call = this.#newCall(record);
-    call.records.push(record);
-    call.room -= record.bytes;
-    return call.written;
+  /** If a record fails, so does its author. So no later record overtakes it. */
+  write(author: Author, records: readonly PlacedRecord[]): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const endMs = this.#deps.clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
+      let left = records.length;
+      const written = (): void => void (--left === 0 && resolve());
+      if (left === 0) resolve();
+      for (const placed of records)
+        this.#lane(placed).push({ placed, author, endMs, written, reject });
+    });
   }
 
-  #newCall({ topic, partition }: PlacedRecord): Call {
-    const last = this.#last.get(topic) ?? [];
-    const written = (last[partition]?.written ?? pause(this.#deps.timers, 0))
-      .then(() => this.#send(topic, call))
-      .finally(() => {
-        if (last[partition] === call) last[partition] = undefined;
-      });
-    const call: Call = { records: [], written, room: CALL_BYTES };
-    last[partition] = call;
-    this.#last.set(topic, last);
-    return call;
+  #lane({ topic, partition }: PlacedRecord): Lane {
+    let lanes = this.#lanes.get(topic.id);
+    if (lanes === undefined) {
+      for (const id of this.#lanes.keys())
+        if (!this.#deps.image().topicsById.has(id)) this.#lanes.delete(id);
+      this.#lanes.set(topic.id, (lanes = []));
+    }
+    return (lanes[partition] ??= new Lane(topic, partition, this.#deps));
+  }
+}
+
+class Lane {
+  readonly #deps: JointWritesDeps;
+  readonly #writer: LeaderWriter;
+  #waiting: Entry[] = [];
+  #batch: Batch | undefined;
+  #isBusy = false;
+  #guard = '';
+  #guardMs = -Infinity;
+
+  constructor(topic: TopicImage, partition: number, deps: JointWritesDeps) {
+    this.#deps = deps;
+    this.#writer = deps.relay.producer.writerFor(topic, partition, {
+      append: (leader, request) => this.#append(leader, request),
+    });
   }
 
-  async #send(topic: string, call: Call): Promise<void> {
-    const { relay, clock } = this.#deps;
-    const endMs = clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
-    const waitsForRoom = ({ code }: ApiError): boolean =>
-      code === 'THROTTLED' && clock.monotonicMs() < endMs;
-    call.room = 0;
-    await retrying(this.#deps, waitsForRoom, () =>
-      relay.producer.send({ topic, records: call.records }),
-    );
+  push(entry: Entry): void {
+    this.#waiting.push(entry);
+    if (!this.#isBusy) void this.#run();
+  }
+
+  async #run(): Promise<void> {
+    const { timers } = this.#deps;
+    this.#isBusy = true;
+    await pause(timers, 0);
+    while (this.#waiting.length > 0) {
+      const entries = this.#take();
+      await (entries.length === 0 ? pause(timers, POLL_MS) : this.#write(entries));
+    }
+    this.#isBusy = false;
+  }
+
+  /** A connection that waits for its coordinator delays no other one. */
+  #take(): Entry[] {
+    const taken: Entry[] = [];
+    let bytes = BATCH_OVERHEAD;
+    let isFull = false;
+    this.#waiting = this.#waiting.filter((entry) => {
+      const { author, placed } = entry;
+      if (author.hasFailed) {
+        entry.reject(sessionLost());
+        return false;
+      }
+      if (isFull || (author !== taken.at(-1)?.author && !author.isConfirmedSince(this.#guardMs)))
+        return true;
+      bytes += placed.record.bytes;
+      isFull = taken.length > 0 && bytes > Math.min(BATCH_BYTES, placed.batchBytes);
+      if (!isFull) taken.push(entry);
+      return isFull;
+    });
+    return taken;
+  }
+
+  async #write(entries: readonly Entry[]): Promise<void> {
+    const authors = [...new Set(entries.map(({ author }) => author))];
+    const batch = (this.#batch = { authors, doubts: 0, isTakenApart: false });
+    await this.#writer.write([
+      {
+        call: { acks: -1, endMs: entries[0]?.endMs ?? 0 },
+        records: entries.map(({ placed }) => placed.record),
+        resolve: () => entries.forEach(({ written }) => written()),
+        reject: (error) => {
+          this.#waiting = entries.concat(this.#waiting);
+          if (!batch.isTakenApart) for (const author of authors) author.fail(error);
+        },
+      },
+    ]);
+    this.#batch = undefined;
+  }
+
+  async #append(leader: BrokerId, request: LeaderAppend): Promise<AppendAnswer> {
+    const { leaders, clock } = this.#deps;
+    const batch = defined(this.#batch, 'the batch in flight');
+    const { authors } = batch;
+    const hasFailed = authors.some((author) => author.hasFailed);
+    if (hasFailed || !authors.every((author) => author.isConfirmedSince(this.#guardMs))) {
+      const message = 'a connection with records in the same batch may have lost its session';
+      batch.isTakenApart = hasFailed || batch.doubts === 0;
+      if (hasFailed && batch.doubts > 0)
+        for (const author of authors) author.fail(new ApiError('REQUEST_TIMED_OUT', message));
+      const code = batch.isTakenApart ? 'FENCED_INSTANCE_ID' : 'COORDINATOR_NOT_AVAILABLE';
+      return { kind: 'refused', code, message, written: 'no' };
+    }
+    const writers = authors.map(({ clientId, epoch }) => [clientId, epoch] as const);
+    const fence = hasEpochs(this.#deps) ? { writers, guard: this.#guard } : undefined;
+    batch.doubts++;
+    const answer = await leaders.append(leader, { ...request, fence });
+    if (answer.kind === 'appended') return answer;
+    if (answer.written === 'no') batch.doubts--;
+    if (answer.guard !== undefined)
+      [this.#guard, this.#guardMs] = [answer.guard, clock.monotonicMs()];
+    return answer;
   }
 }

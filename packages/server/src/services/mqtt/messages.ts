@@ -1,6 +1,7 @@
 /** MQTT messages as records: the key is the name, the value is the payload, and the rest is in headers. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
+import type { PackedRecord } from '@relevo/coordination/mqtt/table';
 import type { ConsumedRecord, PlainRecord, RecordHeader } from '../relay/records.ts';
 import type { Message } from './device.ts';
 
@@ -33,6 +34,7 @@ export interface LoggedMessage extends Message, Source {
 }
 
 export interface KeyedRecord extends PlainRecord {
+  readonly name: string;
   readonly key: Uint8Array;
   readonly headers: readonly RecordHeader[];
 }
@@ -54,7 +56,7 @@ export function recordOf(message: Message, clientId: Uint8Array): KeyedRecord {
   add('mqtt-correlation-data', message.correlationData);
   for (const [name, value] of message.userProperties ?? [])
     add(RESERVED.test(name) ? ESCAPE + name : name, value);
-  return { key: Buffer.from(message.name), value: message.payload, headers };
+  return { name: message.name, key: Buffer.from(message.name), value: message.payload, headers };
 }
 
 /** Copies the bytes, so that a waiting message keeps no batch alive. Headers that MQTT cannot carry are left out. */
@@ -112,12 +114,6 @@ export const expiresMsOf = ({ timestampMs, expirySeconds }: LoggedMessage): numb
 /** The key as text; undefined: MQTT cannot carry it. */
 export const keyOf = (record: Pick<ConsumedRecord, 'key' | 'headers'>): string | undefined =>
   header(record, 'mqtt-client-id') === undefined ? plainTextOf(record.key) : textOf(record.key);
-
-interface PackedRecord {
-  readonly name: string;
-  readonly headers: readonly (readonly [key: string, base64: string])[];
-  readonly bytes?: Uint8Array;
-}
 
 /** For the coordinators, which store bytes. */
 export function packRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {

@@ -12,6 +12,7 @@ import { SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';
 import { portionsOf } from '../relay/portions.ts';
 import { unpackRecord } from './messages.ts';
 import type { PublisherDeps } from './publisher.ts';
+import { hasEpochs } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
 
@@ -98,7 +99,9 @@ export class OutboxWriter {
       ...relay.producer.layoutOf(topic),
       batchBytes: Infinity,
     });
-    const call = { acks: -1, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
+    const writers = entries.map((entry) => [entry.clientId, entry.epoch ?? 0] as const);
+    const fence = hasEpochs(this.#deps) ? { writers } : undefined;
+    const call = { acks: -1, fence, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
     const numbers = {
       partition,
       producerId: producerId(id),

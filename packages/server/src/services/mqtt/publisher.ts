@@ -16,7 +16,7 @@ import type { Caller } from '../caller.ts';
 import { jobRecord } from '../relay/plain-jobs.ts';
 import type { Relay } from '../relay/relay.ts';
 import type { Message } from './device.ts';
-import type { JointWrites, PlacedRecord } from './joint-writes.ts';
+import type { Author, JointWrites, PlacedRecord } from './joint-writes.ts';
 import type { MappedLogs } from './mapped-logs.ts';
 import type { Mapping } from './mapping.ts';
 import { packRecord, recordOf } from './messages.ts';
@@ -53,6 +53,7 @@ export interface Release {
 export class Publisher {
   /** The packet ids of QoS 2 that wait for PUBREL. */
   readonly received: Set<number>;
+  readonly #author: Author;
   readonly #caller: Caller;
   readonly #clientId: Uint8Array;
   readonly #store: SessionStore | undefined;
@@ -60,13 +61,14 @@ export class Publisher {
 
   /** Without a store, the session ends with the connection. */
   constructor(
-    caller: Caller,
+    author: Author & { readonly caller: Caller },
     store: SessionStore | undefined,
     received: readonly number[],
     deps: PublisherDeps,
   ) {
-    this.#caller = caller;
-    this.#clientId = utf8Encode(caller.clientId);
+    this.#author = author;
+    this.#caller = author.caller;
+    this.#clientId = utf8Encode(author.clientId);
     this.#store = store;
     this.received = new Set(isMutated('mqtt-packet-ids-forgotten') ? [] : received);
     this.#deps = deps;
@@ -89,24 +91,20 @@ export class Publisher {
       const { message, packetId } = request;
       if (message.qos === 2 && this.received.has(packetId)) continue;
       const topic = mapping.topicOf(message.name);
-      const record =
+      const record = recordOf(message, this.#clientId);
+      const placed =
         rights.publishRefusal(this.#caller, message.name, topic) ??
-        place(
-          this.#deps,
-          recordOf(message, this.#clientId),
-          logs.opened(topic) ?? (await logs.open(topic)),
-        );
-      if (record instanceof ApiError) {
-        request.refusal = record;
+        place(this.#deps, record, logs.opened(topic) ?? (await logs.open(topic)));
+      if (placed instanceof ApiError) {
+        request.refusal = placed;
         continue;
       }
       if (message.qos === 2) this.received.add(packetId);
       if (this.usesOutbox(request))
-        this.#store?.outbox.push(outboxEntry(record, message, this.#caller));
-      else direct.push(record);
+        this.#store?.outbox.push(outboxEntry(placed, record, this.#author));
+      else direct.push(placed);
     }
-    const written = direct.map((record) => writes.write(record));
-    await (written.length === 1 ? written[0] : Promise.all(new Set(written)));
+    await writes.write(this.#author, direct);
     if (group.some((request) => this.usesOutbox(request))) await this.#flush(group);
     for (const request of group) {
       if (request.kind === 'release') request.done(request.wasKnown === true);
@@ -129,29 +127,28 @@ export function place(
   topic: TopicImage,
 ): PlacedRecord | ApiError {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
-  const { key, value, headers } = record;
-  const { bytes } = jobRecord(record, 0, wallMs, NO_LIMIT);
+  const measured = jobRecord(record, 0, wallMs, NO_LIMIT);
+  const { bytes } = measured;
   if (BATCH_OVERHEAD + bytes <= batchBytes)
     return {
-      key,
-      value,
-      headers,
-      bytes,
-      topic: topic.name,
-      partition: partitionForKey(key, partitions),
+      topic,
+      partition: partitionForKey(record.key, partitions),
+      record: measured,
+      batchBytes,
     };
   const message = `the message needs ${BATCH_OVERHEAD + bytes} bytes, but topic "${topic.name}" accepts ${batchBytes}: raise its max.message.bytes`;
   return new ApiError('MESSAGE_TOO_LARGE', message);
 }
 
 export const outboxEntry = (
-  record: PlacedRecord,
-  { name }: Message,
-  { clientId }: Caller,
+  placed: PlacedRecord,
+  record: KeyedRecord,
+  { clientId, epoch }: Pick<Author, 'clientId' | 'epoch'>,
 ): OutboxEntry => ({
   clientId,
-  topic: record.topic,
-  partition: record.partition,
-  recordBytes: record.bytes,
-  bytes: packRecord(name, record),
+  ...(epoch > 0 && { epoch }),
+  topic: placed.topic.name,
+  partition: placed.partition,
+  recordBytes: placed.record.bytes,
+  bytes: packRecord(record.name, record),
 });

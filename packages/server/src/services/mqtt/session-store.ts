@@ -1,6 +1,8 @@
 /** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
+import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
 import type {
   Lane,
   OfConnection,
@@ -20,6 +22,7 @@ const PATIENCE_MS = 10_000;
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
 
 export interface SessionStoreDeps extends PatienceDeps {
+  readonly image: () => ClusterImage;
   readonly coordinators: Coordinators<SessionCalls, Lane>;
 }
 
@@ -28,6 +31,9 @@ export interface Stateful {
   readonly progress: Progress;
   readonly subscriptions: readonly StoredSubscription[];
 }
+
+export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
+  levelOf(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
 
 export const sessionLost = (): ApiError =>
   new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');

@@ -27,7 +27,8 @@ import type {
 import { Inbox } from './inbox.ts';
 import { Publisher } from './publisher.ts';
 import type { Publish, PublisherDeps, Release } from './publisher.ts';
-import { SessionStore, callCoordinator } from './session-store.ts';
+import { SessionStore, callCoordinator, sessionLost } from './session-store.ts';
+import type { Stalls } from './stalls.ts';
 import { Subscriptions, isShared } from './subscriptions.ts';
 import type { SubscriptionsDeps } from './subscriptions.ts';
 
@@ -39,13 +40,16 @@ const POLL_MS = 50;
 /** The positions of an idle session move too, and a crash should not set them far back. */
 const IDLE_SAVE_MS = 60_000;
 
-export type SessionDeps = PublisherDeps & SubscriptionsDeps;
+export type SessionDeps = PublisherDeps & SubscriptionsDeps & { readonly stalls: Stalls };
 
 export interface SessionOptions extends ConnectRequest, SessionState {
   readonly id: OfConnection;
   readonly caller: Caller;
   readonly isResumed: boolean;
   readonly confirmedMs: number;
+  readonly epoch: number;
+  /** A confirmation from after this time is needed soon. */
+  readonly onDoubt: (sinceMs: number) => void;
   readonly onClosed: () => void;
 }
 
@@ -57,11 +61,14 @@ export class Session implements DeviceSession {
   readonly isResumed: boolean;
   readonly receiveMaximum: number;
   readonly inbox: Inbox;
+  readonly epoch: number;
+  hasFailed = false;
   /** The coordinator has confirmed a request of this time. */
   confirmedMs: number;
   receiver: Receiver | undefined;
   readonly #deps: SessionDeps;
   readonly #isPersistent: boolean;
+  readonly #onDoubt: SessionOptions['onDoubt'];
   readonly #onClosed: () => void;
   readonly #store: SessionStore;
   readonly #publisher: Publisher;
@@ -71,6 +78,7 @@ export class Session implements DeviceSession {
   #working: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
   #isSendDue = false;
+  #hasRetained = false;
   /** SUBACK comes before the messages. */
   #isSubscribing = false;
   #saveMs = 0;
@@ -84,11 +92,13 @@ export class Session implements DeviceSession {
     this.confirmedMs = options.confirmedMs;
     this.#deps = deps;
     this.#isPersistent = options.expirySeconds > 0;
+    this.epoch = options.epoch;
+    this.#onDoubt = options.onDoubt;
     this.#onClosed = options.onClosed;
     this.inbox = new Inbox(this, deps);
     this.#store = new SessionStore(this, deps);
     this.#publisher = new Publisher(
-      caller,
+      this,
       this.#isPersistent ? this.#store : undefined,
       progress?.received ?? [],
       deps,
@@ -129,6 +139,7 @@ export class Session implements DeviceSession {
   }
 
   publish(message: Message, packetId: number, done: Publish['done']): void {
+    this.#hasRetained ||= message.retain;
     this.#enqueue({ kind: 'publish', message, packetId, done, refusal: undefined });
   }
 
@@ -177,6 +188,12 @@ export class Session implements DeviceSession {
     else then?.();
   }
 
+  isConfirmedSince(ms: number): boolean {
+    const sinceMs = Math.max(ms, this.#deps.stalls.lastEndMs());
+    if (this.confirmedMs <= sinceMs) this.#onDoubt(sinceMs);
+    return this.confirmedMs > sinceMs;
+  }
+
   /** Call it every second. */
   review(nowMs: number): void {
     if (nowMs - this.confirmedMs > UNCONFIRMED_MAX_MS)
@@ -193,7 +210,11 @@ export class Session implements DeviceSession {
 
   close(farewell: Farewell): void {
     this.receiver = undefined;
-    this.#closing ??= this.#close(farewell);
+    if (this.isDetached) return;
+    this.#closing = this.#close(farewell);
+    // It broke while the broker stood still. Under another client id, the device may have retained newer values since.
+    if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
+      this.fail(sessionLost());
   }
 
   /** Ends the connection. Resolves when the session is closed. */
@@ -212,6 +233,7 @@ export class Session implements DeviceSession {
         clientId: this.clientId,
         reason,
       });
+    this.hasFailed = true;
     this.#requests.length = 0;
     void this.end('unavailable', reason);
   }
@@ -247,7 +269,8 @@ export class Session implements DeviceSession {
     await Promise.resolve();
     try {
       for (let first; (first = this.#requests[0]) !== undefined;) {
-        if (clock.monotonicMs() - this.confirmedMs > CONFIRMED_MS) await pause(timers, POLL_MS);
+        if (!this.isConfirmedSince(clock.monotonicMs() - CONFIRMED_MS))
+          await pause(timers, POLL_MS);
         else if (first.kind !== 'task') await this.#publisher.write(this.#takeGroup(first));
         else {
           this.#requests.shift();

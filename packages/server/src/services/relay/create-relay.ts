@@ -17,6 +17,7 @@ import { hasMore } from '../fetches.ts';
 import type { RecordServices } from '../record-services.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
+import { WriterEpochs } from './writer-epochs.ts';
 
 export interface CreateRelayDeps
   extends Omit<RelayDeps, 'leaders' | 'newProducer' | 'untilCurrent'>, RecordServices {
@@ -38,10 +39,10 @@ export function createRelay(deps: CreateRelayDeps): {
  * The requests come from this process, or over a cluster service, and are authorized already.
  * Appends may be held back and fetches have large answers, so each has a lane of its own.
  */
-function defineLeaders({ brokerCalls, produces, fetches, offsets }: CreateRelayDeps): Leaders {
+function defineLeaders(deps: CreateRelayDeps): Leaders {
+  const { brokerCalls, produces, fetches, offsets } = deps;
   const old = oldLeaders(brokerCalls);
-  const append = (request: LeaderAppend): Promise<AppendAnswer> =>
-    new Promise((done) => produces.produce(CLUSTER, { ...request, leaderEpoch: -1 }, done));
+  const append = appender(deps);
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
@@ -80,6 +81,25 @@ function defineLeaders({ brokerCalls, produces, fetches, offsets }: CreateRelayD
 
 const isEmpty = ({ outcome }: FetchedPart): boolean =>
   outcome.kind === 'records' && outcome.batches.length === 0;
+
+function appender({
+  produces,
+  partitions,
+  random,
+}: CreateRelayDeps): (request: LeaderAppend) => Promise<AppendAnswer> {
+  const epochs = new WriterEpochs(random);
+  const refused = { kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER', written: 'no' } as const;
+  return (request) =>
+    new Promise((done) => {
+      const { fence } = request;
+      const leaderEpoch = fence === undefined ? -1 : partitions.led(request)?.leaderEpoch;
+      if (leaderEpoch === undefined)
+        return done({ ...refused, message: 'the broker does not lead the partition' });
+      const guard = fence && epochs.admit(fence, leaderEpoch);
+      if (guard === undefined) produces.produce(CLUSTER, { ...request, leaderEpoch }, done);
+      else done({ ...refused, guard, message: 'the writers must be confirmed again' });
+    });
+}
 
 function fetchedOf({ target: { topicId, partition }, outcome }: FetchedPart): Fetched {
   const { kind } = outcome;

@@ -7,7 +7,7 @@ import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { whyBadDeliverAt } from '@relevo/record/deliver-at';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
-import type { Appended } from '../../peers/leaders.ts';
+import type { Appended, Fence } from '../../peers/leaders.ts';
 import type { PlainRecord } from './records.ts';
 
 /** Target size of a batch made from several waiting jobs. */
@@ -37,6 +37,8 @@ export interface Call {
   readonly endMs: number;
   /** Whether the receipts need tokens. Default: false. */
   readonly receiptTokens?: boolean;
+  /** Only for a call that has its batch to itself. */
+  readonly fence?: Fence | undefined;
 }
 
 /** The leader's answer, for the records of one job. */

@@ -13,6 +13,7 @@ import { checkNameLength } from '@relevo/controller/topic-names';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { Leaders } from '../../peers/leaders.ts';
 import type { NewProducer } from '../producer-ids.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
@@ -30,6 +31,7 @@ export const SEND_TIMEOUT_MAX_MS = 300_000;
 export const SEND_RECORDS_MAX = 10_000;
 
 export interface PlainProducerDeps extends LeaderWriterDeps {
+  readonly leaders: Leaders;
   /** See `Standing.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
@@ -142,6 +144,17 @@ export class PlainProducer {
     }
   }
 
+  /** A writer with a producer id of its own. */
+  writerFor(
+    { id: topicId, name: topic }: TopicImage,
+    partition: number,
+    leaders: LeaderWriterDeps['leaders'],
+  ): LeaderWriter {
+    const firstNumbers = (): Promise<BatchNumbers> => this.#firstNumbers();
+    const options = { topicId, topic, partition, isNumbered: false, firstNumbers };
+    return new LeaderWriter(options, { ...this.#deps, leaders });
+  }
+
   /** For the next call. */
   layoutOf(topic: TopicImage): Layout {
     const partitions = topic.partitions.length;
@@ -213,9 +226,7 @@ export class PlainProducer {
     if (lane === undefined) {
       const { id: topicId, name } = topic;
       const queue = new JobQueue(partitionName(name, partition), this.#held);
-      const firstNumbers = (): Promise<BatchNumbers> => this.#firstNumbers();
-      const options = { topicId, topic: name, partition, isNumbered: false, firstNumbers };
-      const writer = new LeaderWriter(options, this.#deps);
+      const writer = this.writerFor(topic, partition, this.#deps.leaders);
       lane = { key, topicId, queue, writer, busy: false };
       this.#lanes.set(key, lane);
     }

@@ -1,6 +1,7 @@
 /** Compares what the devices sent and got with the log. */
 import { covers, parseSubscription } from '@relevo/base/mqtt-names';
-import type { Message, MqttHistory, Sent, Session, Subscription } from './mqtt-history.ts';
+import { splitOrigin } from './mqtt-history.ts';
+import type { Message, MqttHistory, Sent, Session, Subscription, Will } from './mqtt-history.ts';
 
 /** What must never happen. The log must have been read to its end. */
 export function* anomalies(history: MqttHistory): Generator<string> {
@@ -8,6 +9,26 @@ export function* anomalies(history: MqttHistory): Generator<string> {
   for (const session of history.sessions) {
     yield* checkDeliveries(history, session);
     if (!session.subscriptions.some(isShared)) yield* checkOrder(history, session);
+  }
+}
+
+/** `partitions`: the values in each. Those of a connection come first, then its will, then those of the next one. */
+export function* lateWrites(
+  partitions: Iterable<readonly string[]>,
+  wills: readonly Will[],
+): Generator<string> {
+  for (const values of partitions) {
+    const latest = new Map<string, { rank: number; value: string }>();
+    for (const value of values) {
+      const will = wills.find(({ payload }) => payload === value);
+      const { origin } = will ?? splitOrigin(value);
+      if (origin === undefined) continue;
+      const rank = 2 * origin.connection + (will === undefined ? 0 : 1);
+      const before = latest.get(origin.device);
+      if (before !== undefined && rank < before.rank)
+        yield `D10: ${value} is in the log after ${before.value}`;
+      else latest.set(origin.device, { rank, value });
+    }
   }
 }
 

@@ -2,7 +2,8 @@
 import type { IConnackPacket, IConnectPacket, IPublishPacket, Packet, QoS } from 'mqtt-packet';
 import { pause } from '../stage.ts';
 import type { Actor } from '../stage.ts';
-import type { Message, MqttStage, Session, Subscription, Will } from './mqtt-history.ts';
+import { splitOrigin, withOrigin } from './mqtt-history.ts';
+import type { Message, MqttStage, Origin, Session, Subscription, Will } from './mqtt-history.ts';
 import { MqttLink } from './mqtt-link.ts';
 
 /** Longer than any run, with its clock jumps. */
@@ -27,9 +28,11 @@ export class MqttDevice {
   /** The latest one that the broker has accepted. */
   #link: MqttLink | undefined;
   #will: Will | undefined;
+  #origin: Origin;
 
   constructor(actor: Actor<MqttStage>, isPersistent: boolean) {
     this.actor = actor;
+    this.#origin = { device: actor.name, connection: 0 };
     this.#isPersistent = isPersistent;
     this.#version = actor.prng.pick([4, 5, 5]);
   }
@@ -82,7 +85,7 @@ export class MqttDevice {
     const sent = { ...message, sentMs: world.nowMs, acknowledgedMs: Infinity };
     history.sent.push(sent);
     const packet: Packet = { ...message, cmd: 'publish', topic: message.name, dup: false };
-    if (message.qos === 0) this.#link?.send(packet);
+    if (message.qos === 0) this.#send(packet);
     else this.#request(packet, () => (sent.acknowledgedMs = world.nowMs));
   }
 
@@ -133,7 +136,15 @@ export class MqttDevice {
     while (this.#requests.has(messageId)) messageId++;
     const packet = { ...request, messageId };
     this.#requests.set(messageId, { packet, onAnswer });
-    this.#link?.send(packet);
+    this.#send(packet);
+  }
+
+  #send(packet: Packet): void {
+    this.#link?.send(
+      packet.cmd === 'publish'
+        ? { ...packet, payload: withOrigin(String(packet.payload), this.#origin) }
+        : packet,
+    );
   }
 
   #answered(link: MqttLink, { reasonCode, returnCode, sessionPresent }: IConnackPacket): void {
@@ -152,8 +163,10 @@ export class MqttDevice {
     }
     if (this.#will?.fate === 'possible') this.#will.fate = 'due';
     this.#link = link;
+    this.#origin = { device: name, connection: this.#origin.connection + 1 };
+    if (this.#will !== undefined) this.#will.origin = this.#origin;
     for (const { packet } of this.#requests.values())
-      link.send(packet.cmd === 'publish' ? { ...packet, dup: true } : packet);
+      this.#send(packet.cmd === 'publish' ? { ...packet, dup: true } : packet);
   }
 
   #handle(link: MqttLink, packet: Packet): void {
@@ -180,7 +193,12 @@ export class MqttDevice {
 
   #receive(link: MqttLink, { topic, payload, qos, retain, messageId = 0 }: IPublishPacket): void {
     if (qos < 2 || !this.#unreleased.has(messageId))
-      this.#session?.received.push({ name: topic, payload: String(payload), qos, retain });
+      this.#session?.received.push({
+        name: topic,
+        payload: splitOrigin(String(payload)).payload,
+        qos,
+        retain,
+      });
     if (qos === 2) this.#unreleased.add(messageId);
     if (qos > 0) link.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId });
   }

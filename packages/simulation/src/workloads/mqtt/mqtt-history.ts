@@ -34,10 +34,30 @@ export interface Session {
   isOver: boolean;
 }
 
+export interface Origin {
+  readonly device: string;
+  /** Counts the device's accepted connections. */
+  readonly connection: number;
+}
+
+/** A payload on the wire names its connection, so that the copies of a repeated message can be told apart. */
+export const withOrigin = (payload: string, { device, connection }: Origin): string =>
+  payload === '' ? '' : `${payload}@${device}@${connection}`;
+
+export function splitOrigin(text: string): { payload: string; origin: Origin | undefined } {
+  const [payload = '', device, connection] = text.split('@');
+  return {
+    payload,
+    origin: device === undefined ? undefined : { device, connection: Number(connection) },
+  };
+}
+
 export interface Will {
   readonly payload: string;
   /** `possible`: the device cannot know whether its CONNECT or DISCONNECT took effect. */
   fate: 'possible' | 'due' | 'forbidden';
+  /** Undefined: the device got no CONNACK, so its CONNECT may have arrived at any time. */
+  origin?: Origin;
 }
 
 export interface MqttHistory {

@@ -6,7 +6,8 @@ import type { World } from '../../world/world.ts';
 import { repeat } from '../rig.ts';
 import type { Rig } from '../rig.ts';
 import { bootActor, stageOf, untilDone } from '../stage.ts';
-import { anomalies, isAcknowledged, outstanding } from './check-mqtt.ts';
+import { anomalies, isAcknowledged, lateWrites, outstanding } from './check-mqtt.ts';
+import { splitOrigin } from './mqtt-history.ts';
 import type { MqttHistory, MqttStage, Sent } from './mqtt-history.ts';
 import { beacon, dashboard, sensor, subscriber, worker } from './roles.ts';
 
@@ -51,7 +52,8 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
 
   return async () => {
     stage.phase = 'ending';
-    const unread = TOPICS.map((topic) => follow(rig, topic, history));
+    const values = new Map<string, string[]>();
+    const unread = TOPICS.map((topic) => follow(rig, topic, history, values));
     await stopProducer();
     const missing = (): string[] => [
       ...[...busy].map((name) => `${name} is not served`),
@@ -60,6 +62,7 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
     ];
     await untilDone(stage, LOOK_MS, missing, () => anomalies(history));
     report(anomalies(history));
+    report(lateWrites(values.values(), history.wills));
     for (const name of devices) await world.process(name).kill({ unsynced: 'keep' });
     world.tally.acknowledged += history.sent.filter(isAcknowledged).length;
     for (const { fate } of history.wills) world.count(`checked: MQTT wills, ${fate}`);
@@ -87,11 +90,12 @@ function produce({ world, client }: Rig, { sent }: MqttHistory): () => Promise<v
   });
 }
 
-/** Reads a topic into the history. The returned function names the partitions that have more. */
+/** Reads a topic into the history, and into `values` by partition. The returned function names the partitions that have more. */
 function follow(
   { world, cluster, client }: Rig,
   topic: string,
   { log }: MqttHistory,
+  values: Map<string, string[]>,
 ): () => string[] {
   const ends = cluster.partitions(topic).map(() => 0);
   const read = async (): Promise<void> => {
@@ -99,7 +103,9 @@ function follow(
       topics: [topic],
       from: 'earliest',
     })) {
-      log.set(String(key), [...(log.get(String(key)) ?? []), String(value ?? '')]);
+      const [name, text] = [partitionName(topic, partition), String(value ?? '')];
+      log.set(String(key), [...(log.get(String(key)) ?? []), splitOrigin(text).payload]);
+      values.set(name, [...(values.get(name) ?? []), text]);
       ends[partition] = offset + 1;
     }
   };

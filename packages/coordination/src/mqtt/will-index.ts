@@ -1,0 +1,36 @@
+/** Finds clients by their will. That is all that links the connections of a device whose client id changes. */
+import type { OutboxEntry } from './session-calls.ts';
+import { unpackRow } from './table.ts';
+import type { PackedRecord } from './table.ts';
+
+/** A will that more clients have is that of a fleet, and names no device. */
+const HOLDERS_MAX = 8;
+const FNV_PRIME = 0x01000193;
+
+/** Retained wills of one name replace each other. Other wills are the same only if their payloads are. */
+export function willKey(will: OutboxEntry): string {
+  // An entry has the bytes of a packed record.
+  const { name, headers, bytes = new Uint8Array() } = unpackRow(will.bytes) as PackedRecord;
+  if (headers.some(([key]) => key === 'mqtt-retain')) return name;
+  return `${name}#${bytes.reduce((hash, byte) => Math.imul(hash ^ byte, FNV_PRIME), 1)}`;
+}
+
+export class WillIndex {
+  readonly #wills = new Map<string, Set<OutboxEntry>>();
+
+  /** Ignores entries that are not wills. */
+  changed(added: OutboxEntry | undefined, removed: OutboxEntry | undefined): void {
+    for (const entry of [removed, added]) {
+      if (entry === undefined || !('name' in entry)) continue;
+      const key = willKey(entry);
+      const wills = this.#wills.get(key) ?? new Set();
+      if (entry === added) this.#wills.set(key, wills.add(entry));
+      else if (wills.delete(entry) && wills.size === 0) this.#wills.delete(key);
+    }
+  }
+
+  clientIds(key: string): string[] {
+    const wills = this.#wills.get(key) ?? new Set();
+    return wills.size > HOLDERS_MAX ? [] : [...wills].map(({ clientId }) => clientId);
+  }
+}

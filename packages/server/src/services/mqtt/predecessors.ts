@@ -1,0 +1,102 @@
+/** Lets the earlier connections of a device finish, before its new one begins. */
+import { ApiError } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { ConnectionId, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
+import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
+import { willKey } from '@relevo/coordination/mqtt/will-index';
+import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
+import { patiently, pause } from '../patience.ts';
+import { callCoordinator, hasEpochs } from './session-store.ts';
+import type { SessionStoreDeps } from './session-store.ts';
+import { CONFIRMED_MS } from './session.ts';
+import type { Session } from './session.ts';
+
+const LOOK_MS = 100;
+
+export interface PredecessorsDeps extends SessionStoreDeps {
+  readonly brokerCalls: BrokerCalls;
+}
+
+/** Finds a connection of this broker. It has no session while it is still connecting. */
+type Find = (id: ConnectionId) => { readonly session?: Session } | undefined;
+
+export class Predecessors {
+  readonly #deps: PredecessorsDeps;
+  readonly #evict: BrokerCall<ConnectionId, void>;
+  readonly #probe: BrokerCall<ConnectionId, 'open' | 'unsure' | 'closed'>;
+
+  constructor(find: Find, deps: PredecessorsDeps) {
+    this.#deps = deps;
+    this.#evict = deps.brokerCalls.define('mqtt.evict', async (id) =>
+      find(id)?.session?.end('takenOver', TAKEN_OVER),
+    );
+    this.#probe = deps.brokerCalls.define('mqtt.probe', async (id) => {
+      const found = find(id);
+      if (found === undefined) return 'closed';
+      const { session } = found;
+      return session === undefined || (!session.isDetached && session.isConfirmedSince(-Infinity))
+        ? 'open'
+        : 'unsure';
+    });
+  }
+
+  /** The connection stores its progress, so that nothing is sent twice. If it cannot, the coordinator fences it. */
+  async evict({ broker, connection }: StoredClient): Promise<void> {
+    if (!this.#isFenced(broker))
+      await this.#answer(broker, this.#evict(brokerId(broker), connection));
+  }
+
+  /** The other clients with this will. They may be the same device under an earlier client id. */
+  async withWill(will: Will): Promise<StoredClient[]> {
+    if (!hasEpochs(this.#deps) || isMutated('mqtt-same-will-ignored')) return [];
+    const request = { key: willKey(will) };
+    const found = await patiently(this.#deps, () =>
+      Promise.all(this.#deps.coordinators.callEach('withWill', request, CONFIRMED_MS)),
+    );
+    return found.flat().filter(({ clientId }) => clientId !== will.clientId);
+  }
+
+  /** If the connection has ended or its broker is gone, waits until a will that is due is in the log. */
+  async settle(client: StoredClient): Promise<void> {
+    const { clientId, connection, state } = client;
+    if (state === 'connected') {
+      if (await this.#isOpen(client)) return;
+      await callCoordinator(
+        this.#deps,
+        'leave',
+        { clientId, connection, ...BROKER_LOST },
+        clientId,
+      );
+    }
+    await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
+  }
+
+  /** A broker that is only slow, or cut off from this one, keeps its connections. */
+  #isOpen({ broker, connection }: StoredClient): Promise<boolean> {
+    return patiently(this.#deps, async () => {
+      const state = await this.#answer(broker, this.#probe(brokerId(broker), connection));
+      if (state === 'unsure' || (state === undefined && !this.#isFenced(broker)))
+        throw new ApiError(
+          'COORDINATOR_NOT_AVAILABLE',
+          `broker ${broker} has not finished a connection with the same will`,
+        );
+      return state === 'open';
+    });
+  }
+
+  /** Undefined: the call has failed or takes too long, or the broker is fenced. */
+  async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
+    const settled = Promise.allSettled([call]);
+    for (let waitedMs = 0; waitedMs < CONFIRMED_MS; waitedMs += LOOK_MS) {
+      const [outcome] = (await Promise.race([settled, pause(this.#deps.timers, LOOK_MS)])) ?? [];
+      if (outcome?.status === 'fulfilled') return outcome.value;
+      if (outcome !== undefined || this.#isFenced(broker)) break;
+    }
+    return undefined;
+  }
+
+  #isFenced(broker: number): boolean {
+    return this.#deps.image().brokers.get(brokerId(broker))?.fenced !== false;
+  }
+}

@@ -1,0 +1,56 @@
+/**
+ * Fences writers that share batches, such as MQTT connections: once a leader has seen an epoch of a writer, it appends
+ * nothing of a lower one.
+ *
+ * The epochs are only in memory. A guard names that memory and one leadership of the partition, as in KIP-890. The
+ * sender gets the guard, then has its writers confirmed by their coordinators, and then appends. So a successor is
+ * younger than the guard, and its records either pass this memory or go to a later leader.
+ */
+import { uuidFromBytes } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { Random } from '@relevo/base/ports';
+import type { Fence } from '../../peers/leaders.ts';
+
+/** Forgetting all writers costs each sender one more confirmation. */
+const BYTES_MAX = 32 * 1024 * 1024;
+const WRITER_BYTES = 80;
+
+export class WriterEpochs {
+  readonly #random: Random;
+  readonly #epochs = new Map<string, number>();
+  #bytes = 0;
+  #generation: string | undefined;
+
+  constructor(random: Random) {
+    this.#random = random;
+  }
+
+  /** Undefined: the batch may be appended in this leader epoch. Otherwise it returns the guard for another attempt. */
+  admit({ writers, guard }: Fence, leaderEpoch: number): string | undefined {
+    if (isMutated('mqtt-epochs-ignored')) return undefined;
+    if (this.#bytes > BYTES_MAX) this.#forget();
+    const current = this.#guard(leaderEpoch);
+    if (guard !== undefined && guard !== current) return current;
+    for (const [id, epoch] of writers) {
+      const known = this.#epochs.get(id);
+      if (known === undefined) this.#bytes += WRITER_BYTES + id.length;
+      if (known === undefined || known < epoch) this.#epochs.set(id, epoch);
+    }
+    if (guard === undefined || writers.every(([id, epoch]) => this.#epochs.get(id) === epoch))
+      return undefined;
+    // The coordinators decide who was replaced. So nobody is locked out if one has lost its epochs.
+    this.#forget();
+    return this.#guard(leaderEpoch);
+  }
+
+  #guard(leaderEpoch: number): string {
+    this.#generation ??= uuidFromBytes(this.#random.bytes(16));
+    return `${this.#generation}/${leaderEpoch}`;
+  }
+
+  #forget(): void {
+    this.#epochs.clear();
+    this.#bytes = 0;
+    this.#generation = undefined;
+  }
+}
