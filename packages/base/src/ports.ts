@@ -495,8 +495,8 @@ export type ProtocolMatcher = (firstBytes: Uint8Array) => boolean | undefined;
 
 /** A listener's connections may also come as WebSockets. Its handler sees no difference. */
 export interface WebSocketOptions {
-  /** Clients must offer it. */
-  readonly subprotocol: string;
+  /** Clients must offer one. The first is preferred. */
+  readonly subprotocols: readonly [string, ...string[]];
   readonly messageBytesMax: number;
   /** Why a request with these headers is forbidden; undefined: it is not. */
   readonly refusal: (

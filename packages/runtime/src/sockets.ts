@@ -55,7 +55,7 @@ export class NodeSockets implements Sockets {
       const upgraded =
         webSocket &&
         shared.serve(
-          asksFor(isAlone ? undefined : webSocket.subprotocol),
+          asksFor(isAlone ? undefined : webSocket.subprotocols),
           this.#upgrading(webSocket, accept, open),
         );
       const direct = shared.serve(

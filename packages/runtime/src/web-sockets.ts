@@ -14,27 +14,28 @@ export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
 /** Takes a paused connection that `asksFor` has matched. */
 export type Upgrade = (socket: NetSocket, addresses: Addresses) => void;
 
-/** Matches the whole head of a GET request: one that offers this subprotocol, or any if it is undefined. */
+/** Matches the whole head of a GET request: one that offers one of these subprotocols, or any if they are undefined. */
 export const asksFor =
-  (subprotocol: string | undefined): ProtocolMatcher =>
+  (subprotocols: readonly string[] | undefined): ProtocolMatcher =>
   (bytes) => {
     if (!'GET '.startsWith(String.fromCharCode(...bytes.subarray(0, 4)))) return false;
     const text = Buffer.from(bytes.subarray(0, HEAD_BYTES_MAX)).toString('latin1');
     const end = text.search(/\n\r?\n/);
     if (end < 0) return bytes.length < HEAD_BYTES_MAX ? undefined : false;
     const lines = [...text.slice(0, end).matchAll(/^sec-websocket-protocol:(.*)/gim)];
-    return subprotocol === undefined || lines.some(([, list]) => offers(list, subprotocol));
+    return subprotocols === undefined || lines.some(([, list]) => offers(list, subprotocols));
   };
 
-const offers = (list: string | undefined, subprotocol: string): boolean =>
-  list?.split(',').some((one) => one.trim() === subprotocol) === true;
+const offers = (list: string | undefined, subprotocols: readonly string[]): boolean =>
+  list?.split(',').some((one) => subprotocols.includes(one.trim())) === true;
 
 /** Loads the library, so call it for the first such connection. */
 export async function webSocketServer(
-  { subprotocol, messageBytesMax, refusal }: WebSocketOptions,
+  { subprotocols, messageBytesMax, refusal }: WebSocketOptions,
   accept: SocketHandler,
 ): Promise<Upgrade> {
   const { WebSocketServer } = await import('ws');
+  const [subprotocol] = subprotocols;
   const usage = `this port serves ${subprotocol}, directly or over a WebSocket with the subprotocol "${subprotocol}"\n`;
   const asText = { 'Content-Type': 'text/plain' };
   const upgrades = new WebSocketServer({
@@ -42,11 +43,11 @@ export async function webSocketServer(
     clientTracking: false,
     autoPong: false,
     maxPayload: messageBytesMax,
-    handleProtocols: () => subprotocol,
+    handleProtocols: (offered) => subprotocols.find((one) => offered.has(one)) ?? false,
     verifyClient: ({ req: { headers }, origin }, done) => {
       const why = refusal({ origin, host: headers.host });
       if (why !== undefined) done(false, 403, `${why}\n`, asText);
-      else done(offers(headers['sec-websocket-protocol'], subprotocol), 400, usage, asText);
+      else done(offers(headers['sec-websocket-protocol'], subprotocols), 400, usage, asText);
     },
   });
   const known = new WeakMap<NetSocket, Addresses>();

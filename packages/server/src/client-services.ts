@@ -131,6 +131,7 @@ export function clientServices(
   const {
     component: mqttComponent,
     mqtt,
+    traffic,
     mqttClients,
   } = createMqtt(config, {
     ...forHttp,
@@ -163,7 +164,7 @@ export function clientServices(
     statelessComponent,
     mqttComponent,
     mqttClientsOverGrpc({ mqttClients }),
-    new MqttDoor(config, { ...deps, mqtt, logger: limitedLogger(deps) }),
+    new MqttDoor(config, { ...deps, mqtt, traffic, logger: limitedLogger(deps) }),
     ...(config['http.api'] ? [inspection.activity, http] : []),
   ];
 }

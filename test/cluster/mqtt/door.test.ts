@@ -76,12 +76,7 @@ test('a bad packet ends only its own connection, with the reason', async () => {
 });
 
 test.each([
-  [
-    'MQTT 3.1',
-    hello({ protocolId: 'MQIsdp', protocolVersion: 3, clientId: 'old' }),
-    4,
-    [{ returnCode: 1 }],
-  ],
+  ['an unknown protocol level', hex('10 0c 00044d515454 06 02 0000 0000'), 4, [{ returnCode: 1 }]],
   [
     'a persistent session without an id',
     hex('10 0c 00044d515454 04 00 0000 0000'),

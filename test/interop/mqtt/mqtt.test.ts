@@ -4,6 +4,7 @@ import { PATIENT, TestCluster } from '../../lib/cluster.ts';
 import { mqttPorts, WITH_MQTT } from '../../lib/mqtt-ports.ts';
 import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
+import { compareBridges } from './bridge.ts';
 import { CLIENTS, PROPERTIES, type Client } from './clients.ts';
 import { compareWithMosquitto } from './comparison.ts';
 import { LAYOUT } from './play.ts';
@@ -27,6 +28,7 @@ afterAll(async () => {
 
 // First, because its wildcards would find the retained messages of the other tests.
 compareWithMosquitto(() => mqttPorts(cluster), '1-2');
+compareBridges(() => mqttPorts(cluster));
 
 for (const [name, client] of Object.entries(CLIENTS)) {
   if ('missing' in client) {

@@ -52,8 +52,18 @@ export interface RetainedCalls {
     },
     readonly string[],
   ];
-  /** In order of name. Ask again with `after`, until it is missing. */
-  find: [RetainedQuery, { readonly messages: readonly RetainedMessage[]; readonly after?: string }];
+  /** `more`: further filters with the same `before`, and the first pages of as many of them as fit. */
+  find: [
+    RetainedQuery & { readonly more?: readonly string[] },
+    RetainedPage & { readonly more?: readonly RetainedPage[] },
+  ];
+  count: [null, number];
+}
+
+/** In order of name. Ask again with `after`, until it is missing. */
+export interface RetainedPage {
+  readonly messages: readonly RetainedMessage[];
+  readonly after?: string;
 }
 
 /** What the coordinator's broker is to read. A partition without a position starts at 0. */
@@ -98,9 +108,11 @@ export class RetainedShard implements Shard<
         return { ...NOTHING, records: this.#unfollow(request.topicId), replies: reply(to, null) };
       case 'index':
         return this.#index(request, to);
+      case 'count':
+        return { ...NOTHING, replies: reply(to, this.#messages.rows.size) };
       case 'find':
         if (this.#hasReached(request.before) || isMutated('mqtt-retained-behind-log'))
-          return { ...NOTHING, replies: reply(to, this.#page(request)) };
+          return { ...NOTHING, replies: reply(to, this.#find(request)) };
         this.#finds.add(to, request, now);
         return NOTHING;
     }
@@ -211,20 +223,34 @@ export class RetainedShard implements Shard<
     );
   }
 
-  #page({ filter, before, after }: RetainedQuery): RetainedCalls['find'][1] {
+  #find(query: RetainedCalls['find'][0]): RetainedCalls['find'][1] {
+    const room = { bytes: PAGE_BYTES, names: PAGE_NAMES };
+    const first = this.#page(query, room);
+    const more: RetainedPage[] = [];
+    for (const filter of query.more ?? []) {
+      if (room.bytes <= 0 || room.names <= 0) break;
+      more.push(this.#page({ filter, before: query.before, after: '' }, room));
+    }
+    return { ...first, more };
+  }
+
+  #page(
+    { filter, before, after }: RetainedQuery,
+    room: { bytes: number; names: number },
+  ): RetainedPage {
     const prefix = filter.replace(/\/?[+#].*/s, '');
     const names = prefix === filter ? [filter] : (this.#names ?? []);
     const first = lowerBound(names, prefix > after ? prefix : `${after}\0`);
     const messages: RetainedMessage[] = [];
-    for (let at = first, bytes = 0; ; at++) {
+    for (let at = first; ; at++) {
       const name = names[at];
       if (name?.startsWith(prefix) !== true) return { messages };
       const message = this.#messages.rows.get(name);
       if (message && message.offset < (before[message.partition] ?? 0) && covers(filter, name)) {
         messages.push(message);
-        bytes += message.bytes.length;
+        room.bytes -= message.bytes.length;
       }
-      if (bytes >= PAGE_BYTES || at - first >= PAGE_NAMES) return { messages, after: name };
+      if (room.bytes <= 0 || --room.names <= 0) return { messages, after: name };
     }
   }
 

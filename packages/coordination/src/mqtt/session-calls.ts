@@ -67,7 +67,8 @@ export interface Progress {
   readonly positions: Offsets;
   /** Those that it reads. A partition of theirs without a position is newer than all of this. */
   readonly topics: readonly string[];
-  readonly retained: readonly RetainedQuery[];
+  /** One without `before` has that of the one before it. */
+  readonly retained: readonly (Omit<RetainedQuery, 'before'> & { readonly before?: Offsets })[];
   readonly missedRecords: number;
   readonly flights: readonly StoredFlight[];
   readonly lastPacketId: number;
@@ -174,5 +175,7 @@ export interface SessionCalls {
   /** Ends the session if this is still its latest connection. False: it has a newer one. */
   delete: [OfConnection, boolean];
   list: [MqttClientQuery, MqttClientList];
+  /** The sessions that wait for a device that was last connected to this broker. */
+  countOffline: [{ readonly broker: number }, number];
   isSubscribed: [{ readonly filter: string }, boolean];
 }

@@ -157,6 +157,13 @@ export class SessionShard implements Shard<
         return this.#delete(request, to, now);
       case 'list':
         return this.#decision(reply(to, pageOf([...this.#clients.rows.values()], request)));
+      case 'countOffline': {
+        const { length } = [...this.#clients.rows.values()].filter(
+          ({ state, broker, address }) =>
+            state === 'offline' && broker === request.broker && address !== '',
+        );
+        return this.#decision(reply(to, length));
+      }
       case 'isSubscribed': {
         const isSubscribed = [...this.#subscriptions.rows.values()].some(({ subscriptions }) =>
           subscriptions.some(({ filter }) => filter === request.filter),

@@ -1,5 +1,5 @@
 /** The settings of MQTT. */
-import { covers, isMqttFilter } from '@relevo/base/mqtt-names';
+import { MQTT_LEVELS_MAX, covers, isMqttFilter } from '@relevo/base/mqtt-names';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
@@ -8,6 +8,8 @@ import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
 import type { Fields } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
+/** A session stores the packet ids of all its unacknowledged deliveries at once. */
+export const IN_FLIGHT_MAX = 1_000;
 
 export const mqttFields: Fields<MqttConfig> = {
   'listener.mqtt': z
@@ -19,6 +21,7 @@ export const mqttFields: Fields<MqttConfig> = {
   'mqtt.retained.max.bytes': integer(0, 2 * GIB).default(256 * MIB),
   'mqtt.session.expiry.max.ms': integer(1000, 3650 * DAY_MS).default(30 * DAY_MS),
   'mqtt.packet.max.bytes': integer(KIB, 16 * MIB).default(MIB),
+  'mqtt.inflight.max': integer(1, IN_FLIGHT_MAX).default(100),
 };
 
 export interface MqttConfig {
@@ -29,7 +32,8 @@ export interface MqttConfig {
   readonly 'listener.mqtt': readonly ListenerAddress[];
   /**
    * The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest
-   * goes to the topic `mqtt`. It must be the same on all brokers. Default: none.
+   * goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only these levels of a name choose its partition.
+   * It must be the same on all brokers. Default: none.
    */
   readonly 'mqtt.topics': readonly string[];
   /** The size of all retained MQTT messages together. Default: 256 MiB. */
@@ -38,18 +42,25 @@ export interface MqttConfig {
   readonly 'mqtt.session.expiry.max.ms': number;
   /** The largest packet that an MQTT client may send. Default: 1 MiB. */
   readonly 'mqtt.packet.max.bytes': number;
+  /**
+   * The unacknowledged deliveries of a client of MQTT 3.1 or 3.1.1, and of each member of a shared subscription. Clients
+   * of MQTT 5 set their own Receive Maximum. Default: 100.
+   */
+  readonly 'mqtt.inflight.max': number;
 }
 
 export interface MqttRule {
   readonly filter: string;
   readonly topic: string;
+  /** The levels of a name that choose its partition, counted from 1. Undefined: all. */
+  readonly levels: readonly number[] | undefined;
 }
 
 /** In order, and without a rule for the rest. */
 export const mqttRules = (config: Pick<MqttConfig, 'mqtt.topics'>): readonly MqttRule[] =>
   config['mqtt.topics'].map((rule) => {
-    const [, filter = rule, topic = ''] = /^(.*)=([^=]*)$/s.exec(rule) ?? [];
-    return { filter: filter.trim(), topic: topic.trim() };
+    const [, filter = rule, topic = '', levels] = /^(.*)=([^=:]*)(?::([^=]*))?$/s.exec(rule) ?? [];
+    return { filter: filter.trim(), topic: topic.trim(), levels: levels?.split('+').map(Number) };
   });
 
 export function mqttMistakes(config: MqttConfig): string[] {
@@ -64,13 +75,20 @@ export function mqttMistakes(config: MqttConfig): string[] {
   return found;
 }
 
-function flawOf({ filter, topic }: MqttRule, earlier: readonly MqttRule[]): string | undefined {
-  if (topic === '') return 'must be FILTER=TOPIC, for example sensors/#=readings';
-  if (/=[\w.-]+[;\s]/.test(filter)) return 'separate the rules with commas';
+function flawOf(
+  { filter, topic, levels = [] }: MqttRule,
+  earlier: readonly MqttRule[],
+): string | undefined {
+  if (topic === '')
+    return 'must be FILTER=TOPIC, for example sensors/#=readings, or with levels spBv1.0/#=plant:2+4';
+  if (/=[\w.:+-]+[;\s]/.test(filter)) return 'separate the rules with commas';
   if (!isMqttFilter(filter) || filter.startsWith('$share/'))
     return 'the filter is invalid: + must be a whole level, # the last one, and $share is only for subscriptions';
   if (!isTopicName(topic)) return 'the topic name is invalid: use A-Z a-z 0-9 . _ -';
   if (topic.startsWith('__')) return 'topic names that start with __ are reserved: choose another';
+  const depth = filter.endsWith('#') ? MQTT_LEVELS_MAX : filter.split('/').length;
+  if (!levels.every((level) => Number.isInteger(level) && level >= 1 && level <= depth))
+    return `the levels after the colon must be numbers from 1 to ${depth}, joined by +`;
   const wider = earlier.find((other) => covers(other.filter, filter));
   return wider && `it would never be used: put it before the rule for ${wider.filter}`;
 }

@@ -174,11 +174,13 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'listener.mqtt':
     'Where MQTT clients connect, with or without WebSocket: one address, several named ones, or `none`. With `listener.any`, an address here turns MQTT on at that port instead.',
   'mqtt.topics':
-    'The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest goes to the topic `mqtt`. It must be the same on all brokers.',
+    'The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only these levels of a name choose its partition. It must be the same on all brokers.',
   'mqtt.retained.max.bytes': 'The size of all retained MQTT messages together.',
   'mqtt.session.expiry.max.ms':
     'The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time.',
   'mqtt.packet.max.bytes': 'The largest packet that an MQTT client may send.',
+  'mqtt.inflight.max':
+    'The unacknowledged deliveries of a client of MQTT 3.1 or 3.1.1, and of each member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum.',
   'listener.security.protocol.map':
     '`NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry.',
   'security.transition':

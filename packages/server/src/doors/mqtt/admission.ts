@@ -14,14 +14,13 @@ import { REQUESTS_MAX } from './request-budget.ts';
 import { ALIASES_MAX } from './topic-aliases.ts';
 import type { Properties } from './wire.ts';
 
-/** For clients that tell none. Those of 3.1.1 cannot. */
-const RECEIVE_MAXIMUM = { '3.1.1': 100, '5': 0xffff };
 const JWT = /^ey[\w-]+\.[\w-]+\.[\w-]*$/;
 
 export function clientIdOf({ clientId, version, cleanStart }: Connect, random: Random): string {
   const problem = clientIdProblem(clientId);
   if (problem !== undefined) throw new Refusal('clientIdInvalid', problem);
   if (clientId !== '') return clientId;
+  if (version === '3.1') throw new Refusal('clientIdInvalid', 'MQTT 3.1 needs a client id');
   if (version === '3.1.1' && !cleanStart)
     throw new Refusal('clientIdInvalid', 'a persistent session needs a client id');
   return `auto-${Buffer.from(random.bytes(9)).toString('hex')}`;
@@ -72,9 +71,9 @@ export function termsOf(
   config: MqttConfig,
 ): { readonly request: ConnectRequest; readonly told: Properties } {
   const { version, cleanStart, will } = connect;
-  const { sessionExpirySeconds = 0, receiveMaximum = RECEIVE_MAXIMUM[version] } =
-    connect.properties;
-  const asked = version === '3.1.1' && !cleanStart ? Infinity : sessionExpirySeconds;
+  const unstated = version === '5' ? 0xffff : config['mqtt.inflight.max'];
+  const { sessionExpirySeconds = 0, receiveMaximum = unstated } = connect.properties;
+  const asked = version !== '5' && !cleanStart ? Infinity : sessionExpirySeconds;
   const expirySeconds = limitedExpiry(asked, config);
   return {
     request: { version, cleanStart, expirySeconds, receiveMaximum, will },

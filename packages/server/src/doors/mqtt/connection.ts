@@ -16,6 +16,7 @@ import { canonicalHost, userOf } from '../../services/caller.ts';
 import type { Caller } from '../../services/caller.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { Farewell } from '../../services/mqtt/device.ts';
+import { SUBSCRIBE_BYTES_MAX } from '../../services/mqtt/subscriptions.ts';
 import { LOGIN_TIMEOUT_MS } from '../../services/security/logins.ts';
 import type { Logins } from '../../services/security/logins.ts';
 import type { Session, Sessions } from '../../services/security/sessions.ts';
@@ -30,7 +31,7 @@ import { Outbound } from './outbound.ts';
 import type { OutboundDeps, OutboundEvents } from './outbound.ts';
 import { Refusal, TRANSIENT, reasonOf } from './reasons.ts';
 import type { Reason } from './reasons.ts';
-import { FIRST_BYTE } from './wire.ts';
+import { DUP, FIRST_BYTE } from './wire.ts';
 
 export const REVIEW_EVERY_MS = 250;
 const CONNECT_TIMEOUT_MS = 10_000;
@@ -180,22 +181,32 @@ export class Connection implements SocketEvents, OutboundEvents {
   }
 
   #handlePackets(): 'free' | 'held' {
-    const { config, unhandled, isStopping } = this.#deps;
-    const bytesMax = config['mqtt.packet.max.bytes'];
+    const { traffic, unhandled, isStopping } = this.#deps;
     for (let first; (first = this.#framer.firstByte) !== undefined;) {
       const conversation = this.#conversation;
       if (this.#state === 'new') checkOpening(first);
       else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
       if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
-      const packet = this.#framer.next(
-        conversation ? bytesMax : Math.min(bytesMax, CONNECT_BYTES_MAX),
-      );
+      const packet = this.#framer.next(this.#bytesMax(first));
       if (packet === undefined) break;
+      traffic['messages/received']++;
+      traffic['bytes/received'] += packet.length;
       unhandled.remove(this);
       if (conversation === undefined) this.#connect(packet);
       else conversation.handle(packet);
     }
     return 'free';
+  }
+
+  #bytesMax(firstByte: number): number {
+    const bytesMax = this.#deps.config['mqtt.packet.max.bytes'];
+    if (this.#conversation === undefined) return Math.min(bytesMax, CONNECT_BYTES_MAX);
+    const kind = firstByte & ~DUP;
+    // Clients repeat all their filters in one packet when they reconnect, and only MQTT 5 tells them the limit.
+    const hasFilters = kind === FIRST_BYTE.subscribe || kind === FIRST_BYTE.unsubscribe;
+    return hasFilters && this.#encoder.version !== '5'
+      ? Math.max(bytesMax, SUBSCRIBE_BYTES_MAX)
+      : bytesMax;
   }
 
   #connect(packet: Buffer): void {
@@ -235,6 +246,7 @@ export class Connection implements SocketEvents, OutboundEvents {
         caller,
         session,
         isPersistent: request.expirySeconds > 0,
+        isBridge: connect.isBridge,
         encoder: this.#encoder,
         outbound: this.#outbound,
       },

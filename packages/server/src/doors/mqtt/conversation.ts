@@ -4,7 +4,15 @@ import type { ApiError } from '@relevo/base/errors';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { MqttConfig } from '../../config/mqtt-config.ts';
 import type { Caller } from '../../services/caller.ts';
-import type { Delivery, Device, DeviceSession, Farewell, Qos } from '../../services/mqtt/device.ts';
+import type {
+  Delivery,
+  Device,
+  DeviceSession,
+  Farewell,
+  Qos,
+  SubscribeRequest,
+} from '../../services/mqtt/device.ts';
+import type { Traffic } from '../../services/mqtt/broker-status.ts';
 import type { Quotas } from '../../services/security/quotas.ts';
 import { limitedExpiry } from './admission.ts';
 import { decode } from './decode.ts';
@@ -17,7 +25,7 @@ import { REASONS, Refusal, reasonOf } from './reasons.ts';
 import type { Reason } from './reasons.ts';
 import type { RequestBudget, Requester } from './request-budget.ts';
 import { TopicAliases } from './topic-aliases.ts';
-import { FIRST_BYTE, isPublish } from './wire.ts';
+import { DUP, FIRST_BYTE, isPublish } from './wire.ts';
 
 const OTHER_REQUESTS: readonly number[] = [
   FIRST_BYTE.pubrel,
@@ -33,6 +41,7 @@ export interface ConversationDeps {
   readonly quotas: Quotas;
   readonly budget: RequestBudget;
   readonly counters: DoorMetrics;
+  readonly traffic: Traffic;
 }
 
 export interface ConversationOptions {
@@ -43,6 +52,7 @@ export interface ConversationOptions {
   readonly caller: Caller;
   readonly session: DeviceSession;
   readonly isPersistent: boolean;
+  readonly isBridge: boolean;
   readonly encoder: Encoder;
   readonly outbound: Outbound;
 }
@@ -65,7 +75,7 @@ export class Conversation implements Device {
   admits(firstByte: number): boolean {
     const isMessage = isPublish(firstByte);
     if (isMessage && this.#throttles.producer_byte_rate !== undefined) return false;
-    const isRequest = isMessage || OTHER_REQUESTS.includes(firstByte);
+    const isRequest = isMessage || OTHER_REQUESTS.includes(firstByte & ~DUP);
     return !isRequest || this.#deps.budget.admits(this.#options.connection);
   }
 
@@ -81,19 +91,14 @@ export class Conversation implements Device {
       case 'pubcomp':
         return session.acknowledge(packet.kind, packet.packetId, packet.isRefusal);
       case 'pubrel':
+        // An unknown id means that an earlier PUBCOMP was lost. MQTT.js would take a reason code for a failure.
         return session.release(
           packet.packetId,
-          this.#request(bytes.length, (wasKnown) =>
-            encoder.acknowledge(
-              'pubcomp',
-              packet.packetId,
-              wasKnown ? 'success' : 'packetIdNotFound',
-            ),
-          ),
+          this.#request<void>(bytes.length, () => encoder.acknowledge('pubcomp', packet.packetId)),
         );
       case 'subscribe':
         return session.subscribe(
-          packet.requests,
+          this.#options.isBridge ? packet.requests.map(ofBridge) : packet.requests,
           this.#request(bytes.length, (granted) => this.#suback(packet.packetId, granted)),
         );
       case 'unsubscribe':
@@ -122,6 +127,7 @@ export class Conversation implements Device {
       return false;
     }
     this.#deps.counters.sent.add(1);
+    this.#deps.traffic['publish/messages/sent']++;
     this.#options.outbound.publish(template, delivery.packetId);
     return true;
   }
@@ -163,6 +169,7 @@ export class Conversation implements Device {
     const bytes = packetBytes + message.name.length - sent.name.length;
     const { qos } = message;
     this.#deps.counters.received.add(1);
+    this.#deps.traffic['publish/messages/received']++;
     this.charge('producer_byte_rate', bytes);
     const answer = (refusal?: ApiError): Uint8Array | undefined => {
       const kind = qos === 1 ? 'puback' : 'pubrec';
@@ -218,3 +225,10 @@ export class Conversation implements Device {
     return reason;
   }
 }
+
+/** A bridge must not get its own messages back, and passes retained ones on as such. */
+const ofBridge = (request: SubscribeRequest): SubscribeRequest => ({
+  ...request,
+  noLocal: true,
+  retainAsPublished: true,
+});

@@ -2,12 +2,14 @@
 import type { Buffer } from 'node:buffer';
 import { MQTT_LEVELS_MAX, isMqttName, parseSubscription } from '@relevo/base/mqtt-names';
 import type { ConnectRequest, Message, Qos, SubscribeRequest } from '../../services/mqtt/device.ts';
-import { FieldReader, ITEMS_MAX, malformed } from './field-reader.ts';
+import { SUBSCRIPTIONS_MAX } from '../../services/mqtt/subscriptions.ts';
+import { FieldReader, malformed } from './field-reader.ts';
 import { REASONS, Refusal } from './reasons.ts';
-import { FIRST_BYTE, MESSAGE_PROPERTIES, isPublish } from './wire.ts';
+import { DUP, FIRST_BYTE, MESSAGE_PROPERTIES, isPublish } from './wire.ts';
 import type { Properties, PropertyName, Version } from './wire.ts';
 
 export interface Connect extends Pick<ConnectRequest, 'version' | 'cleanStart' | 'will'> {
+  readonly isBridge: boolean;
   readonly keepAliveSeconds: number;
   readonly clientId: string;
   readonly user: string | undefined;
@@ -68,11 +70,16 @@ const CONNECT_FLAGS = {
   user: 0x80,
 };
 const QUOTED_MAX = 100;
+/** Mosquitto sets it in the protocol level of a bridge (`try_private`). */
+const BRIDGE_FLAG = 0x80;
+/** More than a session may have, so that a client with too many learns which ones are refused. */
+const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
 
 /** `onVersion` is called as soon as it is known: it decides how to refuse the rest. */
 export function decodeConnect(packet: Buffer, onVersion: (version: Version) => void): Connect {
   const reader = bodyOf(packet);
-  const version = readVersion(reader);
+  const [name, level] = [reader.text(), reader.uint8()];
+  const version = versionOf(name, level & ~BRIDGE_FLAG);
   onVersion(version);
   const flags = reader.uint8();
   const has = (flag: keyof typeof CONNECT_FLAGS): boolean => (flags & CONNECT_FLAGS[flag]) !== 0;
@@ -87,8 +94,12 @@ export function decodeConnect(packet: Buffer, onVersion: (version: Version) => v
     throw forbidden('Receive Maximum and Maximum Packet Size must not be 0');
   if (properties.authenticationData !== undefined && properties.authenticationMethod === undefined)
     throw forbidden('Authentication Data needs an Authentication Method');
+  // In MQTT 3.1, the packet may end before a user or password that its flags announce.
+  const follows = (flag: 'user' | 'password'): boolean =>
+    has(flag) && (version !== '3.1' || reader.hasMore);
   return complete(reader, {
     version,
+    isBridge: level >= BRIDGE_FLAG && version !== '5',
     cleanStart: has('cleanStart'),
     keepAliveSeconds,
     properties,
@@ -96,8 +107,8 @@ export function decodeConnect(packet: Buffer, onVersion: (version: Version) => v
     will: has('will')
       ? readWill(reader, version, twoBits(flags >> 3, 'QoS'), has('willRetain'))
       : undefined,
-    user: has('user') ? reader.text() : undefined,
-    password: has('password') ? reader.binary() : undefined,
+    user: follows('user') ? reader.text() : undefined,
+    password: follows('password') ? reader.binary() : undefined,
   });
 }
 
@@ -109,7 +120,7 @@ export function decode(packet: Buffer, version: Version): Packet {
 
 function readBody(reader: FieldReader, version: Version, firstByte: number): Packet {
   if (isPublish(firstByte)) return readPublish(reader, version, firstByte);
-  switch (firstByte) {
+  switch (version === '3.1' ? firstByte & ~DUP : firstByte) {
     case FIRST_BYTE.puback:
       return readAcknowledgement(reader, version, 'puback');
     case FIRST_BYTE.pubrec:
@@ -139,16 +150,14 @@ function readBody(reader: FieldReader, version: Version, firstByte: number): Pac
   }
 }
 
-function readVersion(reader: FieldReader): Version {
-  const name = reader.text();
-  const level = reader.uint8();
+function versionOf(name: string, level: number): Version {
+  if (name === 'MQIsdp' && level === 3) return '3.1';
   if (name === 'MQTT' && level === 4) return '3.1.1';
   if (name === 'MQTT' && level === 5) return '5';
   if (name !== 'MQTT' && name !== 'MQIsdp') throw malformed('the protocol name is not MQTT');
-  const spoken = level === 3 ? 'MQTT 3.1' : `protocol level ${level}`;
   throw new Refusal(
     'unsupportedVersion',
-    `${spoken} is not supported: set the client to MQTT 3.1.1 or 5`,
+    `protocol level ${level} of ${name} is not supported: set the client to MQTT 3.1, 3.1.1 or 5`,
   );
 }
 
@@ -166,7 +175,7 @@ function readWill(
 
 function readPublish(reader: FieldReader, version: Version, flags: number): Publish {
   const qos = twoBits(flags >> 1, 'QoS');
-  if (qos === 0 && (flags & 0x08) !== 0) throw malformed('DUP is set with QoS 0');
+  if (qos === 0 && (flags & DUP) !== 0) throw malformed('DUP is set with QoS 0');
   const name = reader.plainText();
   const packetId = qos === 0 ? 0 : readPacketId(reader);
   const properties = readProperties(reader, version, OF_PUBLISH);
@@ -236,8 +245,8 @@ function readFilters<Item>(
         `${quoted(filter)} is no filter: + must be a whole level, # the last of at most ${MQTT_LEVELS_MAX}, and a shared one is $share/GROUP/filter`,
       );
     }
-    if (items.push(itemOf(filter, parsed.group !== undefined)) > ITEMS_MAX)
-      throw new Refusal('quotaExceeded', `a packet may have ${ITEMS_MAX} filters`);
+    if (items.push(itemOf(filter, parsed.group !== undefined)) > FILTERS_MAX)
+      throw new Refusal('quotaExceeded', `a packet may have ${FILTERS_MAX} filters`);
   }
   return items;
 }

@@ -50,7 +50,8 @@ export class Encoder {
 
   accept(isResumed: boolean, properties: Properties): Uint8Array {
     const told = this.#block(propertyParts(properties, OF_CONNACK));
-    return packet(FIRST_BYTE.connack, [[Number(isResumed), REASONS.success], ...told]);
+    const isPresent = isResumed && this.version !== '3.1';
+    return packet(FIRST_BYTE.connack, [[Number(isPresent), REASONS.success], ...told]);
   }
 
   /** CONNACK. */
@@ -70,7 +71,7 @@ export class Encoder {
     reason: Reason = 'success',
     why?: string,
   ): Uint8Array {
-    if (reason === 'success' || this.version === '3.1.1')
+    if (reason === 'success' || this.version !== '5')
       return Uint8Array.of(FIRST_BYTE[kind], 2, packetId >> 8, packetId);
     return this.#explained(
       FIRST_BYTE[kind],

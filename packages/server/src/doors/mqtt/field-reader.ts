@@ -3,8 +3,8 @@ import { Refusal } from './reasons.ts';
 import { DISALLOWED, PROPERTIES, USER_PROPERTY } from './wire.ts';
 import type { Properties, PropertyName } from './wire.ts';
 
-/** User properties or filters in one packet. Each takes far more memory than its bytes. */
-export const ITEMS_MAX = 1000;
+/** User properties in one packet. Each takes far more memory than its bytes. */
+const ITEMS_MAX = 1000;
 
 export const malformed = (what: string): Refusal =>
   new Refusal('malformedPacket', `malformed packet: ${what}`);

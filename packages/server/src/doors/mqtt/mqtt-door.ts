@@ -22,7 +22,7 @@ export type MqttDoorDeps = Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'
 > &
-  Pick<ConnectionDeps, 'mqtt' | 'logins' | 'sessions' | 'quotas' | 'fetchBudget'>;
+  Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas' | 'fetchBudget'>;
 
 export class MqttDoor implements Component {
   readonly name = 'the MQTT protocol';
@@ -91,7 +91,7 @@ export class MqttDoor implements Component {
   #webSocket(security: ListenerSecurity): WebSocketOptions {
     const refusalOf = siteRefusal(this.#config, security);
     return {
-      subprotocol: 'mqtt',
+      subprotocols: ['mqtt', 'mqttv3.1'],
       messageBytesMax: JOINED_BYTES_MAX,
       refusal: (headers) => {
         const why = refusalOf(headers);

@@ -3,6 +3,7 @@ import type { Holder } from '@relevo/base/held-bytes';
 import type { Socket, Timers } from '@relevo/base/ports';
 import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
 import type { Claim } from '../../services/memory/memory-pool.ts';
+import type { Traffic } from '../../services/mqtt/broker-status.ts';
 import type { Template } from './encode.ts';
 import { WriteBatch } from './write-batch.ts';
 
@@ -13,6 +14,7 @@ const UNREAD_ANSWERS_MAX = 4096;
 export interface OutboundDeps {
   readonly timers: Timers;
   readonly fetchBudget: FetchBudget;
+  readonly traffic: Traffic;
 }
 
 export interface OutboundEvents extends Holder {
@@ -48,12 +50,14 @@ export class Outbound {
     if (this.#state === 'blocked') this.#unreadAnswers++;
     const batch = this.#current();
     batch.add(packet);
+    if (packet.length > 0) this.#deps.traffic['messages/sent']++;
     if (batch.bytes >= BATCH_BYTES_MAX) this.#flush();
   }
 
   publish(template: Template, packetId: number): void {
     const batch = this.#current();
     batch.addPublish(template, packetId);
+    this.#deps.traffic['messages/sent']++;
     if (batch.bytes >= BATCH_BYTES_MAX) this.#flush();
   }
 
@@ -86,6 +90,7 @@ export class Outbound {
     this.#batch = undefined;
     if (batch === undefined || batch.bytes === 0 || this.#state === 'ended') return;
     if (batch.deliveredBytes > 0) this.#events.onDelivered(batch.deliveredBytes);
+    this.#deps.traffic['bytes/sent'] += batch.bytes;
     if (this.#socket.send(batch.finish())) return;
     this.#state = 'blocked';
     this.#unread.set(this.#unread.bytes + batch.bytes);

@@ -21,7 +21,6 @@ export const REASONS = {
   takenOver: 0x8e,
   filterInvalid: 0x8f,
   nameInvalid: 0x90,
-  packetIdNotFound: 0x92,
   aliasInvalid: 0x94,
   packetTooLarge: 0x95,
   quotaExceeded: 0x97,

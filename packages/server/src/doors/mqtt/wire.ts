@@ -28,6 +28,9 @@ export const FIRST_BYTE = {
   disconnect: 0xe0,
 } as const;
 
+/** The flag of a repeated PUBLISH. MQTT 3.1 also sets it in PUBREL, SUBSCRIBE and UNSUBSCRIBE. */
+export const DUP = 0x08;
+
 export const isPublish = (firstByte: number): boolean => (firstByte & 0xf0) === FIRST_BYTE.publish;
 
 export const PROPERTIES = {

@@ -15,6 +15,7 @@ import type {
   StoredClient,
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
+import { IN_FLIGHT_MAX } from '../../config/mqtt-config.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import { CLUSTER } from '../access.ts';
@@ -40,7 +41,6 @@ const PROMPT_MS = 500;
 /** The time for sessions to store their state when the broker stops. */
 const STOP_MS = 2_000;
 const CLIENT_ID_LENGTH_MAX = 1_024;
-const IN_FLIGHT_MAX = 1_000;
 const ATTEMPTS_MAX = 5;
 
 export const clientIdProblem = (clientId: string): string | undefined =>
@@ -152,6 +152,13 @@ export class Connections {
       onClosed();
       throw error;
     }
+  }
+
+  /** Those of devices, without those of shares. */
+  get devices(): Session[] {
+    return [...this.#slots.values()].flatMap(({ session }) =>
+      session?.isDetached === false && session.caller !== CLUSTER ? session : [],
+    );
   }
 
   /** A mapped topic was created or deleted, or has new partitions. */

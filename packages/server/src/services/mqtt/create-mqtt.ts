@@ -1,5 +1,4 @@
 /** The services behind the MQTT door. Every broker has them, because any may coordinate sessions. They do nothing until they are used. */
-import { utf8Encode } from '@relevo/base/bytes';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/features';
 import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
@@ -11,13 +10,14 @@ import type {
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
 import { SessionShard } from '@relevo/coordination/mqtt/session-shard';
-import { partitionForKey } from '@relevo/record/murmur2';
 import type { Component } from '../../component.ts';
 import { mqttRules } from '../../config/mqtt-config.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import { Coordinators } from '../../coordinators/coordinators.ts';
 import type { CoordinatorsDeps } from '../../coordinators/coordinators.ts';
 import { changedTopics } from '../../coordinators/image-catalog.ts';
+import { BrokerStatus } from './broker-status.ts';
+import type { Traffic } from './broker-status.ts';
 import { MqttClients } from './clients.ts';
 import { Connections } from './connections.ts';
 import type { ConnectionsDeps } from './connections.ts';
@@ -53,7 +53,7 @@ const SEGMENT_BYTES = 32 * 1024 * 1024;
 export function createMqtt(
   config: NodeConfig,
   node: Deps,
-): MqttServices & { readonly component: Component } {
+): MqttServices & { readonly traffic: Traffic; readonly component: Component } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const internal = {
     brokerId: node.nodeId,
@@ -86,8 +86,15 @@ export function createMqtt(
   const mapping = new Mapping(mqttRules(config));
   const logs = new MappedLogs({ ...node, retained });
   const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
+  const status: BrokerStatus = new BrokerStatus({
+    ...node,
+    coordinators,
+    retained,
+    mapping,
+    devices: () => connections.devices,
+  });
   const deps: Deps & ConnectionsDeps = {
-    ...{ ...node, coordinators, mapping, logs, retainedMessages },
+    ...{ ...node, coordinators, mapping, logs, retainedMessages, status },
     writes: new JointWrites(node),
     stalls: new Stalls(node),
     rights: new MqttRights(node),
@@ -105,7 +112,12 @@ export function createMqtt(
   const outbox = new OutboxWriter(deps);
   const connections = new Connections(deps);
   const expirySeconds = Math.floor(config['mqtt.session.expiry.max.ms'] / 1000);
-  const shares: Shares = new Shares({ ...deps, connections, expirySeconds });
+  const shares: Shares = new Shares({
+    ...deps,
+    connections,
+    expirySeconds,
+    memberInFlightMax: config['mqtt.inflight.max'],
+  });
   const component: Component = {
     name: 'MQTT services',
     start: () => {
@@ -118,14 +130,20 @@ export function createMqtt(
     },
     stop: async (isAbrupt) => {
       await connections.stop(isAbrupt);
-      for (const part of [coordinators, retained, retainedMessages, deps.stalls]) part.stop();
+      for (const part of [coordinators, retained, retainedMessages, deps.stalls, status])
+        part.stop();
     },
   };
-  return { mqtt: connections, mqttClients: new MqttClients({ ...deps, connections }), component };
+  return {
+    mqtt: connections,
+    traffic: status.traffic,
+    mqttClients: new MqttClients({ ...deps, connections }),
+    component,
+  };
 }
 
 function placeWill(
-  { rights, image }: ConnectionsDeps,
+  { rights, image, mapping }: ConnectionsDeps,
   will: Will,
   { address }: StoredClient,
 ): number | undefined {
@@ -133,5 +151,5 @@ function placeWill(
   const caller = { principal, clientId, host, address, listener: '', protocol: 'mqtt' };
   if (rights.publishRefusal(caller, name, topic) !== undefined) return undefined;
   const partitions = image().topicsByName.get(topic)?.partitions.length;
-  return partitions === undefined ? will.partition : partitionForKey(utf8Encode(name), partitions);
+  return partitions === undefined ? will.partition : mapping.partitionOf(name, partitions);
 }

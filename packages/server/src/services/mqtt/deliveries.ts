@@ -238,7 +238,7 @@ export class Deliveries {
         after: '',
       };
       let page;
-      do page = await this.#deps.retainedMessages.find(query);
+      do [page] = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
       // If it was replaced, the new one follows from the log.
       flight.message = page.messages[0];

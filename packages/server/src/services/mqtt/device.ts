@@ -20,7 +20,7 @@ export interface Message {
 
 /** The client id is in the `Caller`, and is not empty. */
 export interface ConnectRequest {
-  readonly version: '3.1.1' | '5';
+  readonly version: '3.1' | '3.1.1' | '5';
   readonly cleanStart: boolean;
   /** How long the session outlives the connection. The door has applied the broker's limit. */
   readonly expirySeconds: number;
@@ -87,7 +87,7 @@ export interface DeviceSession {
   /** Done when the record is on all in-sync replicas. Keeps the bytes. */
   publish(message: Message, packetId: number, done: (refusal?: ApiError) => void): void;
   /** PUBREL. */
-  release(packetId: number, done: (wasKnown: boolean) => void): void;
+  release(packetId: number, done: () => void): void;
   subscribe(
     requests: readonly SubscribeRequest[],
     done: (granted: readonly (Qos | ApiError)[]) => void,

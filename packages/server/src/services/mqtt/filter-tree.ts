@@ -20,6 +20,12 @@ export class FilterTree<Value extends { readonly filter: string }> {
     if (!child.#values?.size && !child.#children?.size) this.#children?.delete(level);
   }
 
+  withFilter(filter: string, levels: string[] = filter.split('/')): Value[] {
+    const level = levels.shift();
+    if (level === undefined) return [...(this.#values ?? [])];
+    return this.#children?.get(level)?.withFilter(filter, levels) ?? [];
+  }
+
   match(name: string, visit: (value: Value) => void): void {
     this.#match(name.split('/'), 0, visit);
   }

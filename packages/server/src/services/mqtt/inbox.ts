@@ -2,19 +2,22 @@
  * A session's subscriptions, its position in each partition, and the messages that it has read there.
  *
  * A subscription starts at the ends of the logs. Its retained messages are the state at those very offsets, and come
- * after all earlier records and before all later ones. So no old value follows a new one.
+ * after all earlier records and before all later ones of their names. So no old value follows a new one.
  */
 import { partitionName } from '@relevo/base/ids';
+import { covers } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Logger } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
 import type {
   Offsets,
   Progress,
-  RetainedQuery,
   SessionState,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
 import { pause } from '../patience.ts';
+import { asksForStatus } from './broker-status.ts';
+import type { BrokerStatus } from './broker-status.ts';
 import type { SubscribeRequest } from './device.ts';
 import { Feed } from './feed.ts';
 import type { FeedDeps } from './feed.ts';
@@ -22,7 +25,10 @@ import type { Partition } from './mapped-logs.ts';
 import { MessageQueue } from './message-queue.ts';
 import type { QueueMemory, Queued } from './message-queue.ts';
 import type { LoggedMessage } from './messages.ts';
+import { RetainedBacklog } from './retained-backlog.ts';
+import type { Query } from './retained-backlog.ts';
 import type { RetainedMessages } from './retained-messages.ts';
+import { hasEpochs } from './session-store.ts';
 import type { Subscriber, Subscription } from './subscription.ts';
 
 /** Less room is not worth a read. */
@@ -31,6 +37,8 @@ const POLL_MAX_MS = 200;
 
 export interface InboxDeps extends FeedDeps {
   readonly logger: Logger;
+  readonly image: () => ClusterImage;
+  readonly status: BrokerStatus;
   readonly retainedMessages: RetainedMessages;
   /** Those of this broker, by partition key. */
   readonly feeds: Map<string, Feed>;
@@ -51,8 +59,8 @@ export class Inbox implements Subscriber {
   readonly #deps: InboxDeps;
   readonly #feeds = new Map<string, Feed>();
   readonly #queue: MessageQueue;
-  /** Those of new subscriptions. The first one holds later records back. */
-  #retained: { -readonly [Key in keyof RetainedQuery]: RetainedQuery[Key] }[] = [];
+  readonly #retained = new RetainedBacklog();
+  #isSendingRetained = false;
   /** Earlier records came while the device was away. */
   #resumedAt: Offsets = {};
   #missedRecords = 0;
@@ -74,7 +82,7 @@ export class Inbox implements Subscriber {
     return {
       positions,
       topics: this.#topics,
-      retained: this.#retained.map((query) => ({ ...query })),
+      retained: this.#retained.stored(hasEpochs(this.#deps)),
       missedRecords: this.#missedRecords,
     };
   }
@@ -94,7 +102,7 @@ export class Inbox implements Subscriber {
     this.#resumedAt = ends;
     this.#missedRecords = progress?.missedRecords ?? 0;
     for (const options of subscriptions) this.#add(options);
-    this.#retained = progress?.retained.map((query) => ({ ...query })) ?? [];
+    this.#retained.restore(progress?.retained ?? []);
     // After an unclean election, stored offsets may be beyond the end.
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
     this.follow(ends, ({ partition }) => {
@@ -104,37 +112,37 @@ export class Inbox implements Subscriber {
         (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
       return Math.min(stored, ends[partition.key] ?? stored);
     });
-    if (this.#retained.length > 0) void this.#sendRetained();
+    void this.#sendRetained();
   }
 
-  /** `ends`: those of the requests' topics. */
-  subscribe(requests: readonly SubscribeRequest[], ends: Offsets): void {
+  /** `ends`: those of the requests' topics. `status`: the broker's values, if a request asks for them. */
+  subscribe(
+    requests: readonly SubscribeRequest[],
+    ends: Offsets,
+    status: readonly LoggedMessage[],
+  ): void {
     const from: Record<string, number> = {};
     for (const [key, end] of Object.entries(ends))
       from[key] = Math.max(end, this.#deps.feeds.get(key)?.positionOf(this) ?? 0);
-    const wasIdle = this.#retained.length === 0;
     for (const { retainHandling, ...options } of requests) {
       const { filter } = options;
       const known = this.subscriptions.get(filter);
       if (known === undefined) this.#add({ ...options, from });
       else known.options = { ...options, from: known.options.from };
       if (retainHandling === 2 || (retainHandling === 1 && known !== undefined)) continue;
-      // A device that repeats its request and reads nothing must not fill the memory.
-      if (
-        known === undefined ||
-        this.#retained.findLastIndex((query) => query.filter === filter) < 1
-      )
-        this.#retained.push({ filter, before: from, after: '' });
+      this.#retained.add({ filter, before: from, after: '' });
+      if (asksForStatus(options))
+        this.#pushStatus(status, [{ options: { ...options, from } }], 'retained');
     }
     this.follow(from, ({ partition }) => from[partition.key] ?? 0);
-    if (wasIdle) void this.#sendRetained();
+    void this.#sendRetained();
   }
 
   /** Messages that were already read are still sent. Call `follow` afterwards. */
   unsubscribe(filter: string): boolean {
     const subscription = this.subscriptions.get(filter);
     if (subscription !== undefined) this.#deps.subscriptions.delete(subscription);
-    this.#retained = this.#retained.filter((query, at) => at === 0 || query.filter !== filter);
+    this.#retained.cancel(filter);
     return this.subscriptions.delete(filter);
   }
 
@@ -159,7 +167,7 @@ export class Inbox implements Subscriber {
   }
 
   close(): void {
-    this.#retained = [];
+    this.#deps.status.unwatch(this);
     for (const filter of this.subscriptions.keys()) this.unsubscribe(filter);
     this.follow();
     this.#queue.clear();
@@ -174,9 +182,15 @@ export class Inbox implements Subscriber {
     if ((qos === 0 || message.qos === 0) && offset < (this.#resumedAt[partition] ?? 0)) return true;
     const last = this.#queue.items.at(-1);
     if (last?.message === message) last.subscriptions.push(subscription);
-    else if (this.#queue.load >= 1 || this.#isHeldBack(partition, offset)) return false;
+    else if (this.#queue.load >= 1 || this.#retained.hold(message)) return false;
     else this.push({ message, subscriptions: [subscription], from: 'log' });
     return true;
+  }
+
+  statusMeasured(messages: readonly LoggedMessage[]): void {
+    const asking = [...this.subscriptions.values()].filter(asksForStatus);
+    if (asking.length === 0) this.#deps.status.unwatch(this);
+    this.#pushStatus(messages, asking, 'log');
   }
 
   push(item: Queued): void {
@@ -187,7 +201,7 @@ export class Inbox implements Subscriber {
   /** From now on, the message is no part of the `progress`. Call `refill` afterwards. */
   take(): Queued | undefined {
     const item = this.#queue.shift();
-    if (item?.from === 'retained' && this.#retained[0]) this.#retained[0].after = item.message.name;
+    if (item?.query !== undefined) item.query.after = item.message.name;
     return item;
   }
 
@@ -197,7 +211,7 @@ export class Inbox implements Subscriber {
   }
 
   wants(partition: string, offset: number): boolean {
-    return this.#queue.load < WANTS_BELOW_LOAD && !this.#isHeldBack(partition, offset);
+    return this.#queue.load < WANTS_BELOW_LOAD && !this.#retained.isHeld(partition, offset);
   }
 
   missed({ topic, number }: Partition, records: number): void {
@@ -216,7 +230,7 @@ export class Inbox implements Subscriber {
     const cut = (offsets: Offsets): Offsets =>
       (offsets[partition] ?? 0) > end ? { ...offsets, [partition]: end } : offsets;
     this.#resumedAt = cut(this.#resumedAt);
-    for (const query of this.#retained) query.before = cut(query.before);
+    this.#retained.moveOffsets(cut);
     for (const one of this.subscriptions.values())
       one.options = { ...one.options, from: cut(one.options.from) };
   }
@@ -231,31 +245,59 @@ export class Inbox implements Subscriber {
     };
     this.subscriptions.set(filter, subscription);
     this.#deps.subscriptions.add(subscription);
+    if (asksForStatus(options)) this.#deps.status.watch(this);
   }
 
-  #isHeldBack(partition: string, offset: number): boolean {
-    return this.#retained.some(({ before }) => offset >= (before[partition] ?? Infinity));
+  /** A device without room misses these values, and gets later ones. */
+  #pushStatus(
+    messages: readonly LoggedMessage[],
+    asking: Queued['subscriptions'],
+    from: Queued['from'],
+  ): void {
+    for (const message of messages) {
+      const subscriptions = asking.filter(({ options }) => covers(options.filter, message.name));
+      if (subscriptions.length > 0 && this.#queue.load < 1)
+        this.push({ message, subscriptions, from });
+    }
   }
 
   async #sendRetained(): Promise<void> {
-    for (let query; (query = this.#retained[0]) !== undefined && !this.#owner.isDetached;) {
-      const subscription = this.subscriptions.get(query.filter);
-      const { messages, after } = await this.#deps.retainedMessages.find(query);
-      if (messages.length > 0 && subscription !== undefined) {
-        await this.#until(() =>
-          [...this.#feeds].every(
-            ([key, feed]) => feed.positionOf(this) >= (this.#retained[0]?.before[key] ?? 0),
-          ),
-        );
-        if (this.#owner.isDetached) return;
-        for (const message of messages)
-          this.push({ message, subscriptions: [subscription], from: 'retained' });
-        await this.#until(() => this.#queue.items.every(({ from }) => from !== 'retained'));
-        if (this.#owner.isDetached) return;
-      }
-      if (after !== undefined && subscription !== undefined) query.after = after;
-      else this.#retained.shift();
+    if (this.#isSendingRetained) return;
+    this.#isSendingRetained = true;
+    while (!this.#owner.isDetached) {
+      const [first, ...more] = this.#retained.nextRound();
+      if (first === undefined) break;
+      await this.#sendRound(first, more);
       this.refill();
+    }
+    this.#isSendingRetained = false;
+  }
+
+  async #sendRound(first: Query, more: readonly Query[]): Promise<void> {
+    const backlog = this.#retained;
+    const pages = await this.#deps.retainedMessages.find(
+      first,
+      more.map(({ filter }) => filter),
+    );
+    const answered = pages.map((page, at) => ({ ...page, query: more[at - 1] ?? first }));
+    if (pages.some(({ messages }) => messages.length > 0)) {
+      const hasReached = (): boolean =>
+        [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
+      // An earlier record may wait for another query, which must then be served first.
+      await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
+      if (!hasReached() || this.#owner.isDetached) return;
+      for (const { query, messages } of answered) {
+        const subscription = this.subscriptions.get(query.filter);
+        if (subscription === undefined || !backlog.has(query)) continue;
+        for (const message of messages)
+          this.push({ message, subscriptions: [subscription], from: 'retained', query });
+      }
+      await this.#until(() => this.#queue.items.every(({ query }) => query === undefined));
+      if (this.#owner.isDetached) return;
+    }
+    for (const { query, after } of answered) {
+      if (after === undefined) backlog.finish(query);
+      else query.after = after;
     }
   }
 

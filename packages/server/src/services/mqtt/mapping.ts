@@ -1,6 +1,7 @@
 /** Which topics store which MQTT names. */
-import { utf8Length } from '@relevo/base/bytes';
+import { utf8Encode, utf8Length } from '@relevo/base/bytes';
 import { covers, isMqttName, overlap } from '@relevo/base/mqtt-names';
+import { partitionForKey } from '@relevo/record/murmur2';
 import type { MqttRule } from '../../config/mqtt-config.ts';
 import type { ConsumedRecord } from '../relay/records.ts';
 import { keyOf } from './messages.ts';
@@ -10,14 +11,24 @@ const NAME_BYTES_MAX = 65_535;
 
 export class Mapping {
   readonly #rules: readonly MqttRule[];
+  readonly #hasLevels: boolean;
 
   constructor(rules: readonly MqttRule[]) {
     this.#rules = rules;
+    this.#hasLevels = rules.some(({ levels }) => levels !== undefined);
   }
 
   /** Where a message is written. */
   topicOf(name: string): string {
-    return this.#rules.find(({ filter }) => covers(filter, name))?.topic ?? DEFAULT_TOPIC;
+    return this.#ruleOf(name)?.topic ?? DEFAULT_TOPIC;
+  }
+
+  /** `key`: the name as bytes. */
+  partitionOf(name: string, partitions: number, key: Uint8Array = utf8Encode(name)): number {
+    const levels = this.#hasLevels ? this.#ruleOf(name)?.levels : undefined;
+    if (levels === undefined) return partitionForKey(key, partitions);
+    const chosen = name.split('/').filter((_, at) => levels.includes(at + 1));
+    return partitionForKey(utf8Encode(chosen.join('/')), partitions);
   }
 
   /** Where the messages that match a filter are written. */
@@ -52,6 +63,10 @@ export class Mapping {
     if (key !== '' && this.#carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
       return below;
     return this.#carries(topic, topic) ? topic : undefined;
+  }
+
+  #ruleOf(name: string): MqttRule | undefined {
+    return this.#rules.find(({ filter }) => covers(filter, name));
   }
 
   #carries(topic: string, name: string): boolean {

@@ -13,6 +13,8 @@ export interface Queued {
   readonly subscriptions: Pick<Subscription, 'options'>[];
   /** Where it is from. A shared subscription wants to be told when it is finished. */
   readonly from: 'log' | 'retained' | { readonly done: () => void };
+  /** That of a retained message. It moves on when the message is taken. */
+  readonly query?: { after: string };
 }
 
 /** The memory of all queues of a broker. A message counts once, however many have it. */

@@ -11,7 +11,6 @@ import { isMutated } from '@relevo/base/mutations';
 import type { TopicImage } from '@relevo/controller/image';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import { partitionForKey } from '@relevo/record/murmur2';
 import type { Caller } from '../caller.ts';
 import { jobRecord } from '../relay/plain-jobs.ts';
 import type { Relay } from '../relay/relay.ts';
@@ -46,8 +45,7 @@ export interface Publish {
 export interface Release {
   readonly kind: 'release';
   readonly packetId: number;
-  readonly done: (wasKnown: boolean) => void;
-  wasKnown?: boolean;
+  readonly done: () => void;
 }
 
 export class Publisher {
@@ -85,7 +83,7 @@ export class Publisher {
     const direct: PlacedRecord[] = [];
     for (const request of group) {
       if (request.kind === 'release') {
-        request.wasKnown = this.received.delete(request.packetId);
+        this.received.delete(request.packetId);
         continue;
       }
       const { message, packetId } = request;
@@ -107,7 +105,7 @@ export class Publisher {
     await writes.write(this.#author, direct);
     if (group.some((request) => this.usesOutbox(request))) await this.#flush(group);
     for (const request of group) {
-      if (request.kind === 'release') request.done(request.wasKnown === true);
+      if (request.kind === 'release') request.done();
       else request.done(request.refusal);
     }
   }
@@ -122,7 +120,7 @@ export class Publisher {
 
 /** Returns an error if the topic would refuse the record. Later, it shares its fate with those of other devices. */
 export function place(
-  { relay }: PublisherDeps,
+  { relay, mapping }: PublisherDeps,
   record: KeyedRecord,
   topic: TopicImage,
 ): PlacedRecord | ApiError {
@@ -132,7 +130,7 @@ export function place(
   if (BATCH_OVERHEAD + bytes <= batchBytes)
     return {
       topic,
-      partition: partitionForKey(record.key, partitions),
+      partition: mapping.partitionOf(record.name, partitions, record.key),
       record: measured,
       batchBytes,
     };

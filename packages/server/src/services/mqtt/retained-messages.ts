@@ -8,6 +8,7 @@ import type {
   Followed,
   RetainedCalls,
   RetainedMessage,
+  RetainedPage,
 } from '@relevo/coordination/mqtt/retained-shard';
 import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
@@ -31,6 +32,12 @@ export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 
   readonly mapping: Mapping;
 }
 
+/** Ask again with `after`, until it is undefined. */
+export interface Page {
+  readonly messages: readonly LoggedMessage[];
+  readonly after: string | undefined;
+}
+
 export class RetainedMessages {
   readonly #deps: RetainedMessagesDeps;
   /** By partition key. */
@@ -45,29 +52,23 @@ export class RetainedMessages {
     );
   }
 
-  /** One page. Ask again with `after`, until it is undefined. An error gives an empty page. */
-  async find(
-    query: RetainedQuery,
-  ): Promise<{ messages: LoggedMessage[]; after: string | undefined }> {
+  /** One page for the query, and one each for the first few of `more` filters. An error gives an empty page. */
+  async find(query: RetainedQuery, more: readonly string[] = []): Promise<[Page, ...Page[]]> {
     const { retained, image, timers, logger } = this.#deps;
     const existing = Object.entries(query.before).filter(([key]) => partitionAt(image(), key));
     try {
       const page = await retained.call('', 'find', {
         ...query,
+        more,
         before: Object.fromEntries(existing),
       });
-      const messages = page.messages.flatMap((stored) => {
-        const topic = partitionAt(image(), stored.partition)?.topic;
-        const record = unpackRecord(stored.bytes);
-        return topic === undefined ? [] : [messageIn(record, record.name, { ...stored, topic })];
-      });
-      return { messages, after: page.after };
+      return [this.#unpack(page), ...(page.more ?? []).map((other) => this.#unpack(other))];
     } catch (error) {
       logger.warn('MQTT subscriptions wait for their retained messages', {
         reason: messageOf(error),
       });
       await pause(timers, RETRY_MS);
-      return { messages: [], after: query.after };
+      return [{ messages: [], after: query.after }];
     }
   }
 
@@ -94,6 +95,15 @@ export class RetainedMessages {
   stop(): void {
     for (const reader of this.#readers.values()) reader.abort();
     this.#readers.clear();
+  }
+
+  #unpack(page: RetainedPage): Page {
+    const messages = page.messages.flatMap((stored) => {
+      const topic = partitionAt(this.#deps.image(), stored.partition)?.topic;
+      const record = unpackRecord(stored.bytes);
+      return topic === undefined ? [] : [messageIn(record, record.name, { ...stored, topic })];
+    });
+    return { messages, after: page.after };
   }
 
   async #read(partition: Partition, start: number, signal: AbortSignal): Promise<void> {

@@ -53,7 +53,17 @@ export interface SessionOptions extends ConnectRequest, SessionState {
   readonly onClosed: () => void;
 }
 
-type Request = Publish | Release | { readonly kind: 'task'; readonly run: () => Promise<void> };
+/** A SUBSCRIBE or an UNSUBSCRIBE, with one outcome for each item. */
+interface Change<Item, Outcome> {
+  readonly items: readonly Item[];
+  readonly done: (outcomes: readonly Outcome[]) => void;
+}
+
+type Request =
+  | Publish
+  | Release
+  | ({ readonly kind: 'subscribe' } & Change<SubscribeRequest, Qos | ApiError>)
+  | ({ readonly kind: 'unsubscribe' } & Change<{ readonly filter: string }, boolean>);
 
 export class Session implements DeviceSession {
   readonly id: OfConnection;
@@ -127,6 +137,10 @@ export class Session implements DeviceSession {
     return this.#subscriptions.stored;
   }
 
+  get subscriptionCount(): number {
+    return this.#subscriptions.count;
+  }
+
   /** Call it first. If it fails, the session holds nothing, and must not be stored. */
   resume(state: SessionState): Promise<void> {
     return this.#subscriptions.resume(state);
@@ -151,15 +165,11 @@ export class Session implements DeviceSession {
     requests: readonly SubscribeRequest[],
     done: (granted: readonly (Qos | ApiError)[]) => void,
   ): void {
-    this.#changeSubscriptions(
-      requests.map(({ filter }) => filter),
-      () => this.#subscriptions.add(requests),
-      done,
-    );
+    this.#enqueue({ kind: 'subscribe', items: requests, done });
   }
 
   unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void {
-    this.#changeSubscriptions(filters, () => this.#subscriptions.remove(filters), done);
+    this.#enqueue({ kind: 'unsubscribe', items: filters.map((filter) => ({ filter })), done });
   }
 
   acknowledge(...acknowledgement: Parameters<DeviceSession['acknowledge']>): void {
@@ -238,23 +248,26 @@ export class Session implements DeviceSession {
     void this.end('unavailable', reason);
   }
 
-  #changeSubscriptions<Outcome>(
-    filters: readonly string[],
-    change: () => Promise<Outcome> | Outcome,
-    done: (outcome: Outcome) => void,
-  ): void {
-    const run = async (): Promise<void> => {
-      this.#isSubscribing = true;
-      this.#store.isSavingSubscriptions = true;
-      const outcome = await change();
-      // A share lasts while any session has stored it.
-      if (this.#isPersistent || filters.some(isShared)) await this.#store.save();
-      this.#store.isSavingSubscriptions = false;
-      this.#isSubscribing = false;
-      done(outcome);
-      this.wake();
-    };
-    this.#enqueue({ kind: 'task', run });
+  /** A change takes time for each subscription of the session, so a group of packets makes one change. */
+  async #changeSubscriptions<Item extends { readonly filter: string }, Outcome>(
+    group: readonly Change<Item, Outcome>[],
+    change: (items: readonly Item[]) => Promise<Outcome[]> | Outcome[],
+  ): Promise<void> {
+    const all = group.flatMap(({ items }) => items);
+    const hasShared = all.some(({ filter }) => isShared(filter));
+    // Only a share can have messages before the change is complete.
+    this.#isSubscribing = hasShared;
+    this.#store.isSavingSubscriptions = true;
+    const outcomes = await change(all);
+    this.#isSubscribing = true;
+    // A share lasts while any session has stored it.
+    if (this.#isPersistent || hasShared) await this.#store.save();
+    this.#store.isSavingSubscriptions = false;
+    this.#isSubscribing = false;
+    for (const { items, done } of group) done(outcomes.splice(0, items.length));
+    this.wake();
+    // Waiting messages are sent before the next change begins.
+    await pause(this.#deps.timers, 0);
   }
 
   #enqueue(request: Request): void {
@@ -271,11 +284,7 @@ export class Session implements DeviceSession {
       for (let first; (first = this.#requests[0]) !== undefined;) {
         if (!this.isConfirmedSince(clock.monotonicMs() - CONFIRMED_MS))
           await pause(timers, POLL_MS);
-        else if (first.kind !== 'task') await this.#publisher.write(this.#takeGroup(first));
-        else {
-          this.#requests.shift();
-          await first.run();
-        }
+        else await this.#serveGroup(first);
       }
     } catch (error) {
       this.fail(error);
@@ -283,12 +292,35 @@ export class Session implements DeviceSession {
     this.#working = undefined;
   }
 
-  #takeGroup(first: Publish | Release): (Publish | Release)[] {
-    const usesOutbox = this.#publisher.usesOutbox(first);
-    const group: (Publish | Release)[] = [];
+  #serveGroup(first: Request): Promise<void> {
+    const [subscriptions, publisher] = [this.#subscriptions, this.#publisher];
+    if (first.kind === 'subscribe') {
+      const group = this.#takeGroup((next) => next.kind === 'subscribe');
+      return this.#changeSubscriptions(group, (items) => subscriptions.add(items));
+    }
+    if (first.kind === 'unsubscribe') {
+      const group = this.#takeGroup((next) => next.kind === 'unsubscribe');
+      return this.#changeSubscriptions(group, (items) =>
+        subscriptions.remove(items.map(({ filter }) => filter)),
+      );
+    }
+    const usesOutbox = publisher.usesOutbox(first);
+    return publisher.write(
+      this.#takeGroup(
+        (next): next is Publish | Release =>
+          !('items' in next) && publisher.usesOutbox(next) === usesOutbox,
+      ),
+    );
+  }
+
+  #takeGroup<Member extends Request>(belongs: (request: Request) => request is Member): Member[] {
+    const group: Member[] = [];
+    let size = 0;
     for (const request of this.#requests) {
-      if (request.kind === 'task' || this.#publisher.usesOutbox(request) !== usesOutbox) break;
-      if (group.push(request) === GROUP_MAX) break;
+      const weight = 'items' in request ? request.items.length : 1;
+      if (size >= GROUP_MAX || !belongs(request)) break;
+      group.push(request);
+      size += weight;
     }
     this.#requests.splice(0, group.length);
     return group;

@@ -19,12 +19,12 @@ import type { ShareHead, Tagged, Tags } from './share-member.ts';
 
 /** Messages that are not acknowledged. */
 const IN_FLIGHT_MAX = 10_000;
-const MEMBER_IN_FLIGHT_MAX = 100;
 const MEMBER_BYTES = 1024 * 1024;
 
 export interface SharesDeps extends SessionDeps {
   readonly connections: Connections;
   readonly expirySeconds: number;
+  readonly memberInFlightMax: number;
 }
 
 interface Item {
@@ -177,14 +177,14 @@ class Share implements Receiver {
 
   /** False: it must wait for room. */
   #assign(item: Item): boolean {
-    const { rights, timers } = this.#deps;
+    const { rights, timers, memberInFlightMax } = this.#deps;
     const { tag, message } = item;
     let isWanted = false;
     for (const member of this.#members) {
       if (!rights.mayReceive(member.caller, message.name, message.topic)) continue;
       isWanted = true;
       if (
-        member.held.size >= Math.min(member.receiveMaximum, MEMBER_IN_FLIGHT_MAX) ||
+        member.held.size >= Math.min(member.receiveMaximum, memberInFlightMax) ||
         member.bytes >= MEMBER_BYTES
       )
         continue;

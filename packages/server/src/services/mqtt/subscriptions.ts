@@ -3,14 +3,17 @@ import { ApiError } from '@relevo/base/errors';
 import { parseSubscription } from '@relevo/base/mqtt-names';
 import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { Access } from '../access.ts';
+import { asksForStatus } from './broker-status.ts';
 import type { DeliveriesDeps, DeliveriesOwner } from './deliveries.ts';
 import type { Qos, SubscribeRequest } from './device.ts';
 import { ShareMember } from './share-member.ts';
 import type { ShareMemberDeps } from './share-member.ts';
 
-const SUBSCRIPTIONS_MAX = 10_000;
+export const SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;
 const SHARED_MAX = 100;
+/** A packet with all filters of a session: three bytes for each character, and a few for each filter. */
+export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
 
 export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {
   readonly access: Access;
@@ -26,6 +29,10 @@ export class Subscriptions {
   constructor(owner: DeliveriesOwner, deps: SubscriptionsDeps) {
     this.#owner = owner;
     this.#deps = deps;
+  }
+
+  get count(): number {
+    return this.#owner.inbox.subscriptions.size + this.#members.length;
   }
 
   get stored(): StoredSubscription[] {
@@ -49,7 +56,8 @@ export class Subscriptions {
     const shared = admitted.filter(({ filter }) => isShared(filter));
     await Promise.all(shared.map((request) => this.#join({ ...request, from: {} }).untilJoined()));
     const own = admitted.filter(({ filter }) => !isShared(filter));
-    this.#owner.inbox.subscribe(own, await this.#deps.logs.ends(this.#topicsOf(own)));
+    const status = own.some(asksForStatus) ? await this.#deps.status.current() : [];
+    this.#owner.inbox.subscribe(own, await this.#deps.logs.ends(this.#topicsOf(own)), status);
     return outcomes.map((outcome) => (outcome instanceof ApiError ? outcome : outcome.qos));
   }
 
@@ -78,6 +86,7 @@ export class Subscriptions {
       ...this.#members.map(({ options }) => options.filter),
     ]);
     let length = [...filters].reduce((sum, filter) => sum + filter.length, 0);
+    let tooMany: ApiError | undefined;
     let shared = this.#members.length;
     return requests.map((request) => {
       const { filter, qos } = request;
@@ -88,7 +97,7 @@ export class Subscriptions {
           filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
         if (isFull || (isShared(filter) && ++shared > SHARED_MAX)) {
           const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
-          return new ApiError('POLICY_VIOLATION', message);
+          return (tooMany ??= new ApiError('POLICY_VIOLATION', message));
         }
         filters.add(filter);
         length += filter.length;
