@@ -62,7 +62,7 @@ test.for([
   const client = await device(url, { protocolVersion: 4 });
   const got = await watch(client, 'bell');
   // Without acknowledgements, most of the retained messages are still to come when the bell rings.
-  const { write } = client.stream;
+  const write = client.stream.write.bind(client.stream);
   const subscribed = Promise.all(
     packets.map((filters) => client.subscribeAsync(filters, { qos: 1 })),
   );
@@ -159,7 +159,7 @@ test('the messages and the will of a Sparkplug node share a partition', async ()
   const records = [];
   for await (const record of relevo.consumer({ topics: ['sparkplug'], from: 'earliest' }))
     if (records.push(record) === 3 * nodes.length) break;
-  expect(new Set(records.map(({ value, partition }) => `${value} ${partition}`)).size).toBe(
+  expect(new Set(records.map(({ value, partition }) => `${String(value)} ${partition}`)).size).toBe(
     nodes.length,
   );
   expect(new Set(records.map(({ partition }) => partition)).size).toBeGreaterThan(1);

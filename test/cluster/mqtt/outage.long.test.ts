@@ -2,6 +2,7 @@ import { startCluster } from '@relevo/testing';
 import { connect } from 'mqtt';
 import { expect, onTestFinished, test } from 'vitest';
 import { until } from '../../lib/wait.ts';
+import { device, watch } from './door-clients.ts';
 
 test('MQTT.js with its defaults keeps trying while the cluster cannot open sessions', async () => {
   const cluster = await startCluster({ mqtt: true });
@@ -21,4 +22,12 @@ test('MQTT.js with its defaults keeps trying while the cluster cannot open sessi
   expect(events).toEqual(['closed', 'closed']);
   for (const id of [2, 3]) await cluster.restart(id);
   await until('both to connect', () => clients.every(({ connected }) => connected));
+});
+
+test('a monitor keeps getting the uptime', async () => {
+  const cluster = await startCluster({ mqtt: true, brokers: 1 });
+  onTestFinished(() => cluster.stop());
+  const got = await watch(await device(cluster.mqttUrls[0]), '$SYS/broker/uptime');
+  await until('three values', () => new Set(got).size === 3, { deadlineMs: 60_000 });
+  expect(Number.parseInt(got[2], 10) - Number.parseInt(got[0], 10)).toBeGreaterThanOrEqual(19);
 });

@@ -109,7 +109,9 @@ export class Connections {
     const problem = clientIdProblem(clientId);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
     const { clock, stalls } = this.#deps;
-    const arrivedMs = isMutated('mqtt-late-connect-wins') ? Infinity : stalls.arrivalMs(readMs);
+    const ignoresWait =
+      isMutated('mqtt-late-connect-wins') || isMutated('mqtt-session-taken-twice');
+    const arrivedMs = ignoresWait ? Infinity : stalls.arrivalMs(readMs);
     const waitedMs = (): number => clock.monotonicMs() - arrivedMs;
     const lastSerial = this.#lastSerial;
     const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
