@@ -185,7 +185,10 @@ describe('on a running cluster', () => {
     const run = spoiled(async (rig) => {
       const keys = new CompactedKeys(rig.world, rig.world.prng);
       await rig.client.admin.createTopic({ topic: 'prices', partitions: 1, replicationFactor: 1 });
-      await keys.write({ send: (sent) => rig.producer.send({ ...sent, value: 'wrong' }) }, 1);
+      await keys.write(
+        { send: ({ topic, key }) => rig.producer.send({ topic, key, value: 'wrong' }) },
+        1,
+      );
       await check(keys, rig);
     });
     await expect(run).rejects.toThrow(`but ${reader} has wrong`);
