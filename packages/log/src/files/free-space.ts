@@ -19,7 +19,7 @@ export const RESERVE_BYTES: number = 64 * 2 ** 20;
  * append needs.
  */
 export const ROOM_AGAIN_BYTES: number = 2 ** 20;
-/** Only whole segments are deleted, so a lower retention may free nothing. These steps always do. */
+/** Only whole segments are deleted, so a lower retention may free nothing. */
 export const HOW_TO_FREE_SPACE: string =
   'delete topics, empty those that have been read (relevo topic delete-records TOPIC --before latest), ' +
   'remove other files from the disk, or enlarge it';
