@@ -1,10 +1,10 @@
 /**
- * Memory that only clients can free, by reading an answer or by completing a request. Each client's is limited, but there
+ * Memory that only clients can free, by completing a request. Each client's is limited, but there
  * are thousands: above a limit for all of them, those that have held theirs for the longest time are disconnected.
  */
 
 /** Beyond what the system buffers for each connection. */
-export const HELD_BYTES_MAX: number = 256 * 1024 * 1024;
+const HELD_BYTES_MAX: number = 256 * 1024 * 1024;
 
 export interface Holder {
   close(): void;

@@ -665,3 +665,51 @@ describe('probe', () => {
     expect(await transport.probe('no-such-host.invalid:9', 5000)).toBe('unknown');
   });
 });
+
+test.each(['stream', 'connection'])(
+  'a reset frees what a client leaves unread on its %s',
+  async (stalled) => {
+    const queue = { bytes: 0, reset: (): void => undefined };
+    const { address } = await serve(
+      route(echoStream, (stream) => {
+        stream.limitQueue?.({
+          bytesMax: () => 0,
+          onChange: (bytes, reset) => void Object.assign(queue, { bytes, reset }),
+        });
+        const onMessage = (): void => {
+          stall();
+          for (let count = 0; count < 3; count++) stream.send('x'.repeat(WINDOW_BYTES));
+          stream.end();
+        };
+        return { onMessage, onEnd: () => undefined };
+      }),
+    );
+    const upstream = connectTcp(Number(address.split(':')[1]), '127.0.0.1').on(
+      'error',
+      () => undefined,
+    );
+    const relay = createServer((socket) =>
+      socket
+        .on('error', () => undefined)
+        .pipe(upstream)
+        .pipe(socket),
+    );
+    await once(relay.listen(0, '127.0.0.1'), 'listening');
+    const events = new Recorder<string>();
+    const client = dial(`127.0.0.1:${(relay.address() as AddressInfo).port}`).open(
+      echoStream,
+      events,
+    );
+    const reader = stalled === 'stream' ? client : upstream;
+    const stall = (): void => void reader.pause();
+    client.send('go');
+    await vi.waitUntil(() => queue.bytes > 0, 10_000);
+    queue.reset();
+    // The keepalive would close the connection after 15 s.
+    await vi.waitUntil(() => queue.bytes === 0, 10_000);
+    reader.resume();
+    expect((await events.ended)?.status).toBe('UNAVAILABLE');
+    upstream.destroy();
+    relay.close();
+  },
+);

@@ -23,7 +23,7 @@ export function budgeted(route: Route, pool: MemoryPool): Route {
   const counted = (stream: MessageStream<unknown>): MessageStream<unknown> => {
     const claim = pool.claim();
     stream.limitQueue?.({
-      bytesMax: () => (pool.isTight ? 0 : pool.readBytes),
+      bytesMax: () => pool.readBytes / (pool.isTight ? 2 : 1),
       onChange: (bytes, reset) => {
         if (bytes === 0) return claim.release();
         if (bytes < claim.bytes) claim.resumed();

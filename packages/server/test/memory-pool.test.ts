@@ -59,6 +59,14 @@ test('without a grace, a read displaces the oldest stalled claim at once', () =>
   expect(reclaimed).toEqual([1]);
 });
 
+test('a reader that has taken much does not wait behind all others', async () => {
+  const { pool, readers, pass } = fullPool(Infinity);
+  const waits = [0, 0, 9, 0].map((rank) => pool.claim(() => rank).wait(32 * MIB));
+  for (const reader of readers.slice(0, 2)) reader.release();
+  pass(5_000);
+  expect(await Promise.all(waits)).toEqual([true, false, true, false]);
+});
+
 test('the oldest and the newest waiter take turns, and the others give up in time', async () => {
   const { pool, readers, pass } = fullPool(Infinity);
   const waits = Array.from({ length: 4 }, () => pool.claim().wait(32 * MIB));

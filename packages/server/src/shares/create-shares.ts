@@ -1,7 +1,6 @@
 /** Makes the share partitions and the share coordinators a component of the node. */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import { Semaphore } from '@relevo/base/semaphore';
 import { SHARE_GROUPS_LEVEL } from '@relevo/controller/features';
 import { shareSettingsOf } from '@relevo/controller/group-config';
 import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
@@ -22,6 +21,7 @@ import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
 import { DeliveryLease } from './delivery-lease.ts';
 import type { DeliveryLeaseDeps } from './delivery-lease.ts';
 import { LedShares } from './led-shares.ts';
+import { ReadTurns } from './read-turns.ts';
 import { ShareAdmin } from './share-admin.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { ShareIo } from './share-io.ts';
@@ -29,7 +29,6 @@ import { ShareMetrics } from './share-metrics.ts';
 
 /** About the memory of a range or an event in a request. */
 const ITEM_BYTES = 64;
-const READS_MAX = 3;
 /** Each result leaves a tombstone. With those of a whole day, a coordinator would need minutes to load. */
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
@@ -51,7 +50,7 @@ export function createShares(
     graceMs: config['group.consumer.disconnect.grace.ms'],
     deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
     cache: new BatchCache(),
-    reads: new Semaphore(READS_MAX),
+    reads: new ReadTurns(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
     shareMetrics: new ShareMetrics(nodeDeps.metrics, () =>
       [...led.all].flatMap(({ jobs }) => jobs ?? []),

@@ -1,6 +1,5 @@
 /** What the share partitions of one broker have in common. */
 import type { Ports, Timers } from '@relevo/base/ports';
-import type { Semaphore } from '@relevo/base/semaphore';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Now } from '@relevo/coordination/shard';
@@ -12,6 +11,7 @@ import type { PartitionIo } from '../partitions/partition-io.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
+import type { ReadTurns } from './read-turns.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
 export interface ShareDeps extends Pick<
@@ -29,8 +29,7 @@ export interface ShareDeps extends Pick<
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
-  /** Limits the concurrent reads, because each may hold a batch of the largest size. */
-  readonly reads: Semaphore;
+  readonly reads: ReadTurns;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;
 }

@@ -37,7 +37,7 @@ test('slow consumers whose read-ahead is dropped still get each record once, in 
       return (records: readonly ConsumedRecord[]): boolean => {
         for (const { partition, offset } of records)
           next[partition] = offset === next[partition] ? offset + 1 : NaN;
-        void world.sleep(100).then(then);
+        void world.sleep(500).then(then);
         return false;
       };
     };
@@ -64,7 +64,7 @@ test('slow consumers whose read-ahead is dropped still get each record once, in 
     await world.until(
       'all have read',
       () => !positions.flat().some((next) => next < RECORDS),
-      20_000,
+      60_000,
     );
     expect(new Set(positions.flat())).toEqual(new Set([RECORDS]));
     expect(fetchBudget.decoded.reclaims).toBeGreaterThan(5);

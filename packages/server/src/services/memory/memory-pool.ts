@@ -46,6 +46,7 @@ export interface Claim {
 }
 
 interface Account {
+  readonly rank: () => number;
   bytes: number;
   waiter: Waiter | undefined;
 }
@@ -102,10 +103,12 @@ export class MemoryPool {
     return Math.max(READ_BYTES_MIN, Math.floor((TIGHT * this.bytesMax - this.#bytes) / 8));
   }
 
-  claim(): Claim {
+  /** `rank`: how much the reader has taken so far. */
+  claim(rank: () => number = () => 0): Claim {
     const account: Account & Claim = {
       bytes: 0,
       waiter: undefined,
+      rank,
       set: (bytes) => this.#set(account, bytes),
       trySet: (bytes) => this.#trySet(account, bytes),
       wait: (bytes, waitMs = WAIT_MAX_MS) => this.#wait(account, bytes, waitMs),
@@ -175,9 +178,19 @@ export class MemoryPool {
     this.#grant();
   }
 
-  /** The oldest and the newest take turns: a fast reader asks often, and must not wait behind all slow ones each time. */
+  /**
+   * A fast reader asks often, and must not wait behind all slow ones each time. So the oldest waiter takes turns with
+   * the one of the highest rank, of which the newest wins.
+   */
+  #nextWaiter(): Waiter | undefined {
+    if (this.#grants % 2 === 0 || this.#waiters.length === 0) return this.#waiters[0];
+    return this.#waiters.reduce((best, each) =>
+      each.account.rank() >= best.account.rank() ? each : best,
+    );
+  }
+
   #grant(): void {
-    for (let next; (next = this.#waiters.at(this.#grants % 2 === 0 ? 0 : -1)); this.#grants++) {
+    for (let next; (next = this.#nextWaiter()); this.#grants++) {
       if (this.#lacking(next.account, next.bytes) > 0) return;
       this.#count(next.account, next.bytes);
       this.#endWait(next, true);

@@ -34,6 +34,7 @@ export interface DecodedBatches {
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
 export const RECORDS_PER_TURN = 2_000;
+const SKIPPED_PER_TURN = 30_000;
 /** Decoding of a response stops when its batches have given this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
@@ -75,19 +76,23 @@ export class BatchDecoder {
     this.#deps = deps;
   }
 
-  /** The result is shared: callers must not change it. */
-  decode(fetched: FetchedBatches, from: number): Promise<DecodedBatches> {
+  /** The result is shared: callers must not change it. `bytesAim`: stop earlier than usual. */
+  decode(
+    fetched: FetchedBatches,
+    from: number,
+    bytesAim: number = Infinity,
+  ): Promise<DecodedBatches> {
     const known = this.#decoded.get(fetched);
     if (known?.from === from) return known.result;
-    const result = this.#decode(fetched, from);
+    const result = this.#decode(fetched, from, Math.min(bytesAim, EXPANDED_BYTES_AIM));
     this.#decoded.set(fetched, { from, result });
     return result;
   }
 
-  async #decode(fetched: FetchedBatches, from: number): Promise<DecodedBatches> {
+  async #decode(fetched: FetchedBatches, from: number, room: number): Promise<DecodedBatches> {
     const { partition, aborted, batches: bytes } = fetched;
     const batches: DecodedBatch[] = [];
-    const progress = { partition, from, room: EXPANDED_BYTES_AIM, memoryBytes: 0 };
+    const progress = { partition, from, room, memoryBytes: 0 };
     const filter = new BatchFilter(aborted);
     let damage: BatchError | undefined;
     let after: number | undefined;
@@ -138,9 +143,10 @@ export class BatchDecoder {
       const isHuge = compression !== 'none' && cursor.bytes.length > EXPANDED_BYTES_AIM;
       if (compression !== 'none' && !isHuge) progress.memoryBytes += cursor.bytes.length;
       for (let count = 1; cursor.next(); count++) {
-        if (count % RECORDS_PER_TURN === 0)
+        const isSkipped = cursor.offset < progress.from;
+        if (count % (isSkipped ? SKIPPED_PER_TURN : RECORDS_PER_TURN) === 0)
           await new Promise<void>((resume) => timers.soon(resume));
-        if (cursor.offset < progress.from) continue;
+        if (isSkipped) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
         const record = plainRecord(cursor, origin);
         const size = sizeOf(record);

@@ -6,7 +6,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Clock, Random, Timers } from '@relevo/base/ports';
+import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
@@ -27,6 +27,12 @@ import { LogTruncated, ReadError } from './records.ts';
 import type { ConsumeRequest, ConsumedRecord, NextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
+/** A fast client blocks its sink too, for a moment. Its responses are not dropped before this time. */
+const STALLED_AFTER_MS = 100;
+/** How long room is kept for a dropped response that does not come again. */
+const ROOM_KEPT_MS = 2_000;
+/** It fits into one message. */
+const DECODED_BYTES_MIN = 900 * 1024;
 /** With more than this waiting, the other partitions stop asking their leaders. */
 const QUEUED_BYTES_MAX = 2 * 1024 * 1024;
 /** How long a partition may be unreadable before the call ends with an error. */
@@ -75,6 +81,8 @@ interface Position {
   refetches: number;
   /** Report the damage to the leader with the next fetch. */
   mustReportDamage: boolean;
+  /** The size of the last response, until it is sent. If it was dropped, the next fetch waits for that much room. */
+  unsentBytes: number;
 }
 
 export class PlainConsumer {
@@ -87,7 +95,11 @@ export class PlainConsumer {
   readonly #reads = new Set<ReadAhead>();
   /** The bytes of the responses that wait for their turn. */
   #queuedBytes = 0;
+  /** How much is decoded at once. While memory is short, it starts small, and grows as the sink keeps up. */
+  #decodedBytes = DECODED_BYTES_MIN;
   #blocked = false;
+  /** Set while the sink is full, until it counts as stalled. */
+  #stallTimer: TimerHandle | undefined;
   /** Called when the sink has room again, or the call has ended. */
   readonly #waiting: (() => void)[] = [];
   #ended = false;
@@ -138,6 +150,7 @@ export class PlainConsumer {
         failsSinceMs: undefined,
         refetches: 0,
         mustReportDamage: false,
+        unsentBytes: 0,
       };
     });
   }
@@ -148,6 +161,7 @@ export class PlainConsumer {
 
   drained(): void {
     this.#blocked = false;
+    this.#stallTimer?.cancel();
     for (const read of this.#reads) read.resumed();
     this.#resumeAll();
     this.#fetchMore();
@@ -156,6 +170,7 @@ export class PlainConsumer {
   /** The client is gone, or the broker stops. */
   stop(): void {
     this.#ended = true;
+    this.#stallTimer?.cancel();
     for (const read of this.#reads) read.drop();
     this.#resumeAll();
   }
@@ -199,7 +214,7 @@ export class PlainConsumer {
     for (const position of positions) {
       if (unknown.includes(position)) continue;
       if (this.#isAtEnd(position)) position.busy = false;
-      else this.#fetch(leader, position);
+      else void this.#fetch(leader, position);
     }
     for (const position of unknown) {
       this.#later([position], refused.get(position.partition) ?? this.#whyNotLed(position));
@@ -278,12 +293,13 @@ export class PlainConsumer {
   }
 
   /** Each partition is answered separately, as soon as it has records. */
-  #fetch(
-    leader: BrokerId,
-    position: Position,
-    read: ReadAhead = new ReadAhead(this.#deps.fetchBudget),
-  ): void {
+  async #fetch(leader: BrokerId, position: Position): Promise<void> {
+    const { clock, fetchBudget } = this.#deps;
+    const read = new ReadAhead(fetchBudget, () => this.#sentCount);
     this.#reads.add(read);
+    if (position.unsentBytes > 0) await this.#untilFetchable(read, position.unsentBytes);
+    if (this.#ended) return;
+    const keptUntilMs = clock.monotonicMs() + ROOM_KEPT_MS;
     const forget = (): void => {
       read.drop();
       this.#reads.delete(read);
@@ -310,20 +326,15 @@ export class PlainConsumer {
       upTo: this.#request.upTo,
       isGone: () => this.#ended,
       wantsEmpty: () =>
-        !position.isInLog ||
-        read.fetched.bytes > 0 ||
         this.#blocked ||
-        this.#queuedBytes > QUEUED_BYTES_MAX,
+        this.#queuedBytes > QUEUED_BYTES_MAX ||
+        (read.fetched.bytes > 0 ? clock.monotonicMs() > keptUntilMs : !position.isInLog),
       fetched: (answer) => {
         const bytes = answer.kind === 'records' ? answer.batches.length : 0;
-        if (!read.fetched.trySet(bytes)) {
-          void this.#untilFetchable(read, bytes).then(
-            () => this.#ended || this.#fetch(leader, position, read),
-          );
-          return;
-        }
+        position.unsentBytes = bytes;
+        if (!read.fetched.trySet(bytes)) return taken();
         read.answer = answer;
-        if (this.#blocked) this.#stall(read);
+        if (this.#blocked && this.#stallTimer === undefined) this.#stall(read);
         this.#queuedBytes += bytes;
         // One at a time, and only into a sink with room: a small response may become large.
         this.#receiving = this.#receiving
@@ -350,13 +361,17 @@ export class PlainConsumer {
   }
 
   #stall(read: ReadAhead): void {
-    read.stalled(() => this.#sink.reclaim?.());
+    read.stalled(() => {
+      this.#decodedBytes = DECODED_BYTES_MIN;
+      this.#sink.reclaim?.();
+    });
   }
 
   /** Fills `read.messages`, and advances the position. Undefined: the response was dropped. */
   async #decode(position: Position, read: ReadAhead): Promise<Decoded | undefined> {
     await this.#whileBlocked();
     const fetched = read.answer;
+    if (!this.#deps.fetchBudget.decoded.isTight) this.#decodedBytes = Infinity;
     if (fetched?.kind === 'records') await read.decoded.wait(expectedBytes(fetched), Infinity);
     if (fetched === undefined || this.#ended) return undefined;
     // Not when the fetch is sent: it may wait for hours, and the rules may change meanwhile.
@@ -389,6 +404,7 @@ export class PlainConsumer {
     this.#sending--;
     if (isSent && tooLarge !== undefined) this.#end(tooLarge);
     if (this.#ended || !isSent) return;
+    position.unsentBytes = 0;
     const { offset = 0, endOffset = Infinity, lastEpoch = -1 } = position;
     // The fetch may have gone past the end, but those records were not sent.
     const isPast = offset > endOffset && offset > before;
@@ -432,7 +448,12 @@ export class PlainConsumer {
     this.#sentCount += message.length;
     this.#blocked = !this.#sink.records(message);
     read.response.release();
-    if (this.#blocked) for (const each of this.#reads) this.#stall(each);
+    if (this.#blocked && !this.#ended) {
+      this.#stallTimer = this.#deps.timers.after(STALLED_AFTER_MS, () => {
+        this.#stallTimer = undefined;
+        for (const each of this.#reads) this.#stall(each);
+      });
+    }
     return isLast ? undefined : { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
   }
 
@@ -449,8 +470,10 @@ export class PlainConsumer {
     const { batches, damage, afterDamage, memoryBytes } = await this.#deps.decoder.decode(
       fetched,
       position.offset ?? 0,
+      this.#decodedBytes,
     );
     claim.set(memoryBytes);
+    if (memoryBytes > 0) this.#decodedBytes *= 2;
     for (const { nextOffset, leaderEpoch, records } of batches) {
       const from = position.offset ?? 0;
       const end = position.endOffset ?? Infinity;

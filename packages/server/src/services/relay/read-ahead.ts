@@ -17,10 +17,10 @@ export class ReadAhead {
   /** The room for the next message, until the sink counts it. */
   readonly response: Claim;
 
-  constructor({ fetched, decoded, responses }: FetchBudget) {
-    this.fetched = fetched.claim();
-    this.decoded = decoded.claim();
-    this.response = responses.claim();
+  constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
+    this.fetched = fetched.claim(rank);
+    this.decoded = decoded.claim(rank);
+    this.response = responses.claim(rank);
   }
 
   /** Until `resumed`, it is dropped if others need the memory. */
