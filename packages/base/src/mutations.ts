@@ -55,6 +55,8 @@ export type Mutation =
   | 'keys-cut-short'
   | 'late-end-ends-next'
   | 'late-grant-applied'
+  | 'former-leader-removed'
+  | 'leader-removed-unasked'
   | 'late-change-lands'
   | 'late-marker-ends-next'
   | 'late-timers-stay-late'
@@ -250,6 +252,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'late-end-ends-next': 'a late request to end a transaction ends the next one',
   'late-change-lands':
     'a delayed admin change is carried out after a later change of the same thing',
+  'leader-removed-unasked': 'a move removes a live leader that has not handed over',
+  'former-leader-removed': 'a move removes a former leader that does not know of its successor',
   'late-grant-applied':
     'a delayed copy of a change of rights is applied again, after later changes',
   'late-marker-ends-next':

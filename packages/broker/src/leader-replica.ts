@@ -106,6 +106,8 @@ export interface IsrProposal {
   readonly isr: readonly IsrMember[];
   readonly joining: readonly BrokerId[];
   readonly leaving: readonly BrokerId[];
+  /** A member that the move removes has not followed this leader yet, so it may believe that it leads (P7). */
+  readonly keepsMove?: boolean;
 }
 
 export type IsrOutcome =
@@ -175,6 +177,7 @@ export class LeaderReplica {
   #highWatermark: Offset;
   #followers: Follower[] = [];
   #proposeNotBeforeMs = 0;
+  #handOverNotBeforeMs = 0;
 
   constructor(options: LeaderReplicaOptions, start: LeaderStart, nowMs: number) {
     assert(start.highWatermark <= start.epochStartOffset, 'the high watermark is within the log', {
@@ -217,6 +220,9 @@ export class LeaderReplica {
   }
   get replicas(): readonly BrokerId[] {
     return this.#replicas;
+  }
+  get isMoving(): boolean {
+    return this.#move !== undefined;
   }
   /** The pending proposal. Send it again after an unknown outcome. */
   get pendingProposal(): IsrProposal | undefined {
@@ -353,11 +359,13 @@ export class LeaderReplica {
   /**
    * The in-sync set change that is needed now, if any and if none is pending. The result is pending
    * from this call on, until `isrOutcome` or `applyState` ends it. `admits`: who may join; default: any replica.
+   * `awaitsHandOver`: the move is done but for a proposal, which may be of the same set.
    */
   proposeIsr(
     brokers: BrokerViews,
     nowMs: number,
     admits: 'any' | 'peers' = 'any',
+    awaitsHandOver = false,
   ): IsrProposal | undefined {
     if (this.#pending !== undefined || nowMs < this.#proposeNotBeforeMs) return undefined;
     const joining: BrokerId[] = [];
@@ -373,7 +381,10 @@ export class LeaderReplica {
     // Proposing the same set increments the partition epoch, so older proposals can no longer be
     // applied.
     const settles = this.#doubtful.size > 0;
-    if (joining.length === 0 && leaving.length === 0 && !settles) return undefined;
+    const handsOver =
+      awaitsHandOver && nowMs >= this.#handOverNotBeforeMs && !this.#keepsMove(this.#isr);
+    if (joining.length === 0 && leaving.length === 0 && !settles && !handsOver) return undefined;
+    if (handsOver) this.#handOverNotBeforeMs = nowMs + PROPOSAL_PAUSE_MS;
     const members = this.#isr.filter((id) => !leaving.includes(id)).concat(joining);
     const isr: IsrMember[] = [];
     for (const brokerId of members) {
@@ -388,9 +399,20 @@ export class LeaderReplica {
       isr,
       joining,
       leaving,
+      ...(this.#keepsMove(members) && { keepsMove: true }),
     };
     this.#markMembers();
     return this.#pending;
+  }
+
+  #keepsMove(members: readonly BrokerId[]): boolean {
+    return this.#followers.some(
+      ({ brokerId, syncedEnd }) =>
+        this.#move?.to.includes(brokerId) === false &&
+        members.includes(brokerId) &&
+        syncedEnd === NO_REPORT &&
+        !isMutated('former-leader-removed'),
+    );
   }
 
   /** Handles the outcome of a proposal. Returns true if the high watermark advanced. */
@@ -432,7 +454,7 @@ export class LeaderReplica {
 
   /** When `proposeIsr` may have something to propose; Infinity if nothing is expected. */
   nextDeadlineMs(): number {
-    let next = this.#doubtful.size > 0 ? this.#proposeNotBeforeMs : Infinity;
+    let next = this.#doubtful.size > 0 || this.isMoving ? this.#proposeNotBeforeMs : Infinity;
     for (const follower of this.#followers) {
       if (!follower.inSync || follower.syncedEnd >= this.#logEnd) continue;
       next = Math.min(next, follower.lastCaughtUpMs + this.#options.replicaLagMs);

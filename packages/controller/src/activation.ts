@@ -42,7 +42,7 @@ export function decideActivation(
   }
   const conditions = conditionsOf(image);
   for (const topic of image.topicsById.values()) {
-    const rules = rulesOf(topic.config, defaults.topic);
+    const rules = rulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
       if (isNeverLed(partition)) return;
       const change = changePartition({

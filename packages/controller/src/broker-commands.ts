@@ -344,7 +344,7 @@ function changeWhere(
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
   for (const topic of image.topicsById.values()) {
-    const rules = rulesOf(topic.config, defaults.topic);
+    const rules = rulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];
       if (known === undefined || isNeverLed(known)) continue;

@@ -67,6 +67,6 @@ function electionsUnder(
     before.uncleanLeaderElectionEnable === after.uncleanLeaderElectionEnable;
   if (isSame) return [];
   return [...image.topicsById.values()].flatMap((topic) =>
-    electionsAfter(image, topic, rulesOf(topic.config, after)),
+    electionsAfter(image, topic, rulesOf(image, topic.config, after)),
   );
 }

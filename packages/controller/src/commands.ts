@@ -220,6 +220,8 @@ export interface PartitionProposal {
   readonly leaderEpoch: LeaderEpoch;
   readonly partitionEpoch: PartitionEpoch;
   readonly isr: readonly { readonly brokerId: BrokerId; readonly brokerEpoch: BrokerEpoch }[];
+  /** A member that a move removes may not know of this leader yet. Default: false. */
+  readonly keepsMove?: boolean;
 }
 
 /** In the order of the proposals. After an error, the current state is in the metadata. */

@@ -25,9 +25,10 @@ import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import { HAND_OVER_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import { preferredLeader } from './image.ts';
-import { afterMove, isMoveDone, minInSyncOf } from './moves.ts';
+import { afterMove, isMoveDone, minInSyncOf, removingOf } from './moves.ts';
 import { assignmentOf } from './parts/assignment.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
@@ -107,15 +108,18 @@ export function electLeader(candidacy: Candidacy): Elected {
   return { leader: anyone, alone: true, unclean: true };
 }
 
-/** Topic settings that matter for elections. */
+/** Settings that matter for elections. */
 export interface ElectionRules {
   /** unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
   /** The number of in-sync replicas that acks=all needs. */
   minIsr(partition: Assignment): number;
+  /** All brokers know how to end a move with a proposal. */
+  readonly handsOver: boolean;
 }
 
 export function rulesOf(
+  { features }: ClusterImage,
   config: ReadonlyMap<string, string>,
   defaults: TopicSettings,
 ): ElectionRules {
@@ -123,6 +127,9 @@ export function rulesOf(
   return {
     uncleanAllowed: settings.uncleanLeaderElectionEnable,
     minIsr: (partition) => minInSyncOf(settings, partition),
+    handsOver:
+      levelOf(features, METADATA_VERSION) >= HAND_OVER_LEVEL &&
+      !isMutated('leader-removed-unasked'),
   };
 }
 
@@ -140,6 +147,8 @@ export interface PartitionChange {
   readonly lost?: readonly BrokerId[];
   readonly conditions: Conditions;
   readonly rules: ElectionRules;
+  /** The leader has proposed it, and the replicas that a move removes know who leads. Default: false. */
+  readonly isHandOver?: boolean;
   readonly wantPreferred?: boolean;
 }
 
@@ -169,7 +178,11 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
     return { assignment: among, isr, offline, leader: elected.leader, unclean: elected.unclean };
   };
   const first = elect(change.assignment ?? image, change.isr ?? image.isr, image.leader);
-  const { assignment, isr, offline, leader } = endsMove(first, sure, change)
+  const waits = (id: BrokerId): boolean => first.isr.includes(id) && mustHandOver(id, change);
+  const isMoved =
+    endsMove(first, sure, change) &&
+    (change.isHandOver === true || !removingOf(first.assignment).some(waits));
+  const { assignment, isr, offline, leader } = isMoved
     ? elect(afterMove(first.assignment), first.isr, first.leader)
     : first;
   const { replicas } = assignment;
@@ -200,6 +213,19 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   };
 }
 
+type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
+
+/** Whether an in-sync replica may believe that it leads, so that records must not be committed without it (P7). */
+export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
+  rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
+
+/** Whether a move lacks only the proposal of its leader. */
+export function awaitsHandOver(circumstances: Circumstances): boolean {
+  const { image, rules } = circumstances;
+  const election = { ...image, assignment: image, unclean: false };
+  return rules.handsOver && endsMove(election, image.elr, circumstances);
+}
+
 interface Election extends Pick<PartitionImage, 'isr' | 'offline' | 'leader'> {
   readonly assignment: Assignment;
   readonly unclean: boolean;
@@ -208,7 +234,7 @@ interface Election extends Pick<PartitionImage, 'isr' | 'offline' | 'leader'> {
 function endsMove(
   { assignment, isr, offline, unclean }: Election,
   sure: readonly BrokerId[],
-  { conditions, rules }: PartitionChange,
+  { conditions, rules }: Circumstances,
 ): boolean {
   if (assignment.move === undefined) return false;
   const complete = assignment.replicas.filter(

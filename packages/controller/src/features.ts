@@ -83,6 +83,9 @@ export const JOURNAL_LEVEL = 10;
 /** From this level on, brokers coordinate idempotency keys, and know the calls behind the HTTP API. */
 export const HTTP_LEVEL = 10;
 
+/** From this level on, the leader of a partition proposes the end of a move that removes a present or former leader. */
+export const HAND_OVER_LEVEL = 12;
+
 /** From this level on, admin changes claim their subjects, so that late ones can be refused. */
 export const CLAIMS_LEVEL = 12;
 

@@ -25,7 +25,7 @@ export function decideElectFirst(
   const conditions = conditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   for (const topic of image.topicsById.values()) {
-    const rules = rulesOf(topic.config, defaults.topic);
+    const rules = rulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];
       if (known === undefined || !isNeverLed(known)) continue;

@@ -42,7 +42,7 @@ export function decideElectPreferred(
       }
       if (isLedByPreferred(known)) continue;
       const preferred = preferredLeader(known);
-      const change = towardsPreferred(topic, partition, conditions, defaults);
+      const change = towardsPreferred(image, topic, partition, defaults);
       if (change?.leader === preferred) {
         records.push(change);
         results.push({ ...outcome, error: 'NONE', message: '', leader: preferred });
@@ -80,31 +80,30 @@ export function decideHandBack(
   command: HandBack,
   defaults: ClusterDefaults,
 ): Decision<HandBackAnswer> {
-  const conditions = conditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   for (const { topicId, partition } of command.partitions) {
     const topic = image.topicsById.get(topicId);
     if (topic === undefined) continue;
-    const change = towardsPreferred(topic, partition, conditions, defaults);
+    const change = towardsPreferred(image, topic, partition, defaults);
     if (change !== undefined) records.push(change);
   }
   return { records, atomic: false, response: { moved: records.length } };
 }
 
 function towardsPreferred(
+  image: ClusterImage,
   topic: TopicImage,
   partition: number,
-  conditions: Conditions,
   defaults: ClusterDefaults,
 ): PartitionChangeRecord | undefined {
-  const image = topic.partitions[partition];
-  if (image === undefined) return undefined;
+  const known = topic.partitions[partition];
+  if (known === undefined) return undefined;
   return changePartition({
     topicId: topic.id,
     partition,
-    image,
-    conditions,
-    rules: rulesOf(topic.config, defaults.topic),
+    image: known,
+    conditions: conditionsOf(image),
+    rules: rulesOf(image, topic.config, defaults.topic),
     wantPreferred: true,
   });
 }

@@ -10,7 +10,8 @@ import type {
   MoveOutcome,
   MoveTarget,
 } from './commands.ts';
-import { changePartition, conditionsOf, rulesOf } from './elections.ts';
+import { changePartition, conditionsOf, mustHandOver, rulesOf } from './elections.ts';
+import type { ElectionRules } from './elections.ts';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
@@ -86,10 +87,10 @@ function changeFor(
   const topic = image.topicsByName.get(target.topic);
   const known = topic?.partitions[partition];
   if (topic === undefined || known === undefined) throw unknownPartition(image, target, command);
-  const rules = rulesOf(topic.config, defaults.topic);
+  const rules = rulesOf(image, topic.config, defaults.topic);
   const assignment =
     target.replicas.length === 0
-      ? cancelled(image, known, target, rules.minIsr(known))
+      ? cancelled(image, known, target, rules)
       : started(image, known, target, command);
   if (isNeverLed(known)) {
     // There is nothing to copy.
@@ -161,7 +162,7 @@ function cancelled(
   image: ClusterImage,
   known: PartitionImage,
   target: MoveTarget,
-  minIsr: number,
+  rules: ElectionRules,
 ): Assignment {
   const { move, isr, elr, offline, placedByHand } = known;
   const name = partitionName(target.topic, target.partition);
@@ -173,7 +174,12 @@ function cancelled(
   const complete = sure.filter((id) => !offline.includes(id));
   const kept = complete.filter((id) => move.from.includes(id));
   const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);
-  if (serves && kept.length >= Math.min(minIsr, complete.length)) return before;
+  if (serves && kept.length >= Math.min(rules.minIsr(known), complete.length)) {
+    const circumstances = { image: known, conditions: conditionsOf(image), rules };
+    return isr.some((id) => !move.from.includes(id) && mustHandOver(id, circumstances))
+      ? movingTo(known, { to: move.from, reason: 'cancel', bytesPerSecond: 0, limitId: '' })
+      : before;
+  }
   throw new ApiError(
     'INVALID_REPLICA_ASSIGNMENT',
     `the move of ${name} cannot be cancelled: too few of its old replicas are live and in sync, so records could ` +

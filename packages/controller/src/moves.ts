@@ -7,6 +7,10 @@
  *   at rest │ moving                               │ refused            │ -
  *   moving  │ moving, from the same old replicas   │ at rest, at `from` │ at rest, at `to`
  *
+ * A replica that may believe that it leads would report an old end of the log once the others commit
+ * without it (P7). So only a proposal of the leader removes such a replica, and a cancel that would
+ * remove one becomes a move back.
+ *
  * Until a move is done, the old replication factor counts: new replicas that are still empty do not
  * raise what acks=all needs. `changePartition` in `elections.ts` applies these rules to every change.
  */
@@ -77,7 +81,9 @@ export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: numbe
   const keeps = (ids: readonly BrokerId[], enough: number): boolean =>
     ids.filter((id) => to.includes(id)).length >=
     Math.max(1, Math.min(ids.length - adding.length, enough));
-  return keeps(copies.serving, to.length) && keeps(copies.complete, minIsr);
+  // A cancel does not wait for old replicas that are down.
+  const serving = assignment.move?.reason === 'cancel' ? 1 : to.length;
+  return keeps(copies.serving, serving) && keeps(copies.complete, minIsr);
 }
 
 /** The assignment when its move is done. */

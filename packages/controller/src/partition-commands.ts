@@ -75,8 +75,9 @@ export function decideAlterPartitions(
       // An offline member was only in the set because nobody else was, so it does not become an
       // eligible leader.
       lost: known.offline,
+      isHandOver: proposal.keepsMove !== true,
       conditions,
-      rules: rulesOf(topic.config, defaults.topic),
+      rules: rulesOf(image, topic.config, defaults.topic),
     });
     const record = change ?? unchanged(topic.id, proposal.partition, known);
     records.push(record);
@@ -196,7 +197,7 @@ export function decideReportReplicas(
         ? [...new Set([...known.offline, brokerId])]
         : known.offline.filter((other) => other !== brokerId),
       conditions,
-      rules: rulesOf(topic.config, defaults.topic),
+      rules: rulesOf(image, topic.config, defaults.topic),
     });
     if (change !== undefined) records.set(key, change);
   }

@@ -499,7 +499,7 @@ export function decideAlterTopicConfig(
   // Lags that an older version has accepted must not prevent other changes.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
     checkCompactionLags(after);
-  records.push(...electionsAfter(image, topic, rulesOf(config, defaults.topic)));
+  records.push(...electionsAfter(image, topic, rulesOf(image, config, defaults.topic)));
   return { records, atomic: true, response: {} };
 }
 

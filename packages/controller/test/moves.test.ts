@@ -400,3 +400,36 @@ describe('another replication factor', () => {
     expect(() => on([1]).run(factor(wanted, true))).toThrow(text);
   });
 });
+
+describe('a live leader hands over before it is removed', () => {
+  function upgraded(replicas: number[]): Cluster {
+    const cluster = on(replicas);
+    cluster.apply([{ kind: 'featureLevel', name: 'metadata.version', level: 12 }]);
+    return cluster;
+  }
+
+  test.for([
+    ['proposes', (cluster) => cluster.propose('t', [1, 2, 3])],
+    ['is fenced', (cluster) => cluster.fence(1)],
+  ] satisfies [string, (cluster: Cluster) => unknown][])(
+    'a target that is in sync waits until it %s',
+    ([, event]) => {
+      const cluster = upgraded([1, 2, 3]);
+      cluster.move('t', [2, 3]);
+      expect(cluster.show('t')).toBe('2 3 1* e0 v1');
+      event(cluster);
+      expect(cluster.show('t')).toBe('2* 3 e1 v2');
+    },
+  );
+
+  test('a cancel waits for it, but not for an old replica that is down', () => {
+    const cluster = upgraded([1, 2, 3]);
+    cluster.move('t', [4, 5, 3]);
+    cluster.propose('t', [1, 2, 3, 4]);
+    cluster.fence(1);
+    expect(cluster.move('t', [])).toBe('NONE');
+    expect(cluster.show('t')).toContain('(1) 2 3 4* e');
+    cluster.propose('t', [2, 3, 4]);
+    expect(cluster.show('t')).toContain('(1) 2* 3 e');
+  });
+});

@@ -117,7 +117,7 @@ export function* plan(request: PlanRequest): Steps<Plan> {
 }
 
 export const isBalancers = ({ reason }: Move): boolean =>
-  reason !== 'user' && reason !== 'replication-factor';
+  reason !== 'user' && reason !== 'replication-factor' && reason !== 'cancel';
 
 /** These moves go before those of a rebalance. */
 export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>

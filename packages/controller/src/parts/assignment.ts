@@ -36,6 +36,8 @@ const MOVE_REASONS = [
   'disk',
   'decommission',
   'lost-broker',
+  // Needs metadata.version 12.
+  'cancel',
 ] as const;
 
 /** Only with `user` has a user chosen the brokers. */

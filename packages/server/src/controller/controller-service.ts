@@ -554,6 +554,7 @@ const proposalOf = (proposal: WireProposal): PartitionProposal => ({
   partition: proposal.partition,
   leaderEpoch: leaderEpoch(proposal.leaderEpoch),
   partitionEpoch: partitionEpoch(proposal.partitionEpoch),
+  keepsMove: proposal.keepsMove,
   isr: proposal.isr.map((member) => ({
     brokerId: brokerId(member.brokerId),
     brokerEpoch: brokerEpoch(member.brokerEpoch),

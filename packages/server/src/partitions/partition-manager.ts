@@ -18,7 +18,9 @@ import {
   MOVES_LEVEL,
   levelOf,
 } from '@relevo/controller/features';
+import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { addingOf } from '@relevo/controller/moves';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogEnd } from '@relevo/log/directory/clean-mark';
@@ -483,8 +485,25 @@ export class PartitionManager implements PartitionIo {
     const replica = partition.leader?.replica;
     if (replica === undefined || this.#closed) return;
     const nowMs = this.#deps.clock.monotonicMs();
-    const proposal = replica.proposeIsr(this.#brokerView, nowMs, partition.state.admits(nowMs));
+    const handsOver = replica.isMoving && this.#awaitsHandOver(partition);
+    const proposal = replica.proposeIsr(
+      this.#brokerView,
+      nowMs,
+      partition.state.admits(nowMs),
+      handsOver,
+    );
     if (proposal !== undefined) this.#proposals.propose(partition, replica, proposal);
+  }
+
+  #awaitsHandOver({ topicId, number }: Partition): boolean {
+    const image = this.#deps.image();
+    const topic = image.topicsById.get(topicId);
+    const known = topic?.partitions[number];
+    if (topic === undefined || known === undefined) return false;
+    // This runs for each report of a follower, so the usual case comes first.
+    if (addingOf(known).some((id) => !known.isr.includes(id))) return false;
+    const rules = rulesOf(image, topic.config, this.#options.topicDefaults);
+    return awaitsHandOver({ image: known, conditions: conditionsOf(image), rules });
   }
 
   /** All from one image (P4), except this broker's own state, which it knows best. */

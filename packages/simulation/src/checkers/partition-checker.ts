@@ -53,8 +53,6 @@ interface Ledger extends PartitionAddress {
   /** Of the committed batches, in order. */
   readonly headers: Uint8Array[];
   readonly uncleanElections: UncleanElection[];
-  /** By broker: the last leader epoch before a move removed it without its own proposal. That is the gap in P7. */
-  readonly removedAfter: Map<number, number>;
 }
 
 export interface UncleanElection {
@@ -141,12 +139,10 @@ export class PartitionChecker {
   }
 
   /** For each new image. */
-  imageChanged(before: ClusterImage): void {
+  imageChanged(): void {
     for (const topic of this.#deps.image().topicsById.values()) {
       for (const [number, state] of topic.partitions.entries()) {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.name, number });
-        const was = before.topicsById.get(topic.id)?.partitions[number] ?? state;
-        for (const id of removedUnasked(was, state)) ledger.removedAfter.set(id, was.leaderEpoch);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
       }
     }
@@ -222,8 +218,7 @@ export class PartitionChecker {
       }),
     ]);
     count('checked: ends of logs');
-    const mayBeStale = led.leaderEpoch <= (ledger.removedAfter.get(broker) ?? -1);
-    if (latest?.kind === 'found' && latest.offset < end && !mayBeStale)
+    if (latest?.kind === 'found' && latest.offset < end)
       report([
         `P7: broker ${broker} says that ${name} ends at ${latest.offset}, but ${end} was committed`,
       ]);
@@ -318,7 +313,6 @@ export class PartitionChecker {
       isTrimmed: false,
       headers: [],
       uncleanElections: [],
-      removedAfter: new Map(),
     };
     this.#ledgers.set(key, ledger);
     return ledger;
@@ -327,9 +321,3 @@ export class PartitionChecker {
 
 const uncleanEpochOf = ({ uncleanElections }: Ledger): number =>
   uncleanElections.at(-1)?.leaderEpoch ?? -1;
-
-/** The in-sync replicas that a move has removed, except a leader whose proposal has ended the move. */
-function removedUnasked(was: PartitionImage, now: PartitionImage): readonly number[] {
-  const isProposed = now.isr.some((id) => !was.isr.includes(id));
-  return was.isr.filter((id) => !now.replicas.includes(id) && !(isProposed && id === was.leader));
-}

@@ -86,7 +86,7 @@ export class Monitor {
         );
       });
     }
-    this.partitions.imageChanged(before);
+    this.partitions.imageChanged();
     this.#report(this.partitions.checkReplicas('P4'));
   }
 

@@ -2,9 +2,10 @@
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { check } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -20,6 +21,9 @@ export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'interrupted-deletion': withMoves(interruptedDeletion),
   'late-cancel': withMoves(lateCancel),
   'late-move': withMoves(lateMove),
+  'unaware-leader': { ...withMoves(unawareLeader), settings: PATIENT },
+  'unaware-former-leader': { ...withMoves(unawareFormerLeader), settings: PATIENT },
+  'cancel-removes-leader': { ...withMoves(cancelRemovesLeader), settings: PATIENT },
 };
 
 /** By default it asks the controller's own broker, which no drill cuts off from it. */
@@ -114,5 +118,52 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
   frozen.resume();
   await late;
   check(drill.partition.replicas.join() === '1', 'K9: a move has started after its cancellation');
+  await drill.untilWhole();
+}
+
+/** The target of a move is in sync already. */
+async function unawareLeader(drill: Drill, move: Move): Promise<void> {
+  await drill.createTopic([1, 0, 2]);
+  await removeUnaware(drill, () => move([0, 2]));
+}
+
+/** The leader is replaced just before the move. */
+async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
+  await drill.createTopic([1, 0, 2]);
+  const channel = (await drill.world.boot('elector')).transport.dial(addressOf(0));
+  await removeUnaware(drill, async () => {
+    await move([0, 2, 1]);
+    const election = { topic: TOPIC, partitions: [] };
+    await channel.call(AdminService.electPreferredLeaders, election, { deadlineMs: WITHIN_MS });
+    await move([0, 2]);
+  });
+}
+
+/** A new replica leads already, while the move waits for another one. */
+async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
+  await drill.createTopic([0]);
+  await drill.kill(2);
+  await move([1, 2]);
+  await drill.untilInSync(2);
+  await drill.client.admin.electLeaders();
+  await drill.untilLedBy(1);
+  await drill.send();
+  await removeUnaware(drill, () => move(CANCEL));
+}
+
+/** Broker 1 leads, and hears nothing of `remove`. It is asked for the end of its log while clients write (P7). */
+async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Promise<void> {
+  const { world, cluster } = drill;
+  const mend = world.cut(hostOf(1), [hostOf(0), 'client']);
+  world.network.breakConnections('client', hostOf(1));
+  await remove();
+  const sent = drill.send();
+  for (let left = 30; left > 0; left--) {
+    cluster.monitor.partitions.probe(1);
+    await world.sleep(100);
+  }
+  mend();
+  await sent;
+  await drill.until('the move is done', () => !drill.partition.replicas.includes(1));
   await drill.untilWhole();
 }

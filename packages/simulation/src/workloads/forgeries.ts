@@ -102,6 +102,7 @@ export class Forgeries {
       brokerEpoch: this.#epoch(),
       partitions: [
         {
+          keepsMove: false,
           topicId: this.#id(),
           partition: this.#prng.integer(0, 3),
           leaderEpoch: this.#prng.integer(0, 5),

@@ -551,7 +551,9 @@ export interface RunningMove {
   /** The replicas before and after the move, the preferred leader first. */
   readonly from: readonly number[];
   readonly to: readonly number[];
-  /** `user`, `replication-factor`, `balance`, `rack`, `disk`, `decommission` or `lost-broker`. */
+  /**
+   * `user`, `replication-factor`, `balance`, `rack`, `disk`, `decommission`, `lost-broker` or `cancel`.
+   */
   readonly reason: string;
   /** Summed over the new replicas. */
   readonly copiedBytes: number;

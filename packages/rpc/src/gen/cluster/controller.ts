@@ -623,6 +623,10 @@ export interface PartitionProposal {
   readonly leaderEpoch: number;
   readonly partitionEpoch: number;
   readonly isr: readonly IsrMember[];
+  /**
+   * A member that a move removes may not know of this leader yet. Counts from metadata.version 12 on.
+   */
+  readonly keepsMove: boolean;
 }
 
 /** Creates a PartitionProposal. Missing fields get proto3's default. */
@@ -632,6 +636,7 @@ export const partitionProposal = (init: Partial<PartitionProposal> = {}): Partit
   leaderEpoch: init.leaderEpoch ?? 0,
   partitionEpoch: init.partitionEpoch ?? 0,
   isr: init.isr ?? [],
+  keepsMove: init.keepsMove ?? false,
 });
 
 export const PartitionProposalCodec: MessageCodec<PartitionProposal> = messageCodec(
@@ -648,6 +653,7 @@ function sizePartitionProposal(message: PartitionProposal, encoder: Encoder): nu
   if (message.partitionEpoch !== 0) size += 1 + int32Size(message.partitionEpoch);
   for (const item of message.isr)
     size += 1 + encoder.close(encoder.open(), sizeIsrMember(item, encoder));
+  if (message.keepsMove) size += 1 + 1;
   return size;
 }
 
@@ -673,6 +679,10 @@ function writePartitionProposal(message: PartitionProposal, encoder: Encoder): v
     encoder.nested();
     writeIsrMember(item, encoder);
   }
+  if (message.keepsMove) {
+    encoder.byte(48);
+    encoder.bool(message.keepsMove);
+  }
 }
 
 function readPartitionProposal(decoder: Decoder, end: number): PartitionProposal {
@@ -681,6 +691,7 @@ function readPartitionProposal(decoder: Decoder, end: number): PartitionProposal
   let leaderEpoch: number = 0;
   let partitionEpoch: number = 0;
   const isr: IsrMember[] = [];
+  let keepsMove: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -699,12 +710,15 @@ function readPartitionProposal(decoder: Decoder, end: number): PartitionProposal
       case 42:
         isr.push(readIsrMember(decoder, decoder.end()));
         break;
+      case 48:
+        keepsMove = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, partition, leaderEpoch, partitionEpoch, isr };
+  return { topicId, partition, leaderEpoch, partitionEpoch, isr, keepsMove };
 }
 
 export interface AlterPartitionsResponse {

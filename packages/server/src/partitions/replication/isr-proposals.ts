@@ -141,8 +141,8 @@ export class IsrProposals {
     const { replica, proposal } = item;
     if (item.partition.leader?.replica !== replica) return undefined;
     if (replica.pendingProposal !== proposal) return undefined;
-    const { leaderEpoch, partitionEpoch, isr } = proposal;
-    return { topicId, partition, leaderEpoch, partitionEpoch, isr };
+    const { leaderEpoch, partitionEpoch, isr, keepsMove = false } = proposal;
+    return { topicId, partition, leaderEpoch, partitionEpoch, isr, keepsMove };
   }
 
   #encodeResignation(topicId: Uuid, partition: number): PartitionProposal | undefined {
@@ -157,7 +157,7 @@ export class IsrProposals {
     // No other replica has all records, so nobody could take over.
     if (isr.length === 0) return undefined;
     const { leaderEpoch, partitionEpoch } = known;
-    return { topicId, partition, leaderEpoch, partitionEpoch, isr };
+    return { topicId, partition, leaderEpoch, partitionEpoch, isr, keepsMove: true };
   }
 
   #settle(items: readonly Item[], outcomes: readonly PartitionOutcome[]): void {
