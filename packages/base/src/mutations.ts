@@ -55,6 +55,7 @@ export type Mutation =
   | 'keys-cut-short'
   | 'late-end-ends-next'
   | 'late-grant-applied'
+  | 'vacant-vote-forgotten'
   | 'former-leader-removed'
   | 'leader-removed-unasked'
   | 'late-change-lands'
@@ -254,6 +255,7 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'a delayed admin change is carried out after a later change of the same thing',
   'leader-removed-unasked': 'a move removes a live leader that has not handed over',
   'former-leader-removed': 'a move removes a former leader that does not know of its successor',
+  'vacant-vote-forgotten': 'a vote that no node could take at a decommission is lost for good',
   'late-grant-applied':
     'a delayed copy of a change of rights is applied again, after later changes',
   'late-marker-ends-next':

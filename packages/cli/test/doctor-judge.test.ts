@@ -281,6 +281,15 @@ const cases: readonly (readonly [string, Change, Expected])[] = [
     },
   ],
   [
+    'a quorum that a decommission has shrunk',
+    { cluster: { vacantVotes: [4] } },
+    {
+      ...{ check: 'quorum', status: 'warn', subject: 'controller 4' },
+      found: /the quorum has shrunk to 3 voters$/,
+      change: /"relevo cluster remove-voter 4"$/,
+    },
+  ],
+  [
     'an even number of voters',
     { cluster: { voters: [1, 2, 3, 4].map((id) => voter(id)) } },
     {

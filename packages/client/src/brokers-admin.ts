@@ -50,6 +50,14 @@ export class BrokersAdmin {
     return this.#calls.call(BalancerService.decommissionBroker, request, what, options);
   }
 
+  /** What `decommission` would answer, without a change. Its `notes` say if the quorum would shrink. */
+  async planDecommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
+    checkCall('call of brokers.planDecommission', options, { force: true });
+    const what = `decommissioning broker ${checkBroker(broker)}`;
+    const request = { brokerId: broker, force: flag('force', options.force ?? false) };
+    return this.#calls.call(BalancerService.planDecommission, request, what, options);
+  }
+
   /** Keeps a broker that is being decommissioned. */
   async cancelDecommission(broker: number, options: AdminCallOptions = {}): Promise<void> {
     checkCall('call of brokers.cancelDecommission', options);

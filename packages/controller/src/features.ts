@@ -86,6 +86,9 @@ export const HTTP_LEVEL = 10;
 /** From this level on, the leader of a partition proposes the end of a move that removes a present or former leader. */
 export const HAND_OVER_LEVEL = 12;
 
+/** From this level on, the quorum remembers the votes that a decommission could give to no node. */
+export const VACANT_VOTES_LEVEL = 12;
+
 /** From this level on, admin changes claim their subjects, so that late ones can be refused. */
 export const CLAIMS_LEVEL = 12;
 

@@ -23,7 +23,7 @@ export interface Configuration {
    * elected.
    */
   readonly learners: readonly Member[];
-  /** Absent if both lists are empty. */
+  /** Absent if all lists are empty. */
   readonly intents?: Intents;
 }
 
@@ -36,15 +36,20 @@ export interface Intents {
   readonly removed: readonly BrokerId[];
   /** Voters whose disks are being replaced: they get their votes back. */
   readonly returning: readonly BrokerId[];
+  /** Removed voters that had no successor: spare nodes get their votes. Absent if there are none. */
+  readonly vacant?: readonly BrokerId[];
 }
 
 export const intentsOf = ({ intents }: Configuration): Intents =>
   intents ?? { removed: [], returning: [] };
 
-const withIntents = ({ voters, learners }: Configuration, intents: Intents): Configuration =>
-  intents.removed.length + intents.returning.length === 0
+const withIntents = (
+  { voters, learners }: Configuration,
+  { removed, returning, vacant = [] }: Intents,
+): Configuration =>
+  removed.length + returning.length + vacant.length === 0
     ? { voters, learners }
-    : { voters, learners, intents };
+    : { voters, learners, intents: { removed, returning, ...(vacant.length > 0 && { vacant }) } };
 
 /**
  * `promote` makes a learner a voter, `demote` a voter a learner. `remove` removes either. `update`
@@ -233,8 +238,12 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration {
   if (ids.size < voters.length + learners.length) {
     throw new RangeError('a configuration entry has a duplicate member');
   }
-  const { removed = [], returning = [] } = fieldsOf(fields.intents ?? {});
-  const intents = { removed: decodeIds(removed), returning: decodeIds(returning) };
+  const { removed = [], returning = [], vacant = [] } = fieldsOf(fields.intents ?? {});
+  const intents = {
+    removed: decodeIds(removed),
+    returning: decodeIds(returning),
+    vacant: decodeIds(vacant),
+  };
   return withIntents(makeConfiguration(voters, learners), intents);
 }
 
@@ -257,6 +266,7 @@ interface ConfigurationFields {
   readonly intents?: unknown;
   readonly removed?: unknown;
   readonly returning?: unknown;
+  readonly vacant?: unknown;
   readonly id?: unknown;
   readonly directoryId?: unknown;
   readonly address?: unknown;

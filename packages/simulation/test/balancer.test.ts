@@ -1,6 +1,7 @@
 /** The balancer in whole clusters: nobody types a command unless the test does. */
 import type { ClusterImage } from '@relevo/controller/image';
 import { targetOf } from '@relevo/controller/moves';
+import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { CheckedCluster } from '@relevo/simulation/cluster/checked-cluster';
 import { addressOf } from '@relevo/simulation/simulated-cluster';
@@ -16,6 +17,7 @@ interface Setup {
   /** The brokers that run when the topic is created. */
   readonly first: number;
   readonly partitions?: number;
+  readonly replicationFactor?: number;
   readonly settings?: Record<string, string>;
 }
 
@@ -94,13 +96,13 @@ const sizeOf = (partition: number): number => 1000 * (1 + ((partition * 7) % 4))
 async function staged(setup: Setup, act: (stage: Stage) => Promise<void>): Promise<void> {
   const stage = new Stage(setup);
   const { world, cluster } = stage;
-  const { first, partitions = 12 } = setup;
+  const { first, partitions = 12, replicationFactor = 3 } = setup;
   await world.run(async () => {
     await cluster.start(cluster.ids.slice(0, first));
     const { transport } = await world.boot('operator');
     stage.dial = (broker) => transport.dial(addressOf(broker));
     const relevo = await connectClient(world, 'client', cluster.addresses.slice(0, first));
-    await relevo.admin.createTopic({ topic: 'orders', partitions });
+    await relevo.admin.createTopic({ topic: 'orders', partitions, replicationFactor });
     const producer = relevo.producer();
     await Promise.all(
       Array.from({ length: partitions }, (_, partition) =>
@@ -335,3 +337,38 @@ test('bad input changes nothing; can-stop names what would become unavailable', 
     ]);
   });
 });
+
+test.each([
+  { roles: 'broker,controller', isGivenUp: false, voters: [0, 1, 3] },
+  { roles: 'controller', isGivenUp: false, voters: [0, 1, 3] },
+  { roles: 'broker,controller', isGivenUp: true, voters: [0, 1] },
+])(
+  'a decommission says that it shrinks the quorum; a later $roles gets the vote, unless it is given up: $isGivenUp',
+  async ({ roles, isGivenUp, voters }) => {
+    await staged({ brokers: 4, first: 3, partitions: 2, replicationFactor: 2 }, async (stage) => {
+      const { cluster, world } = stage;
+      const describe = () => stage.dial(0).call(AdminService.describeCluster, {}, CALL);
+      const { notes } = await stage
+        .dial(0)
+        .call(BalancerService.planDecommission, { brokerId: 2, force: false }, CALL);
+      expect(notes.join()).toContain('the quorum shrinks from 3 to 2 voters');
+      expect(stage.image.decommissioning.size).toBe(0);
+      expect((await stage.decommission(0, 2)).notes).toEqual(notes);
+      await world.until('it has left', () => stage.ended.length === 1, 30_000);
+      for (const id of [2, 1, 0]) await stage.kill(id);
+      await cluster.start([0, 1]);
+      expect((await describe()).vacantVotes).toEqual([2]);
+
+      if (isGivenUp)
+        await stage.dial(0).call(AdminService.removeVoter, { nodeId: 2, directoryId: '' }, CALL);
+      stage.settings = { 'process.roles': roles };
+      cluster.reconfigure(3);
+      cluster.boot(3);
+      await world.sleep(4000);
+      expect(await describe()).toMatchObject({
+        voters: voters.map((id) => ({ id })),
+        vacantVotes: [],
+      });
+    });
+  },
+);

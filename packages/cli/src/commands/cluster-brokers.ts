@@ -1,5 +1,6 @@
 /** `relevo cluster decommission` and `can-stop`. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { RelevoError } from '@relevo/client/errors';
 import { Argument, Option, type Command } from 'commander';
 import {
   action,
@@ -25,10 +26,16 @@ export function addBrokerCommands(cluster: Command, host: Host): void {
       .description('move all replicas off a live or dead broker, and remove it for good')
       .addArgument(idArgument())
       .option('--force', 'also if partitions end on fewer racks')
+      .option('--dry-run', 'only show what would move, and whether the quorum would shrink')
       .option('--no-wait', 'only begin; the cluster does the rest')
       .addOption(timeoutOption().conflicts('wait'))
       .addOption(
-        new Option('--cancel', 'keep the broker after all').conflicts(['timeout', 'force', 'wait']),
+        new Option('--cancel', 'keep the broker after all').conflicts([
+          'timeout',
+          'force',
+          'wait',
+          'dryRun',
+        ]),
       )
       .action(action(host, decommission)),
   );
@@ -48,15 +55,16 @@ interface WaitOptions {
   readonly timeout?: number;
 }
 
+interface DecommissionOptions extends WaitOptions {
+  readonly cancel?: boolean;
+  readonly dryRun?: boolean;
+  readonly force?: boolean;
+}
+
 async function decommission(
   context: CommandContext,
   broker: number,
-  {
-    wait,
-    timeout,
-    cancel,
-    force = false,
-  }: WaitOptions & { readonly cancel?: boolean; readonly force?: boolean },
+  { wait, timeout, cancel, dryRun, force = false }: DecommissionOptions,
 ): Promise<void> {
   const { brokers } = (await context.connect()).admin;
   const { out } = context;
@@ -65,6 +73,17 @@ async function decommission(
     out.result({ broker, cancelled: true }, () => `broker ${broker} stays in the cluster`);
     return;
   }
+  if (dryRun === true) {
+    const planned = await brokers.planDecommission(broker, { force });
+    out.result({ broker, removed: false, ...planned }, ({ notes }) =>
+      [`would decommission broker ${broker}: ${planSummary(planned)}`, ...notes].join('\n'),
+    );
+    return;
+  }
+  const warnings = out.json
+    ? []
+    : await brokers.planDecommission(broker, { force }).then(({ notes }) => notes, noneIfOld);
+  if (warnings.length > 0) out.note(...warnings);
   const plan = await brokers.decommission(broker, { force });
   const begun = `decommissioning broker ${broker}: ${planSummary(plan)}`;
   if (wait === false) {
@@ -72,7 +91,7 @@ async function decommission(
     if (!out.json) out.note('to follow: relevo cluster moves --watch');
     return;
   }
-  if (!out.json) out.note(begun, ...plan.notes);
+  if (!out.json) out.note(begun, ...plan.notes.filter((note) => !warnings.includes(note)));
   const tookMs = await withProgress(
     context,
     (more) => brokers.waitUntilRemoved(broker, more),
@@ -83,6 +102,12 @@ async function decommission(
     () =>
       `broker ${broker} is removed, after ${durationText(tookMs)}; its data is no longer needed`,
   );
+}
+
+/** Before its upgrade, a cluster gives its notes only when it begins. */
+function noneIfOld(error: unknown): readonly string[] {
+  if (error instanceof RelevoError && error.code === 'UNSUPPORTED_VERSION') return [];
+  throw error;
 }
 
 async function canStop(

@@ -76,7 +76,12 @@ function hasNoMajority(facts: Facts): boolean {
   return cluster !== undefined || (refused && !seen);
 }
 
-function judgeVoters({ voters, controllerId, committedIndex }: DescribeClusterResponse): Finding[] {
+function judgeVoters({
+  voters,
+  vacantVotes,
+  controllerId,
+  committedIndex,
+}: DescribeClusterResponse): Finding[] {
   const heard = voters.filter(isHeard);
   const majority = majorityOf(voters);
   const spare = heard.length - majority;
@@ -97,7 +102,15 @@ function judgeVoters({ voters, controllerId, committedIndex }: DescribeClusterRe
         'see its log, its disk and its network connection: it cannot take over until it has caught up',
     }),
   );
-  return [quorum, ...lags];
+  const vacancies = vacantVotes.map((id) =>
+    trouble('warn', 'quorum', `controller ${id}`, {
+      found: `it was decommissioned, and no node has taken its vote: the quorum has shrunk to ${plural(voters.length, 'voter')}`,
+      change:
+        'start a node with controller in process.roles, which then gets the vote; or keep the smaller quorum ' +
+        `with "relevo cluster remove-voter ${id}"`,
+    }),
+  );
+  return [quorum, ...vacancies, ...lags];
 }
 
 function judgeMajority(

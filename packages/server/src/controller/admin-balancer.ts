@@ -75,6 +75,11 @@ export class BalancerCalls implements Duty {
       route(methods.decommissionBroker, (request) =>
         this.#inTurn((balancer) => this.#decommission(balancer, request)),
       ),
+      route(methods.planDecommission, (request) =>
+        this.#inTurn((balancer) =>
+          this.#decommission(balancer, { ...request, cancel: false }, { isDryRun: true }),
+        ),
+      ),
       route(methods.canStop, ({ brokerId }) => this.#canStop(checkedBrokerId(brokerId))),
     ];
   }
@@ -153,7 +158,11 @@ export class BalancerCalls implements Duty {
     );
   }
 
-  async #decommission(balancer: Balancer, request: DecommissionBrokerRequest): Promise<MovePlan> {
+  async #decommission(
+    balancer: Balancer,
+    request: DecommissionBrokerRequest,
+    { isDryRun = false } = {},
+  ): Promise<MovePlan> {
     const { execute, votes } = this.#deps;
     const image = this.#deps.image();
     const brokerId = checkedBrokerId(request.brokerId);
@@ -171,16 +180,25 @@ export class BalancerCalls implements Duty {
     }
     const decommissioning = new Set([...image.decommissioning, brokerId]);
     const plan = await balancer.plan({ decommissioning, rebuilds: false, tolerances: undefined });
+    const warning = votes().warningOfHandOver(brokerId, decommissioning);
     if (!image.decommissioning.has(brokerId)) {
       checkDecommission(image, plan, { brokerId, force: request.force });
       const problem = votes().problemWithHandOver(brokerId, decommissioning);
       if (problem !== undefined) throw cannotDecommission(brokerId, problem);
-      await execute({ kind: 'decommissionBroker', brokerId, isActive: true });
-      this.#deps.logger.info('decommissioning a broker', { broker: brokerId });
+      if (!isDryRun) {
+        await execute({ kind: 'decommissionBroker', brokerId, isActive: true });
+        this.#deps.logger.info('decommissioning a broker', {
+          broker: brokerId,
+          ...(warning && { warning }),
+        });
+      }
     }
     return planOf(
       plan.moves.filter(({ from }) => from.includes(brokerId)),
-      plan.obstacles.filter((one) => one.brokerId === brokerId).map(({ text }) => text),
+      plan.obstacles
+        .filter((one) => one.brokerId === brokerId)
+        .map(({ text }) => text)
+        .concat(warning ?? []),
     );
   }
 

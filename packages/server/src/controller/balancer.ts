@@ -1,6 +1,6 @@
 /**
  * The balancer's duty on the active controller. In each round it plans if that is due, starts the moves
- * that have a free slot, and removes the decommissioned brokers that are empty. What it plans:
+ * that have a free slot, removes the decommissioned brokers that are empty, and fills vacant votes. What it plans:
  *
  *   replicas of                │ auto                      │ suggest   │ off │ during a rebalance
  *   ───────────────────────────┼───────────────────────────┼───────────┼─────┼────────────────────
@@ -75,7 +75,7 @@ export class Balancer {
   /** The last line that was logged about each subject, so that it is not repeated. */
   readonly #said = new Map<string, string>();
   readonly #emptySinceMs = new Map<BrokerId, number>();
-  #isHandingOver = false;
+  #isChangingVoters = false;
   /** Undefined during a round. */
   #timer: TimerHandle | undefined;
   #gapMs = ROUND_GAP_MS;
@@ -228,6 +228,7 @@ export class Balancer {
       if (!image().decommissioning.has(id)) this.#emptySinceMs.delete(id);
     }
     for (const id of image().decommissioning) await this.#retire(id);
+    this.#changeVoters(() => this.#deps.votes().fillVacancy());
   }
 
   async #review(isCalm: boolean, serving: readonly BrokerId[]): Promise<void> {
@@ -297,13 +298,19 @@ export class Balancer {
       return;
     }
     // A dead voter is replaced at once: until then the quorum survives one failure less.
-    if (this.#isHandingOver || (!isEmpty && brokers.get(brokerId)?.fenced !== true)) return;
+    if (!isEmpty && brokers.get(brokerId)?.fenced !== true) return;
     if (votes.problemWithHandOver(brokerId, decommissioning) !== undefined) return;
-    this.#isHandingOver = true;
-    votes
-      .handOver(brokerId, decommissioning)
+    const isWanted = (): boolean => this.#deps.image().decommissioning.has(brokerId);
+    this.#changeVoters(() => votes.handOver(brokerId, decommissioning, isWanted));
+  }
+
+  /** The round does not wait: a node may take seconds to catch up. */
+  #changeVoters(change: () => Promise<void>): void {
+    if (this.#isChangingVoters) return;
+    this.#isChangingVoters = true;
+    change()
       .catch((error: unknown) => this.#interrupted(error))
-      .finally(() => (this.#isHandingOver = false));
+      .finally(() => (this.#isChangingVoters = false));
   }
 
   async #rebalance(rebalance: 'none' | 'automatic'): Promise<void> {

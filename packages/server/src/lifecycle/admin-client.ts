@@ -45,6 +45,7 @@ import type {
   DecommissionBrokerRequest,
   ListMovesResponse,
   MovePlan,
+  PlanDecommissionRequest,
   RebalanceRequest,
   SetReplicationFactorRequest,
 } from '@relevo/rpc/gen/client/moves';
@@ -223,6 +224,10 @@ export class ControllerAdminClient {
 
   decommissionBroker(request: DecommissionBrokerRequest): Promise<MovePlan> {
     return this.#send(methods.decommissionBroker, request, claimOfNode(request.brokerId));
+  }
+
+  planDecommission(request: PlanDecommissionRequest): Promise<MovePlan> {
+    return this.#send(methods.planDecommission, request, NO_CLAIM);
   }
 
   canStop(request: CanStopRequest): Promise<CanStopResponse> {

@@ -64,6 +64,8 @@ export interface ClusterDescription {
   readonly voters: readonly VoterDescription[];
   /** Controllers without a vote. */
   readonly observers: readonly VoterDescription[];
+  /** Decommissioned voters whose votes no node has taken yet. */
+  readonly vacantVotes: readonly number[];
   readonly brokers: readonly BrokerDescription[];
   readonly topics: number;
   readonly partitions: number;
@@ -89,6 +91,7 @@ export interface QuorumView {
   readonly committedIndex: number;
   readonly voters: readonly VoterDescription[];
   readonly observers: readonly VoterDescription[];
+  readonly vacantVotes?: readonly number[] | undefined;
 }
 
 interface Counts {
@@ -130,6 +133,7 @@ export function describeCluster(
     committedIndex: quorum.committedIndex,
     voters: quorum.voters,
     observers: quorum.observers,
+    vacantVotes: quorum.vacantVotes ?? [],
     topics: image.topicsById.size,
     ...clusterTotals(image, options.topicDefaults),
     ailing: ailing(image),

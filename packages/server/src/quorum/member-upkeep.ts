@@ -56,10 +56,25 @@ interface Newcomer {
 /** The intents with `id` in the list `intent`, or in none. */
 export function intend(before: Intents, id: BrokerId, intent?: keyof Intents): Intents {
   const list = (name: keyof Intents): BrokerId[] => [
-    ...before[name].filter((other) => other !== id),
+    ...(before[name] ?? []).filter((other) => other !== id),
     ...(name === intent ? [id] : []),
   ];
-  return { removed: list('removed').slice(-REMOVED_MAX), returning: list('returning') };
+  return {
+    removed: list('removed').slice(-REMOVED_MAX),
+    returning: list('returning'),
+    vacant: list('vacant'),
+  };
+}
+
+/** Makes a learner a voter. It gets its own vote back, or else a vacant one. */
+export function promotion(before: Intents, id: BrokerId): MembershipChange {
+  const { returning, vacant = [] } = before;
+  const isOwn = returning.includes(id) || vacant.includes(id);
+  return {
+    kind: 'promote',
+    id,
+    intents: intend(isOwn ? before : { ...before, vacant: vacant.slice(1) }, id),
+  };
 }
 
 const silentForMs = ({ peers }: RaftStatus, id: BrokerId, nowMs: number): number =>
@@ -131,9 +146,7 @@ export class MemberUpkeep {
     const isReady = ({ id }: Member): boolean =>
       shouldVote(id) &&
       (silentForMs(status, id, nowMs) < SILENT_MS || isMutated('lost-learner-stays'));
-    const promotions = learners
-      .filter(isReady)
-      .map(({ id }): MembershipChange => ({ kind: 'promote', id, intents: intend(intents, id) }));
+    const promotions = learners.filter(isReady).map(({ id }) => promotion(intents, id));
     if (promotions.length > 0 && isMutated('lost-learner-stays')) return promotions;
     return [
       ...promotions,

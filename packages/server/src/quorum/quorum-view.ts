@@ -25,5 +25,6 @@ export function quorumView(quorum: RaftDriver | undefined): QuorumView {
     committedIndex: status.commitIndex,
     voters: configuration.voters.map(describe),
     observers: configuration.learners.map(describe),
+    vacantVotes: configuration.intents?.vacant,
   };
 }

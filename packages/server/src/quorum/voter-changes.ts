@@ -1,17 +1,23 @@
 /**
  * Changes of the voters on request (KIP-853), on the leader. Each is one entry of the log, which also
  * records the intent: a removed voter is not added again, and `member-upkeep.ts` completes a
- * hand-over under any leader.
+ * hand-over under any leader. A vote that no node can take stays vacant until one can.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
-import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
+import {
+  METADATA_VERSION,
+  MOVES_LEVEL,
+  VACANT_VOTES_LEVEL,
+  levelOf,
+} from '@relevo/controller/features';
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import { findMember, intentsOf, majorityOf } from '@relevo/raft/configuration';
 import type { Member, MembershipChange } from '@relevo/raft/configuration';
-import { SILENT_MS, intend } from './member-upkeep.ts';
+import { SILENT_MS, intend, promotion } from './member-upkeep.ts';
 import type { QuorumStatus } from './quorum-types.ts';
 import type { RaftDriver } from './raft-driver.ts';
 
@@ -24,6 +30,9 @@ const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${MOVES_LEVEL}; "relevo cluster s
 
 export const hasObservers = ({ features }: ClusterImage): boolean =>
   levelOf(features, METADATA_VERSION) >= MOVES_LEVEL;
+
+const keepsVacancies = ({ features }: ClusterImage): boolean =>
+  levelOf(features, METADATA_VERSION) >= VACANT_VOTES_LEVEL && !isMutated('vacant-vote-forgotten');
 
 export function checkAddsVoters(image: ClusterImage): void {
   if (!hasObservers(image))
@@ -71,14 +80,15 @@ export class VoterChanges {
       const isRegistered = this.#deps.image().brokers.get(id)?.directoryId === directoryId;
       if (other !== undefined && !isRegistered) throw invalid(other);
       if (!answers(status, id)) return `node ${id} at ${found.member.address} does not answer`;
-      return { kind: 'promote', id, intents: intend(intentsOf(status.configuration), id) };
+      return promotion(intentsOf(status.configuration), id);
     });
     this.#deps.logger.info('a voter was added on request', { peer: id });
   }
 
   /**
    * Takes the vote of a node, which goes on as an observer if it runs. Also removes a learner that is
-   * down. Rejects with VOTER_NOT_FOUND or INVALID_REQUEST. The leader passes on leadership first,
+   * down, and gives up a vacant vote.
+   * Rejects with VOTER_NOT_FOUND or INVALID_REQUEST. The leader passes on leadership first,
    * and rejects with NOT_CONTROLLER.
    */
   async remove(id: BrokerId, directoryId = ''): Promise<void> {
@@ -86,6 +96,8 @@ export class VoterChanges {
       const { configuration } = status;
       const found = findMember(configuration, id);
       const intents = intend(intentsOf(configuration), id, 'removed');
+      if (intentsOf(configuration).vacant?.includes(id) === true)
+        return { kind: 'update', members: [], intents };
       const runs = answers(status, id);
       const isObserver = runs || intentsOf(configuration).removed.includes(id);
       if (!this.hasVote(id) && (found === undefined || isObserver)) {
@@ -115,12 +127,46 @@ export class VoterChanges {
     return typeof step === 'string' ? step : undefined;
   }
 
+  /** What to tell the operator if the quorum would get smaller. `leaving` includes the node. */
+  warningOfHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
+    const status = this.#deps.quorum.status();
+    const { removed } = intentsOf(status.configuration);
+    const voters = status.configuration.voters
+      .map((one) => one.id)
+      .filter((one) => !removed.includes(one));
+    const lost =
+      voters.filter((one) => leaving.has(one)).length - this.#heirs(status, leaving).length;
+    if (!voters.includes(id) || lost <= 0) return undefined;
+    const cure = keepsVacancies(this.#deps.image())
+      ? 'The next node that joins with controller in process.roles gets it'
+      : 'Start one with controller in process.roles, and run "relevo cluster add-voter ID"';
+    return (
+      `the quorum shrinks from ${voters.length} to ${voters.length - lost} voters, because no running node can ` +
+      `take the vote of node ${id}. ${cure}`
+    );
+  }
+
+  /** Gives one vacant vote to a spare node, if there are both. */
+  async fillVacancy(): Promise<void> {
+    await this.#change((status) => {
+      const intents = intentsOf(status.configuration);
+      if (intents.vacant === undefined) return undefined;
+      const [heir] = this.#heirs(status, this.#deps.image().decommissioning);
+      return heir === undefined ? undefined : promotion(intents, heir);
+    });
+  }
+
   /**
-   * Gives the vote of a node to a broker that is an observer and not `leaving`. Resolves when that is
+   * Gives the vote of a node to an observer that is not `leaving`. Resolves when that is
    * recorded; `hasVote` says when it is complete. Safe to repeat. Rejects with INVALID_REQUEST.
    */
-  async handOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): Promise<void> {
+  async handOver(
+    id: BrokerId,
+    leaving: ReadonlySet<BrokerId>,
+    isWanted: () => boolean = () => true,
+  ): Promise<void> {
     await this.#change((status) => {
+      if (!isWanted()) return undefined;
       const step = this.#handOverStep(status, id, leaving);
       if (typeof step === 'string') throw invalid(step);
       return step;
@@ -137,20 +183,18 @@ export class VoterChanges {
     if (!this.hasVote(id)) return undefined;
     if (!hasObservers(image)) return `handing over the vote of node ${id} ${NEEDS_LEVEL}`;
     const { configuration } = status;
-    const { removed, returning } = intentsOf(configuration);
+    const { removed, vacant = [] } = intentsOf(configuration);
     if (removed.includes(id)) return problemWithout(status, id);
     const intents = intend(intentsOf(configuration), id, 'removed');
     const staying = configuration.voters.filter(
       (one) => one.id !== id && !removed.includes(one.id),
     );
-    const racks = new Set(staying.map((voter) => image.brokers.get(voter.id)?.rack));
     const stays = (one: BrokerId): boolean => one !== id && !leaving.has(one);
-    const heirs = configuration.learners
-      .map((learner) => learner.id)
-      .filter((one) => stays(one) && !removed.includes(one) && !returning.includes(one))
-      .filter((one) => isEligible(image, one) && answers(status, one));
-    const heir = heirs.find((one) => !racks.has(image.brokers.get(one)?.rack)) ?? heirs[0];
-    if (heir !== undefined) return { kind: 'promote', id: heir, intents };
+    const [heir] = this.#heirs(status, new Set([...leaving, id]));
+    if (heir !== undefined)
+      return vacant.includes(heir)
+        ? promotion(intentsOf(configuration), heir)
+        : { kind: 'promote', id: heir, intents };
     const others = [...image.brokers.keys()].filter((one) => stays(one) && !this.hasVote(one));
     if (staying.length === 0 || (staying.length < VOTERS_SAFE && others.length > 0)) {
       const fewer = `, or go on with fewer voters: "relevo cluster remove-voter ${id}"`;
@@ -159,7 +203,33 @@ export class VoterChanges {
         `never removed as a voter${staying.length === 0 ? '' : fewer}`
       );
     }
-    return problemWithout(status, id) ?? { kind: 'update', members: [], intents };
+    const left = keepsVacancies(image) ? { ...intents, vacant: [...vacant, id] } : intents;
+    return problemWithout(status, id) ?? { kind: 'update', members: [], intents: left };
+  }
+
+  /** The observers that could take a vote now, those on a rack without a voter first. */
+  #heirs(status: QuorumStatus, leaving: ReadonlySet<BrokerId>): BrokerId[] {
+    const image = this.#deps.image();
+    const { voters, learners } = status.configuration;
+    const { removed, returning, vacant = [] } = intentsOf(status.configuration);
+    // A broker gets its own vote back if its decommission was cancelled, or it has joined again.
+    const isFit = (id: BrokerId): boolean =>
+      image.brokers.has(id)
+        ? isEligible(image, id) && (!removed.includes(id) || vacant.includes(id))
+        : !removed.includes(id) &&
+          !image.retiredDirectories.some(({ brokerId }) => brokerId === id);
+    const rackOf = (id: BrokerId): string => image.brokers.get(id)?.rack ?? '';
+    const racks = new Set(
+      voters
+        .filter(({ id }) => !leaving.has(id) && !removed.includes(id))
+        .map(({ id }) => rackOf(id)),
+    );
+    return learners
+      .map(({ id }) => id)
+      .filter(
+        (id) => isFit(id) && !leaving.has(id) && !returning.includes(id) && answers(status, id),
+      )
+      .sort((a, b) => Number(racks.has(rackOf(a))) - Number(racks.has(rackOf(b))));
   }
 
   /** `next` returns the change, or what it waits for, or undefined if there is nothing to do. */

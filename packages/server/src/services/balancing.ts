@@ -1,11 +1,12 @@
 /** The operator's calls to the balancer, on any node. The active controller decides. */
 import { ApiError } from '@relevo/base/errors';
+import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 import type { Caller } from './caller.ts';
 import { untilMovesLevel } from './moves.ts';
 import type { MovesDeps } from './moves.ts';
 
-type Call = 'rebalance' | 'decommissionBroker' | 'canStop';
+type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'canStop';
 type RequestOf<One extends Call> = Parameters<ControllerAdminClient[One]>[0];
 type AnswerOf<One extends Call> = ReturnType<ControllerAdminClient[One]>;
 
@@ -37,6 +38,23 @@ export class Balancing {
       request,
       this.#deps.controller.for(caller).decommissionBroker(request),
     );
+  }
+
+  async planDecommission(
+    caller: Caller,
+    request: RequestOf<'planDecommission'>,
+  ): AnswerOf<'planDecommission'> {
+    const { access, standing, image, controller } = this.#deps;
+    access.check(caller, 'alterCluster', 'cluster');
+    checkId(request.brokerId);
+    await standing.untilCurrent();
+    if (levelOf(image().features, METADATA_VERSION) < VACANT_VOTES_LEVEL) {
+      throw new ApiError(
+        'UNSUPPORTED_VERSION',
+        `a dry run of a decommission needs ${METADATA_VERSION} ${VACANT_VOTES_LEVEL}: upgrade all nodes first`,
+      );
+    }
+    return controller.planDecommission(request);
   }
 
   async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {

@@ -105,22 +105,13 @@ export class CheckedCluster extends SimulatedCluster {
     if (this.world.nowMs > sinceMs) this.world.tally.wholeMs.push(this.world.nowMs - sinceMs);
   }
 
-  /** A decommissioned voter leaves no successor if none runs just then, and three others stay. */
-  #isWholeQuorum(size: number | undefined): boolean {
-    const retired = this.image.retiredDirectories.filter(({ brokerId }) =>
-      this.voters.includes(brokerId),
-    );
-    const staying = this.voters.length - retired.length;
-    return size === this.voters.length || (size === staying && staying >= 3);
-  }
-
   /** Empty if all members serve with the newest metadata and without warnings, all voters vote, all replicas are in sync, and none moves. */
   unhealthy({ needsPreferredLeaders = false }: { needsPreferredLeaders?: boolean } = {}): string[] {
     const found = this.unready(this.members);
     for (const id of this.members) {
       const node = this.node(id);
       if (!this.monitor.images.isCurrent(id)) found.push(`node ${id} has old metadata`);
-      if (this.voters.includes(id) && !this.#isWholeQuorum(node?.quorum()?.voters.length))
+      if (this.voters.includes(id) && node?.quorum()?.voters.length !== this.voters.length)
         found.push(`node ${id} does not know all voters`);
       found.push(...(node?.warnings() ?? []).map((text) => `node ${id}: ${text}`));
     }

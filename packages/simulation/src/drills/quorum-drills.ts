@@ -9,6 +9,7 @@ import type { Drill, DrillScript } from './drill.ts';
 const CUT_MS = 4_000;
 
 export const QUORUM_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'vacant-vote': { run: vacantVote },
   'deaf-controller': { run: deafController },
   'deaf-voter': { run: deafVoter },
   'frozen-controller': { run: frozenController },
@@ -152,4 +153,15 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
   await internalTopics.ensure(topic);
   const count = internalTopics.find(topic.name)?.partitions[0]?.replicas.length;
   check(count === 3, `too-few-replicas: the topic has ${count} of 3`);
+}
+
+/** A decommission takes a vote that no other node can have, and is cancelled then. */
+async function vacantVote(drill: Drill): Promise<void> {
+  const [leader, leaving] = drill.roles();
+  const { brokers } = drill.client.admin;
+  await drill.createTopic([leader]);
+  await brokers.decommission(leaving);
+  await drill.until('the vote is taken', () => drill.quorum(leader).voters.length === 2);
+  await brokers.cancelDecommission(leaving);
+  await drill.until('the vote returns', () => drill.quorum(leader).voters.length === 3);
 }

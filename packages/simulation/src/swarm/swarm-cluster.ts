@@ -140,7 +140,7 @@ export class SwarmCluster extends CheckedCluster {
     const isOnlyVoter = !isBroker && this.voters.includes(id);
     const { steps } = this.#plan;
     // Before the upgrade, a controller cannot join unless the voters list it.
-    const mayJoin = !steps.some(({ kind }) => kind === 'rollingUpgrade');
+    const mayJoin = this.outdated.size === 0;
     const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {
       ...this.#settings,

@@ -1660,6 +1660,8 @@ export interface DescribeClusterResponse {
   readonly features: readonly Feature[];
   /** Controllers that copy the metadata log, but have no vote. */
   readonly observers: readonly QuorumVoter[];
+  /** Decommissioned voters whose votes no node has taken yet. */
+  readonly vacantVotes: readonly number[];
 }
 
 /** Creates a DescribeClusterResponse. Missing fields get proto3's default. */
@@ -1682,6 +1684,7 @@ export const describeClusterResponse = (
   ailing: init.ailing ?? [],
   features: init.features ?? [],
   observers: init.observers ?? [],
+  vacantVotes: init.vacantVotes ?? [],
 });
 
 export const DescribeClusterResponseCodec: MessageCodec<DescribeClusterResponse> = messageCodec(
@@ -1713,6 +1716,12 @@ function sizeDescribeClusterResponse(message: DescribeClusterResponse, encoder: 
     size += 1 + encoder.close(encoder.open(), sizeFeature(item, encoder));
   for (const item of message.observers)
     size += 2 + encoder.close(encoder.open(), sizeQuorumVoter(item, encoder));
+  if (message.vacantVotes.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.vacantVotes) packed += int32Size(item);
+    size += 2 + encoder.close(place, packed);
+  }
   return size;
 }
 
@@ -1786,6 +1795,11 @@ function writeDescribeClusterResponse(message: DescribeClusterResponse, encoder:
     encoder.nested();
     writeQuorumVoter(item, encoder);
   }
+  if (message.vacantVotes.length > 0) {
+    encoder.varint(138);
+    encoder.nested();
+    for (const item of message.vacantVotes) encoder.int32(item);
+  }
 }
 
 function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClusterResponse {
@@ -1805,6 +1819,7 @@ function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClu
   const ailing: AilingPartition[] = [];
   const features: Feature[] = [];
   const observers: QuorumVoter[] = [];
+  const vacantVotes: number[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1856,6 +1871,12 @@ function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClu
       case 130:
         observers.push(readQuorumVoter(decoder, decoder.end()));
         break;
+      case 136:
+        vacantVotes.push(decoder.int32());
+        break;
+      case 138:
+        for (const packed = decoder.end(); decoder.at < packed;) vacantVotes.push(decoder.int32());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1878,6 +1899,7 @@ function readDescribeClusterResponse(decoder: Decoder, end: number): DescribeClu
     ailing,
     features,
     observers,
+    vacantVotes,
   };
 }
 

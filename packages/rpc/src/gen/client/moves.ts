@@ -1141,6 +1141,64 @@ function readDecommissionBrokerRequest(decoder: Decoder, end: number): Decommiss
   return { brokerId, cancel, force };
 }
 
+export interface PlanDecommissionRequest {
+  readonly brokerId: number;
+  /** See DecommissionBrokerRequest. */
+  readonly force: boolean;
+}
+
+/** Creates a PlanDecommissionRequest. Missing fields get proto3's default. */
+export const planDecommissionRequest = (
+  init: Partial<PlanDecommissionRequest> = {},
+): PlanDecommissionRequest => ({
+  brokerId: init.brokerId ?? 0,
+  force: init.force ?? false,
+});
+
+export const PlanDecommissionRequestCodec: MessageCodec<PlanDecommissionRequest> = messageCodec(
+  sizePlanDecommissionRequest,
+  writePlanDecommissionRequest,
+  readPlanDecommissionRequest,
+);
+
+function sizePlanDecommissionRequest(message: PlanDecommissionRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.brokerId !== 0) size += 1 + int32Size(message.brokerId);
+  if (message.force) size += 1 + 1;
+  return size;
+}
+
+function writePlanDecommissionRequest(message: PlanDecommissionRequest, encoder: Encoder): void {
+  if (message.brokerId !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.brokerId);
+  }
+  if (message.force) {
+    encoder.byte(16);
+    encoder.bool(message.force);
+  }
+}
+
+function readPlanDecommissionRequest(decoder: Decoder, end: number): PlanDecommissionRequest {
+  let brokerId: number = 0;
+  let force: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        brokerId = decoder.int32();
+        break;
+      case 16:
+        force = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { brokerId, force };
+}
+
 export interface CanStopRequest {
   readonly brokerId: number;
 }
@@ -1285,6 +1343,8 @@ export interface BalancerService {
    * Refused at once if it cannot work.
    */
   readonly decommissionBroker: Method<DecommissionBrokerRequest, MovePlan, 'unary'>;
+  /** What DecommissionBroker would answer. Changes nothing. Needs metadata.version 12. */
+  readonly planDecommission: Method<PlanDecommissionRequest, MovePlan, 'unary'>;
   /** Whether stopping a broker now would cost availability. */
   readonly canStop: Method<CanStopRequest, CanStopResponse, 'unary'>;
 }
@@ -1301,6 +1361,13 @@ export const BalancerService: BalancerService = {
     kind: 'unary',
     audience: 'client',
     request: fromClients(DecommissionBrokerRequestCodec),
+    response: MovePlanCodec,
+  },
+  planDecommission: {
+    path: '/relevo.client.v1.Balancer/PlanDecommission',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(PlanDecommissionRequestCodec),
     response: MovePlanCodec,
   },
   canStop: {

@@ -75,6 +75,8 @@ import {
   ListMovesResponseCodec,
   type MovePlan,
   MovePlanCodec,
+  type PlanDecommissionRequest,
+  PlanDecommissionRequestCodec,
   type RebalanceRequest,
   RebalanceRequestCodec,
   type SetReplicationFactorRequest,
@@ -648,6 +650,8 @@ export interface ControllerAdminService {
   readonly rebalance: Method<RebalanceRequest, MovePlan, 'unary'>;
   readonly decommissionBroker: Method<DecommissionBrokerRequest, MovePlan, 'unary'>;
   readonly canStop: Method<CanStopRequest, CanStopResponse, 'unary'>;
+  /** Needs metadata.version 12. */
+  readonly planDecommission: Method<PlanDecommissionRequest, MovePlan, 'unary'>;
   /** For a broker that is to say what does not exist: it may not have heard of it yet. */
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;
 }
@@ -784,6 +788,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: CanStopRequestCodec,
     response: CanStopResponseCodec,
+  },
+  planDecommission: {
+    path: '/relevo.cluster.v1.ControllerAdmin/PlanDecommission',
+    kind: 'unary',
+    audience: 'cluster',
+    request: PlanDecommissionRequestCodec,
+    response: MovePlanCodec,
   },
   getCommittedIndex: {
     path: '/relevo.cluster.v1.ControllerAdmin/GetCommittedIndex',

@@ -14,5 +14,8 @@ export const balancerRoutes = ({ balancing }: BalancerDoorDeps): Route[] => [
   route(methods.decommissionBroker, (request, context) =>
     balancing.decommission(grpcCaller(context), request),
   ),
+  route(methods.planDecommission, (request, context) =>
+    balancing.planDecommission(grpcCaller(context), request),
+  ),
   route(methods.canStop, (request, context) => balancing.canStop(grpcCaller(context), request)),
 ];

@@ -8,6 +8,7 @@ import type { Action, StepContext, Swarm } from './step-context.ts';
 
 const ATTEMPTS = 3;
 const LOOK_MS = 250;
+const SPARE_LATE_MS = 2_000;
 /** After the faults, a dead broker may be needed for so long. Then the operator repairs its machine. */
 const NEEDED_MS = 5_000;
 /** The balancer starts by itself when no broker has come or gone for 5 s. */
@@ -43,16 +44,26 @@ async function decommission(
   if (destroy && cluster.damage.target(id, plan.damagedMax) !== id) return 'skipped';
   claimed.add('members');
   await destroy?.(id);
-  await addBroker(context);
+  // A spare that comes late gets the vote then.
+  const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
+  if (context.prng.chance(0.7)) await added;
   const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
   for (let left = ATTEMPTS; left > 0; left--) {
-    // Without it, the cluster would just shrink.
-    const hasSpare = cluster.image.brokers.has(brokerId(cluster.spare));
-    if (hasSpare && (await begin(context)) !== 'skipped') return;
-    await world.sleep(LOOK_MS);
+    if ((await begin(context)) !== 'skipped') return added;
+    await Promise.all([added, world.sleep(LOOK_MS)]);
   }
   if (cluster.image.brokers.has(brokerId(id))) cluster.revive(id);
   return 'skipped';
+}
+
+/** Before an upgrade, the spare could not have the role `controller`. */
+async function addSpare(context: StepContext): Promise<void> {
+  const { cluster, plan } = context;
+  if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
+    cluster.reconfigure(cluster.spare);
+    await cluster.keepDown(cluster.spare, () => cluster.terminate(cluster.spare));
+  }
+  await addBroker(context);
 }
 
 /** A restarted leader that may lack records waits for an eligible leader without a limit, and asks the operator for it. */
