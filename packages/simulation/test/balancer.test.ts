@@ -4,7 +4,7 @@ import { targetOf } from '@relevo/controller/moves';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { CheckedCluster } from '@relevo/simulation/cluster/checked-cluster';
-import { addressOf } from '@relevo/simulation/simulated-cluster';
+import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import type { Channel } from '@relevo/base/ports';
@@ -372,3 +372,65 @@ test.each([
     });
   },
 );
+
+test('partitions that wait for a broker that is down for good go on without it, as the errors advise', async () => {
+  await staged(
+    {
+      brokers: 5,
+      first: 5,
+      partitions: 1,
+      replicationFactor: 1,
+      settings: { 'balancer.mode': 'off' },
+    },
+    async (stage) => {
+      const { cluster, world } = stage;
+      const [follower, dead, leader] = [(cluster.controller + 1) % 3, 3, 4];
+      const relevo = await connectClient(world, 'writer', cluster.addresses);
+      const { admin } = relevo;
+      const producer = relevo.producer();
+      const topics = {
+        lone: [dead],
+        leaderless: [dead, follower],
+        refusing: [follower, leader, dead],
+      };
+      const isrOf = (topic: string) => cluster.partitions(topic)[0]?.isr.join();
+      await admin.deleteTopic('orders');
+      for (const [topic, replicas] of Object.entries(topics)) {
+        const config = { 'min.insync.replicas': topic === 'refusing' ? 2 : 1 };
+        await admin.createTopic({ topic, assignment: [replicas], config });
+        await producer.send({ topic, value: 'before' });
+      }
+      const mend = world.cut(hostOf(follower), [leader, dead].map(hostOf));
+      await relevo.producer({ acks: 'leader' }).send({ topic: 'refusing', value: 'not copied' });
+      await stage.kill(follower);
+      for (const other of [leader, dead])
+        world.network.breakConnections(hostOf(follower), hostOf(other));
+      mend();
+      await world.until('the follower has left', () => isrOf('leaderless') === '3', 10_000);
+      await stage.kill(dead);
+      await world.until('the leader is alone', () => isrOf('refusing') === '4', 10_000);
+      await stage.kill(leader);
+      await cluster.start([leader, follower]);
+      await world.until(
+        'it refuses writes',
+        () => stage.events.some((event) => event.startsWith('refusing writes')),
+        30_000,
+      );
+
+      await expect(admin.brokers.decommission(dead)).rejects.toThrow(
+        'set unclean.leader.election.enable on the topic, and move the partition',
+      );
+      for (const topic of Object.keys(topics))
+        await admin.alterTopicConfig({ topic, set: { 'unclean.leader.election.enable': true } });
+      await admin.moves.start({
+        partitions: [{ topic: 'lone', partition: 0, replicas: [leader] }],
+      });
+      await admin.brokers.decommission(dead);
+      await admin.brokers.waitUntilRemoved(dead, { timeoutMs: 30_000 });
+      const after = await Promise.all(
+        Object.keys(topics).map((topic) => producer.send({ topic, value: 'after' })),
+      );
+      expect(after.map(({ offset }) => offset)).toEqual([0, 1, 1]);
+    },
+  );
+});

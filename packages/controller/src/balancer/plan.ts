@@ -201,10 +201,16 @@ function* emptyBrokers(
     const hasLostRack = (replica: Replica): boolean =>
       layout.neighbours(replica, replica.broker.rack) > layout.neighbours(replica, rack);
     note('leader', leaderless, (first) => {
-      const { isr, elr } = stateOf(first);
+      const { isr, elr, replicas: copies } = stateOf(first);
       const away = [...isr, ...elr].filter((id) => !isEligible(image, id));
+      const move = copies.some((id) => isEligible(image, id))
+        ? ''
+        : ', and move the partition to a live broker';
       const cure = away.length > 0 ? `start broker ${away.join(' or ')}` : 'restore a replica';
-      return `has no live copy with all records: ${cure}, or delete the topic`;
+      return (
+        `has no live copy with all records: ${cure}, delete the topic, or accept a loss of records: ` +
+        `set unclean.leader.election.enable on the topic${move}`
+      );
     });
     note(
       'brokers',

@@ -123,6 +123,15 @@ export class PartitionChecker {
     return offset < (this.#ledgers.get(`${topicId}/${partition}`)?.end ?? 0);
   }
 
+  /** Whether the broker has the last committed batch on disk. */
+  hasCommitted({ topicId, partition }: PartitionAddress, broker: number): boolean {
+    const ledger = this.#ledgers.get(`${topicId}/${partition}`);
+    const last = ledger?.headers.at(-1);
+    if (ledger === undefined || last === undefined) return true;
+    const replica = this.#deps.replicas[broker];
+    return replica !== undefined && holdsBatch(replica, ledger, last);
+  }
+
   uncleanElections({ topicId, partition }: PartitionAddress): readonly UncleanElection[] {
     return this.#ledgers.get(`${topicId}/${partition}`)?.uncleanElections ?? [];
   }

@@ -19,6 +19,7 @@ export const EXPECTED_COVERAGE: readonly string[] = [
   'balancer: auto',
   'broker decommissioned: live',
   'broker decommissioned: dead',
+  'dead broker: given up',
   'fault: uncleanElection',
   'unclean election: committed records are lost',
   'lost with acks=leader',

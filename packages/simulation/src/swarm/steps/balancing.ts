@@ -1,16 +1,13 @@
 /** An operator starts a rebalance, or decommissions a broker. The balancer does the rest. */
 import { brokerId } from '@relevo/base/ids';
-import { targetOf } from '@relevo/controller/moves';
-import { repeat } from '../../workloads/rig.ts';
 import type { BalancerStep } from '../swarm-plan.ts';
 import { CALL, addBroker, mayFail } from './operations.ts';
+import { PROCESS_ACTIONS } from './process-faults.ts';
 import type { Action, StepContext, Swarm } from './step-context.ts';
 
 const ATTEMPTS = 3;
 const LOOK_MS = 250;
 const SPARE_LATE_MS = 2_000;
-/** After the faults, a dead broker may be needed for so long. Then the operator repairs its machine. */
-const NEEDED_MS = 5_000;
 /** The balancer starts by itself when no broker has come or gone for 5 s. */
 const CALM_MS = 6_000;
 
@@ -26,8 +23,10 @@ export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
       cluster.damage.add(id);
       cluster.absent.add(id);
       cluster.dead.add(id);
-      await cluster.process(id).kill({ unsynced: 'lose', silent });
-      reviveOnRequest(context, id);
+      // Replicas whose logs the same power cut has torn wait for the dead one.
+      const others = prng.chance(0.5) ? PROCESS_ACTIONS.powerCutAll(context) : undefined;
+      await Promise.all([cluster.process(id).kill({ unsynced: 'lose', silent }), others]);
+      noteRequests(context, id);
     }),
 };
 
@@ -52,7 +51,10 @@ async function decommission(
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);
   }
-  if (cluster.image.brokers.has(brokerId(id))) cluster.revive(id);
+  // Otherwise `watchDecommissions` goes on trying.
+  const isHopeless =
+    cluster.outdated.size > 0 || (cluster.voters.includes(id) && cluster.voters.length < 3);
+  if (isHopeless) cluster.revive(id);
   return 'skipped';
 }
 
@@ -67,30 +69,10 @@ async function addSpare(context: StepContext): Promise<void> {
 }
 
 /** A restarted leader that may lack records waits for an eligible leader without a limit, and asks the operator for it. */
-function reviveOnRequest({ world, cluster }: Swarm, id: number): void {
+function noteRequests({ world, cluster }: Swarm, id: number): void {
   world.logListeners.add(({ event }) => {
     if (event.endsWith('an eligible leader is away') && cluster.image.brokers.has(brokerId(id)))
       cluster.requested.add(id);
-  });
-}
-
-/** After the steps, until the returned function is called: ends decommissions that cannot work. */
-export function watchDecommissions(swarm: Swarm): () => Promise<void> {
-  const { world, cluster, client } = swarm;
-  let ledMs = world.nowMs;
-  return repeat(async () => {
-    const { brokers, decommissioning, topicsById } = cluster.image;
-    const partitions = [...topicsById.values()].flatMap((topic) => topic.partitions);
-    if (partitions.every(({ leader }) => leader >= 0)) ledMs = world.nowMs;
-    // Another step has raised a replication factor meanwhile.
-    const lacksBrokers = partitions.some((each) => targetOf(each).length >= brokers.size);
-    for (const id of decommissioning) {
-      const isNeeded = cluster.requested.has(id) || world.nowMs - ledMs > NEEDED_MS;
-      if (lacksBrokers || isNeeded) cluster.revive(id);
-      if (lacksBrokers)
-        await mayFail(() => client.admin.brokers.cancelDecommission(id, CALL))(swarm);
-    }
-    await world.sleep(LOOK_MS);
   });
 }
 

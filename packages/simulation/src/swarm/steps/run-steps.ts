@@ -3,7 +3,8 @@ import { hostOf } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
 import type { Step, StepKind } from '../swarm-plan.ts';
-import { BALANCER_ACTIONS, outlastBalancer, watchDecommissions } from './balancing.ts';
+import { BALANCER_ACTIONS, outlastBalancer } from './balancing.ts';
+import { watchDecommissions } from './dead-brokers.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';
 import type { Moments } from './moments.ts';
 import { MOVE_ACTIONS, liftLimits } from './moves.ts';
@@ -40,13 +41,16 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   const stopLifting = plan.steps.some(({ kind }) => kind in MOVE_ACTIONS)
     ? liftLimits(swarm)
     : undefined;
+  const endFaults = (): Promise<unknown> => {
+    moments.close();
+    return Promise.all(aimed);
+  };
   const stopWatching = plan.steps.some(({ kind }) => isDecommission(kind))
-    ? watchDecommissions(swarm)
+    ? watchDecommissions(swarm, endFaults)
     : undefined;
   // Many moments come only while the cluster recovers.
   await cluster.untilWhole();
-  moments.close();
-  await Promise.all(aimed);
+  await endFaults();
   await cluster.untilWhole();
   await Promise.all([stopLifting?.(), stopWatching?.()]);
   await outlastBalancer(swarm);

@@ -1,0 +1,77 @@
+/**
+ * After the steps, an operator sees the decommissions through, as `docs/operations.md` describes it. Where
+ * partitions wait for a dead broker, it allows unclean elections. The workloads accept no loss, so it repairs
+ * the machine instead if a replica that could then lead lacks committed records.
+ */
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { targetOf } from '@relevo/controller/moves';
+import { repeat } from '../../workloads/rig.ts';
+import { CALL, mayFail } from './operations.ts';
+import type { Swarm } from './step-context.ts';
+
+const LOOK_MS = 250;
+/** A partition that has no leader for so long after the faults waits for the dead broker. */
+const STUCK_MS = 5_000;
+const UNCLEAN = 'unclean.leader.election.enable';
+
+/** Runs until the returned function is called. `endFaults` resolves when no more faults can come. */
+export function watchDecommissions(
+  swarm: Swarm,
+  endFaults: () => Promise<unknown>,
+): () => Promise<void> {
+  const { world, cluster, client } = swarm;
+  const { brokers: admin } = client.admin;
+  let ledMs = world.nowMs;
+  return repeat(async () => {
+    const { brokers, decommissioning, topicsById } = cluster.image;
+    const partitions = [...topicsById.values()].flatMap((topic) => topic.partitions);
+    if (partitions.every(({ leader }) => leader !== NO_BROKER)) ledMs = world.nowMs;
+    // Another step has raised a replication factor meanwhile.
+    const lacksBrokers = partitions.some(
+      (each) => targetOf(each).length >= new Set([...brokers.keys(), cluster.spare]).size,
+    );
+    for (const id of brokers.keys()) {
+      if (lacksBrokers) {
+        cluster.revive(id);
+        if (decommissioning.has(id)) await mayFail(() => admin.cancelDecommission(id, CALL))(swarm);
+      }
+      if (!cluster.dead.has(id)) continue;
+      if (cluster.requested.has(id) || world.nowMs - ledMs > STUCK_MS) {
+        await endFaults();
+        await mayFail(() => giveUp(swarm, id))(swarm);
+      }
+      if (!decommissioning.has(id) && cluster.dead.has(id))
+        await mayFail(async () => void (await admin.decommission(id, CALL)))(swarm);
+    }
+    await world.sleep(LOOK_MS);
+  });
+}
+
+async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promise<void> {
+  const waiting = [...cluster.image.topicsById.values()].filter(
+    ({ config, partitions }) =>
+      config.get(UNCLEAN) !== 'true' &&
+      partitions.some(({ isr, elr }) => [...isr, ...elr].includes(dead)),
+  );
+  const losesNothing = waiting.every(({ id: topicId, partitions }) =>
+    partitions.every(({ leader, replicas, move }, partition) => {
+      const heirs = (leader === NO_BROKER ? (move?.from ?? replicas) : [leader]).filter(
+        (id) => id !== dead,
+      );
+      return (
+        heirs.length > 0 &&
+        heirs.every((id) => cluster.monitor.partitions.hasCommitted({ topicId, partition }, id))
+      );
+    }),
+  );
+  if (!losesNothing) {
+    world.count('dead broker: repaired');
+    return cluster.revive(dead);
+  }
+  for (const { name: topic } of waiting) {
+    world.note('admin', 'scenario', `${topic} gives up broker ${dead}`);
+    await client.admin.alterTopicConfig({ topic, set: { [UNCLEAN]: true }, ...CALL });
+    world.count('dead broker: given up');
+  }
+}
