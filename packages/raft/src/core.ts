@@ -112,6 +112,8 @@ export class Core {
   #electionTimeoutMs: number;
   /** Multiplies the election timeout and `checkQuorumMs`. */
   timeoutFactor = 1;
+  /** When the election timeout was last restarted. */
+  #waitingSinceMs = -Infinity;
   /** Failed election attempts since a leader was last known. */
   electionAttempts = 0;
 
@@ -297,7 +299,7 @@ export class Core {
   /** Restarts the election timeout with a new random value. */
   resetElectionTimeout(nowMs: number): void {
     this.#electionTimeoutMs = drawWaitMs(this.options.election, this.random);
-    this.electionDueMs = nowMs + this.#electionTimeoutMs * this.timeoutFactor;
+    this.waitForLeader(nowMs);
   }
 
   /** Waits only briefly, because no leader is known. */
@@ -307,7 +309,19 @@ export class Core {
 
   /** Restarts the election timeout with the same value. */
   waitForLeader(nowMs: number): void {
-    this.electionDueMs = nowMs + this.#electionTimeoutMs * this.timeoutFactor;
+    this.#waitingSinceMs = nowMs;
+    this.electionDueMs = this.#timeoutEndMs();
+  }
+
+  /** Also moves an election timeout that is running, but not a shorter wait that has replaced it. */
+  stretchTimeouts(factor: number): void {
+    const isRunning = this.electionDueMs === this.#timeoutEndMs();
+    this.timeoutFactor = factor;
+    if (isRunning) this.electionDueMs = this.#timeoutEndMs();
+  }
+
+  #timeoutEndMs(): number {
+    return this.#waitingSinceMs + this.#electionTimeoutMs * this.timeoutFactor;
   }
 
   /** True if there may be a live leader, so we must not help to depose it. */

@@ -130,7 +130,7 @@ export class RaftNode {
   /** From now on, waits `factor` times as long for a leader or a majority. Heartbeats keep their interval. */
   stretchTimeouts(factor: number): void {
     assert(factor >= 1, 'timeouts are never shorter than configured', { factor });
-    this.#core.timeoutFactor = factor;
+    this.#core.stretchTimeouts(factor);
   }
 
   /** May be called at any time. */

@@ -20,6 +20,9 @@ const WINDOW_MS = 20_000;
 const SHORT_STALLS_FACTOR_MAX = 8;
 const LONG_STEP_MS = 75;
 const FACTOR_MAX = 24;
+/** For this long after any stall, elections wait at least `ONSET_FACTOR` times as long. */
+const ONSET_MS = 1_000;
+const ONSET_FACTOR = 4;
 /** A smaller factor is not worth a line in the log. */
 const FACTOR_LOGGED = 4;
 
@@ -61,6 +64,12 @@ export class LocalHealth {
   /** From 1 (healthy) to 24. */
   get timeoutFactor(): number {
     return this.#factor;
+  }
+
+  /** Also reacts to a single stall, because an election would start before several are seen. */
+  get electionFactor(): number {
+    const sinceMs = this.#deps.clock.monotonicMs() - (this.#stalls.at(-1)?.endMs ?? -Infinity);
+    return sinceMs < ONSET_MS ? Math.max(this.#factor, ONSET_FACTOR) : this.#factor;
   }
 
   /** How much of the time since `sinceMs` this node has stalled, as far as it remembers. */

@@ -36,6 +36,18 @@ test.each([
   });
 });
 
+test.each([1, 2, 3, 4])('the start of starvation causes no election (seed %i)', async (seed) => {
+  const world = new World({ seed });
+  const cluster = new SimulatedCluster(world);
+  await world.run(async () => {
+    await cluster.start();
+    const lines = world.recordLines();
+    const starvation = { forMs: 10_000, waitMaxMs: 900 };
+    await Promise.all(cluster.ids.map((id) => starve(world, cluster.process(id), starvation)));
+    expect(lines.filter(({ event }) => event === 'the quorum has no leader')).toEqual([]);
+  });
+});
+
 test('a lone broker does not fence itself, wherever a stall hits it', async () => {
   const world = new World({ seed: 1 });
   const cluster = new SimulatedCluster(world, { brokers: 1 });

@@ -389,7 +389,7 @@ export class RaftDriver {
     const core = this.#core;
     if (core === undefined || this.#state !== 'running') return;
     try {
-      core.stretchTimeouts(this.#deps.localHealth?.timeoutFactor ?? 1);
+      core.stretchTimeouts(this.#deps.localHealth?.electionFactor ?? 1);
       act(core, this.#nowMs());
     } catch (error) {
       this.#fail(error);
