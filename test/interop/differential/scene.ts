@@ -200,13 +200,18 @@ async function repeated<T>(
 
 const SAFE_MAX = Buffer.from('001fffffffffffff', 'hex');
 
-/** Writes 2^63 - 1, which codecs cannot, in place of 2^53 - 1. */
+/** Stands for Latin-1, a surrogate, an overlong form and half a character. */
+export const NOT_UTF8 = '<no UTF8>';
+
+/** Writes what codecs cannot: 2^63 - 1 in place of 2^53 - 1, and the bytes of `NOT_UTF8`. */
 const widened = (codec: MessageCodec<unknown>): MessageCodec<unknown> => ({
   ...codec,
   encode(message, version) {
     const bytes = Buffer.from(codec.encode(message, version));
     const at = bytes.indexOf(SAFE_MAX);
     if (at >= 0) bytes.writeUInt16BE(0x7fff, at);
+    for (let to = 0; (to = bytes.indexOf(NOT_UTF8, to)) >= 0;)
+      bytes.write('e9ffeda080c080e282', to, 'hex');
     return bytes;
   },
 });

@@ -4,7 +4,7 @@ import { answerText } from './answer-text.ts';
 import type { View } from './answer-text.ts';
 import { completed, shapeOf, versionsOf } from './messages.ts';
 import type { Field, Message } from './messages.ts';
-import { Scene } from './scene.ts';
+import { NOT_UTF8, Scene } from './scene.ts';
 
 export interface Case {
   readonly api: string;
@@ -62,6 +62,7 @@ const VALUES: Readonly<Record<string, readonly Variation[]>> = {
     ...fixed(''),
     ['other', (_, { name }) => `${name}-other`],
     ['odd', (_, { name }) => `${name} é/:\n`],
+    ['odd bytes', (_, { name }) => name + NOT_UTF8],
     ...[249, 250, 32_767].map((length): Variation => [
       `${length} long`,
       (_, { name }) => name.padEnd(length, 'x'),
