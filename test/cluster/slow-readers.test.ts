@@ -76,3 +76,16 @@ test.each(Object.entries(GREEDY_READERS))(
     await untilFree();
   },
 );
+
+test('a message that many MQTT subscribers have not read counts once', async () => {
+  const before = await metric('reclaims_total', 'responses');
+  const readers = ['a', 'b', 'c', 'd', 'e', 'f'].map((name) =>
+    GREEDY_READERS.mqtt({ ...wanted, name }),
+  );
+  await until('all have subscribed', () => readers.every((one) => one.readableLength >= 9));
+  await fill(cluster, { ...shape, batches: 1 });
+  await until('it arrives', () => readers.every((one) => one.readableLength > 10_000));
+  expect(await metric('bytes', 'responses')).toBeLessThan(2 * shape.valueBytes);
+  expect(await metric('reclaims_total', 'responses')).toBe(before);
+  for (const reader of readers) reader.destroy();
+});

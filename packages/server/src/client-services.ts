@@ -99,6 +99,7 @@ export function clientServices(
   const transactionServices = createTransactionServices(config, { ...deps, ...running, groups });
   const { shares, component: sharePartitions } = createShares(config, {
     ...deps,
+    readBytes: () => deps.fetchBudget.responses.readBytes,
     mayWrite: (actor, topic) => !access.refusal(callerFor(actor), 'produce', 'topic', topic),
   });
   const queueDeps = {

@@ -22,6 +22,7 @@ import { consumeRaw, produceRaw } from '../../lib/raw-records.ts';
 import { pause, until } from '../../lib/wait.ts';
 
 const CAP_MIB = 1024;
+const FILL_MS = 60_000;
 const FAST_DEADLINE_MS = 90_000;
 /** MQTT reads this topic by default. */
 const topic = 'mqtt';
@@ -157,6 +158,11 @@ async function run(cluster: TestCluster, test: Case): Promise<Figures> {
         { ...shape, batches: 1 },
       ),
     );
+    // On a busy machine, the memory takes a while to fill. Some readers may never get their turn.
+    const served = (): number =>
+      readers.filter((one) => one.destroyed || one.readableLength > 1_000).length;
+    for (const endMs = nowMs() + FILL_MS; served() < readers.length / 2 && nowMs() < endMs;)
+      await pause(100);
     await pause(heldMs);
     const [fetchMs, consumeMs] = await Promise.all([
       timed(fetchAll({ ...wanted, name: '', queue: '', offset: 0 }, shape)),

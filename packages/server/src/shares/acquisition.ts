@@ -125,7 +125,7 @@ export class Acquisition implements Waiter {
     await this.#deps.reads.run(async () => {
       let bytes = 0;
       for (const [index, { share, grant }] of granted.entries()) {
-        const room = this.request.maxBytes - bytes;
+        const room = Math.min(this.request.maxBytes, this.#deps.readBytes()) - bytes;
         const isWanted = failures[index] === undefined && (room > 0 || bytes === 0);
         const records = isWanted ? await share.recordsOf(grant, room, bytes === 0) : NO_RECORDS;
         found.push(records);

@@ -35,7 +35,7 @@ const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 type CreateSharesDeps = CreateGroupsDeps &
   DeadLetterTopicsDeps &
   DeliveryLeaseDeps &
-  Pick<ShareDeps, 'standing' | 'producerIds'>;
+  Pick<ShareDeps, 'standing' | 'producerIds' | 'readBytes'>;
 
 export function createShares(
   config: NodeConfig,

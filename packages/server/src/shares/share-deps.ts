@@ -30,6 +30,8 @@ export interface ShareDeps extends Pick<
   readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
   readonly reads: ReadTurns;
+  /** The most that one answer should have now. It shrinks while memory is short. */
+  readonly readBytes: () => number;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;
 }

@@ -5,12 +5,14 @@ import type { Component } from '../../component.ts';
 import { securityOf } from '../../config/listener-security.ts';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
+import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
 import { Connection, REVIEW_EVERY_MS } from './connection.ts';
 import type { ConnectionDeps } from './connection.ts';
 import { DoorMetrics } from './door-metrics.ts';
 import { startsWithConnect } from './framer.ts';
 import { RequestBudget } from './request-budget.ts';
 import { siteRefusal } from './sites.ts';
+import { UnreadParts } from './unread-parts.ts';
 
 /** How long open requests may take when the broker stops. Clients then have as long to close their side. */
 const GRACE_MS = 500;
@@ -22,7 +24,9 @@ export type MqttDoorDeps = Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets'
 > &
-  Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas' | 'fetchBudget'>;
+  Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
+    readonly fetchBudget: FetchBudget;
+  };
 
 export class MqttDoor implements Component {
   readonly name = 'the MQTT protocol';
@@ -45,6 +49,7 @@ export class MqttDoor implements Component {
     const shared = {
       config,
       budget: this.#budget,
+      unread: new UnreadParts(this.#deps.fetchBudget.responses),
       unhandled: new HeldBytes(),
       counters: new DoorMetrics(metrics, () => this.#connections.size),
       isStopping: () => this.#isStopping,

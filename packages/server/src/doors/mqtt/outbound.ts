@@ -1,10 +1,9 @@
 /** What a connection sends: one write for each turn of the event loop, and no more than its client reads. */
 import type { Holder } from '@relevo/base/held-bytes';
 import type { Socket, Timers } from '@relevo/base/ports';
-import type { FetchBudget } from '../../services/memory/fetch-budget.ts';
-import type { Claim } from '../../services/memory/memory-pool.ts';
 import type { Traffic } from '../../services/mqtt/broker-status.ts';
 import type { Template } from './encode.ts';
+import type { UnreadParts } from './unread-parts.ts';
 import { WriteBatch } from './write-batch.ts';
 
 /** A larger batch is written before the turn ends. */
@@ -13,7 +12,7 @@ const UNREAD_ANSWERS_MAX = 4096;
 
 export interface OutboundDeps {
   readonly timers: Timers;
-  readonly fetchBudget: FetchBudget;
+  readonly unread: UnreadParts;
   readonly traffic: Traffic;
 }
 
@@ -25,7 +24,6 @@ export class Outbound {
   readonly #socket: Socket;
   readonly #events: OutboundEvents;
   readonly #deps: OutboundDeps;
-  readonly #unread: Claim;
   #batch: WriteBatch | undefined;
   #state: 'flowing' | 'blocked' | 'ended' = 'flowing';
   #unreadAnswers = 0;
@@ -34,7 +32,6 @@ export class Outbound {
     this.#socket = socket;
     this.#events = events;
     this.#deps = deps;
-    this.#unread = deps.fetchBudget.responses.claim();
   }
 
   get hasRoom(): boolean {
@@ -64,7 +61,7 @@ export class Outbound {
   drained(): void {
     if (this.#state === 'blocked') this.#state = 'flowing';
     this.#unreadAnswers = 0;
-    this.#unread.release();
+    this.#deps.unread.remove(this.#events);
   }
 
   /** Closes the socket after what is queued. Later packets are dropped. */
@@ -91,9 +88,9 @@ export class Outbound {
     if (batch === undefined || batch.bytes === 0 || this.#state === 'ended') return;
     if (batch.deliveredBytes > 0) this.#events.onDelivered(batch.deliveredBytes);
     this.#deps.traffic['bytes/sent'] += batch.bytes;
-    if (this.#socket.send(batch.finish())) return;
+    const parts = batch.finish();
+    if (this.#socket.send(parts)) return;
     this.#state = 'blocked';
-    this.#unread.set(this.#unread.bytes + batch.bytes);
-    this.#unread.stalled(() => this.#events.close());
+    this.#deps.unread.add(this.#events, parts);
   }
 }

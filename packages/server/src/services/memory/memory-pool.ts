@@ -3,7 +3,7 @@
  *
  *     filling ──> reads shrink ──> full: reads wait ──> memory is reclaimed from stalled readers
  */
-import type { Ports, TimerHandle } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
 
 /** Below the timeouts of clients, and of calls between brokers. */
 const WAIT_MAX_MS = 5_000;
@@ -74,7 +74,7 @@ export class MemoryPool {
   #smallBytes = 0;
   #reclaims = 0;
   #grants = 0;
-  #timer: TimerHandle | undefined;
+  #isReviewDue = false;
 
   constructor({ bytesMax, graceMs }: PoolOptions, deps: Pick<Ports, 'clock' | 'timers'>) {
     this.bytesMax = bytesMax;
@@ -204,8 +204,10 @@ export class MemoryPool {
   }
 
   #reviewLater(): void {
-    this.#timer ??= this.#deps.timers.after(REVIEW_MS, () => {
-      this.#timer = undefined;
+    if (this.#isReviewDue) return;
+    this.#isReviewDue = true;
+    this.#deps.timers.after(REVIEW_MS, () => {
+      this.#isReviewDue = false;
       this.#review();
     });
   }
