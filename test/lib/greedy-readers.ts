@@ -111,7 +111,7 @@ export const GREEDY_READERS = {
     overHttp(
       address,
       `POST /v1/queues/${queue}/take`,
-      JSON.stringify({ topic, limit: 1_000, waitMs: 5_000 }),
+      JSON.stringify({ topic, limit: 1_000, waitMs: 60_000 }),
     ),
   /** It gets only what is written after it has subscribed. */
   mqtt: ({ address, name: clientId }) =>
