@@ -48,13 +48,13 @@ export class JwtVerifier implements TokenVerifier {
   }
 
   async verify(token: string): Promise<TokenClaims> {
-    const { jwtVerify, errors } = await import('jose');
-    const { issuer, audience, audienceClaim } = this.#options;
+    const { errors } = await import('jose');
+    const { audience, audienceClaim } = this.#options;
     try {
-      const { payload } = await jwtVerify<TokenClaims>(token, this.#keyFor, {
-        issuer,
-        requiredClaims: ['exp'],
-        clockTolerance: CLOCK_SKEW_SECONDS,
+      const payload = await this.#claimsOf(token).catch(async (error: unknown) => {
+        if (!isOfOtherKey(error)) throw error;
+        await this.#load();
+        return this.#claimsOf(token);
       });
       const named: unknown[] = [payload[audienceClaim]].flat();
       if (audience.some((one) => named.includes(one))) return payload;
@@ -62,6 +62,28 @@ export class JwtVerifier implements TokenVerifier {
     } catch (error) {
       if (error instanceof ApiError) throw error;
       throw new ApiError('SASL_AUTHENTICATION_FAILED', `the token ${flawOf(error, this.#options)}`);
+    }
+  }
+
+  async #claimsOf(token: string, keyFor: JWTVerifyGetKey = this.#keyFor): Promise<TokenClaims> {
+    const { jwtVerify, errors } = await import('jose');
+    try {
+      const { payload } = await jwtVerify<TokenClaims>(token, keyFor, {
+        issuer: this.#options.issuer,
+        requiredClaims: ['exp'],
+        clockTolerance: CLOCK_SKEW_SECONDS,
+      });
+      return payload;
+    } catch (error) {
+      if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
+      for await (const key of error) {
+        try {
+          return await this.#claimsOf(token, () => key);
+        } catch (refusal) {
+          if (!isOfOtherKey(refusal)) throw refusal;
+        }
+      }
+      throw new errors.JWKSNoMatchingKey();
     }
   }
 
@@ -74,13 +96,7 @@ export class JwtVerifier implements TokenVerifier {
         'the broker cannot load the keys of the identity provider: try again, or see its log';
       throw new ApiError('LOGIN_UNAVAILABLE', message);
     }
-    try {
-      return await this.#keys(...token);
-    } catch (error) {
-      if (codeOf(error) !== 'ERR_JWKS_NO_MATCHING_KEY') throw error;
-      await this.#load();
-      return this.#keys(...token);
-    }
+    return this.#keys(...token);
   };
 
   #load(): Promise<void> {
@@ -140,6 +156,11 @@ const authoritiesIn = (file: string): string[] =>
 
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
+
+/** A wrong signature counts too, because a provider's new key may have the id of the old one, or none. */
+const isOfOtherKey = (error: unknown): boolean =>
+  codeOf(error) === 'ERR_JWKS_NO_MATCHING_KEY' ||
+  codeOf(error) === 'ERR_JWS_SIGNATURE_VERIFICATION_FAILED';
 
 /** Quotes nothing of the token. */
 function flawOf(error: unknown, { issuer, audience, audienceClaim }: JwtOptions): string {
