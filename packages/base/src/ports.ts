@@ -482,6 +482,8 @@ export interface Socket {
 export interface SocketEvents {
   /** The receiver owns the bytes. */
   onBytes(bytes: Uint8Array): void;
+  /** A part of a WebSocket message has arrived. `onBytes` gets it when the message is complete. */
+  onProgress?(): void;
   onDrain?(): void;
   /** Called once, as the last event, whoever has closed the connection. */
   onEnd(): void;

@@ -7,6 +7,8 @@ import type { ProtocolMatcher, Socket, SocketHandler, WebSocketOptions } from '@
 import type { WebSocket } from 'ws';
 
 const HEAD_BYTES_MAX = 16 * 1024;
+/** A ping or pong has a header of 2 bytes, a mask of 4, and a payload of up to 125. */
+const CONTROL_FRAME_BYTES_MAX = 131;
 const CLOSE_CODES = { normal: 1000, unsupportedData: 1003 };
 
 export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
@@ -104,4 +106,16 @@ function serve(
   webSocket.on('ping', (bytes) => socket.writableNeedDrain || webSocket.pong(bytes));
   webSocket.on('error', () => socket.destroySoon()).once('close', () => events.onEnd());
   socket.on('drain', () => events.onDrain?.());
+  watchProgress(webSocket, socket, () => events.onProgress?.());
+}
+
+/** Pings and pongs are no progress, because a proxy may send them for a client that is gone. */
+function watchProgress(webSocket: WebSocket, socket: NetSocket, onProgress: () => void): void {
+  let pendingBytes = 0;
+  for (const event of ['message', 'ping', 'pong']) webSocket.on(event, () => (pendingBytes = 0));
+  // The library reads each chunk between these two listeners.
+  socket.prependListener('data', ({ length }: Buffer) => (pendingBytes += length));
+  socket.on('data', () => {
+    if (pendingBytes > CONTROL_FRAME_BYTES_MAX) onProgress();
+  });
 }

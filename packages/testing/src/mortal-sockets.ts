@@ -86,6 +86,9 @@ export class MortalSockets implements Sockets {
         onBytes: (bytes) => {
           if (life.alive) events.onBytes(bytes);
         },
+        onProgress: () => {
+          if (life.alive) events.onProgress?.();
+        },
         onDrain: () => {
           if (life.alive) events.onDrain?.();
         },

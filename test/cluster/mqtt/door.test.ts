@@ -231,3 +231,23 @@ test('a broker that stops says so', async () => {
   await cluster.restart(1);
   expect((await closed).at(-1)).toMatchObject({ cmd: 'disconnect', reasonCode: 0x8b });
 });
+
+test('a WebSocket message that arrives slowly counts for the keep-alive, and pings do not', async () => {
+  const got = await watch(await device(url), 'photo');
+  const [slow, idle] = [await webSocket(), await webSocket()];
+  slow.send(hello({ keepalive: 1 }));
+  await once(slow, 'message');
+  idle.send(hello({ keepalive: 2 }));
+  const bytes = publish('photo', Buffer.alloc(500_000));
+  let sent = 0;
+  const timer = setInterval(() => {
+    slow.send(bytes.subarray(sent, (sent += 500)), { fin: false });
+    idle.ping(Buffer.alloc(125));
+  }, 100);
+  onTestFinished(() => clearInterval(timer));
+  await once(idle, 'close');
+  clearInterval(timer);
+  expect(slow.readyState).toBe(WebSocket.OPEN);
+  slow.send(bytes.subarray(sent));
+  await until('the message', () => got[0]?.length === 500_000);
+});

@@ -84,9 +84,14 @@ export class Connection implements SocketEvents, OutboundEvents {
 
   onBytes(bytes: Uint8Array): void {
     if (this.#state === 'closed') return;
-    if (this.#state === 'open') this.#waitedMs = 0;
+    this.onProgress();
     this.#framer.push(bytes);
     this.#read();
+  }
+
+  /** On a slow link, one packet may take longer than the keep-alive, and no PINGREQ can pass it. */
+  onProgress(): void {
+    if (this.#state === 'open') this.#waitedMs = 0;
   }
 
   onDrain(): void {
