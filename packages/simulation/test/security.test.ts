@@ -31,3 +31,19 @@ test('users, rights, roles and quotas are refused until the last node supports l
     expect(await security.members()).toEqual([{ role: 'staff', user: 'ann' }]);
   });
 });
+
+test('changes of rights, made one by one, do not wait for the next heartbeat', () => {
+  const world = new World({ seed: 1, limitMs: 600_000 });
+  const cluster = new SimulatedCluster(world, {});
+  return world.run(async () => {
+    await cluster.start();
+    const { admin } = await connectClient(world, 'sdk', cluster.addresses);
+    await admin.security.allow({ user: 'ann', consume: 'orders' });
+    const startMs = world.nowMs;
+    for (let at = 0; at < 20; at++) {
+      await admin.security.allow({ user: 'ann', consume: `orders-${at}` });
+      await admin.security.revoke({ user: 'ann', consume: `orders-${at}` });
+    }
+    expect((world.nowMs - startMs) / 40).toBeLessThan(100);
+  });
+});

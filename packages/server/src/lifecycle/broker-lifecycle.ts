@@ -150,6 +150,8 @@ export class BrokerLifecycle {
   #patience: TimerHandle | undefined;
   /** Whether the image contained this broker with its current epoch at the last look. */
   #seenInImage = false;
+  /** The id of the last change of users, rights or quotas that a heartbeat has reported as applied. */
+  #reportedChange: string | undefined;
   readonly #listeners = new Set<(fenced: boolean) => void>();
   readonly #registeredWaiters: (() => void)[] = [];
   readonly #unsubscribe: (() => void)[] = [];
@@ -454,6 +456,7 @@ export class BrokerLifecycle {
     }
     const diskSyncMs = diskProof.syncMs();
     if (diskSyncMs < 0 || diskSyncMs > sessionTimeoutMs) this.#badDiskMs = nowMs;
+    this.#reportedChange = publisher.image().appliedChanges.at(-1);
     session.sequence++;
     session.sent.set(session.sequence, { atMs: nowMs, wallMs: clock.wallMs() });
     session.sent.delete(session.sequence - UNCOUNTED_MAX);
@@ -585,6 +588,9 @@ export class BrokerLifecycle {
       this.#heartbeatNow();
       return;
     }
+    // A change of rights is answered when all brokers have it. A burst must not crowd out the heartbeats that renew the lease.
+    const hasRoom = (this.#session?.sent.size ?? Infinity) < UNCOUNTED_MAX / 4;
+    if (hasRoom && image.appliedChanges.at(-1) !== this.#reportedChange) this.#heartbeatNow();
     for (const broker of image.brokers.values()) {
       // A stopping broker is released when all others know the new leaders.
       if (!broker.shuttingDown || broker.id === brokerId) continue;
