@@ -12,6 +12,7 @@ import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
+import { FetchWindow } from './fetch-window.ts';
 import type { PartitionReader } from './partition-reader.ts';
 
 /** Time limit for an answer, in addition to the broker's maximum wait, ms. */
@@ -21,6 +22,8 @@ const REQUESTS_MAX = 15;
 /** With this many requests in flight, further ones only wait briefly. */
 const LONG_REQUESTS_MAX = 4;
 const BRIEF_WAIT_MS = 25;
+/** The only request on a narrow link must not hold up a partition that becomes ready meanwhile. */
+const NARROW_WAIT_MS = 500;
 
 export interface SentFetch {
   readonly readers: readonly { readonly reader: PartitionReader; readonly generation: number }[];
@@ -44,6 +47,7 @@ export class FetchChannel {
   readonly #maxWaitMs: number;
   readonly #sent = new Map<number, SentFetch>();
   readonly #arrival = new ArrivalWatch();
+  readonly #window: FetchWindow;
   #stream: MessageStream<FetchRequest> | undefined;
   #nextCorrelationId = 1;
   #reopenTimer: TimerHandle | undefined;
@@ -55,7 +59,7 @@ export class FetchChannel {
   constructor(
     address: string,
     deps: { readonly ports: ClientPorts; readonly connections: Connections },
-    options: { readonly maxWaitMs: number },
+    options: { readonly maxWaitMs: number; readonly answerBytesMax: number },
     events: FetchChannelEvents,
   ) {
     this.address = address;
@@ -63,6 +67,17 @@ export class FetchChannel {
     this.#connections = deps.connections;
     this.#maxWaitMs = options.maxWaitMs;
     this.#events = events;
+    this.#window = new FetchWindow(deps.ports.timers, options.answerBytesMax);
+  }
+
+  /** Less than the option of this name on a link with little bandwidth. */
+  get answerBytesMax(): number {
+    return this.#window.bytes;
+  }
+
+  /** The link has room for only one request at a time. */
+  get isNarrow(): boolean {
+    return this.#window.isNarrow;
   }
 
   /** False during backoff. */
@@ -88,6 +103,8 @@ export class FetchChannel {
    */
   nextWaitMs(): number | undefined {
     const [oldest] = this.#sent.values();
+    if (this.isNarrow)
+      return oldest === undefined ? Math.min(this.#maxWaitMs, NARROW_WAIT_MS) : undefined;
     if (oldest === undefined) return this.#maxWaitMs;
     if (this.#sent.size >= REQUESTS_MAX) return undefined;
     const brief = Math.min(BRIEF_WAIT_MS, this.#maxWaitMs);
@@ -106,6 +123,7 @@ export class FetchChannel {
   }
 
   close(): void {
+    this.#window.stop();
     this.#reopenTimer?.cancel();
     this.#watchdog?.cancel();
     this.#sent.clear();
@@ -125,6 +143,7 @@ export class FetchChannel {
       },
     });
     this.#stream = stream;
+    this.#window.watch(stream);
     return stream;
   }
 
@@ -136,12 +155,15 @@ export class FetchChannel {
     const sent = this.#sent.get(response.correlationId);
     if (sent === undefined) return;
     this.#sent.delete(response.correlationId);
+    const bytes = response.partitions.reduce((sum, { batches }) => sum + batches.length, 0);
+    this.#window.answered(bytes, this.#ports.clock.monotonicMs() - sent.sentMs);
     this.#events.onAnswer(sent, response);
   }
 
   #onEnd(error: RpcError | undefined): void {
     const { logger, random, timers } = this.#ports;
     logger.debug('fetch stream ended', { address: this.address, error: error?.message });
+    this.#window.stop();
     const broken = [...this.#sent.values()];
     this.#sent.clear();
     this.#stream = undefined;

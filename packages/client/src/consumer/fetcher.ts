@@ -141,7 +141,9 @@ export class Fetcher {
       byAddress.set(led.address, group);
     }
     for (const [address, group] of byAddress) {
-      for (const part of inParts(group)) this.#send(address, part, bufferBytes - buffered);
+      const { isNarrow } = this.#channel(address);
+      const parts = isNarrow ? [rotated(group, this.#deps.ports.random.float())] : inParts(group);
+      for (const part of parts) this.#send(address, part, bufferBytes - buffered);
     }
   }
 
@@ -166,7 +168,7 @@ export class Fetcher {
     const maxWaitMs = channel.nextWaitMs();
     if (maxWaitMs === undefined) return;
     const fair = Math.max(FETCH_BYTES_MIN, Math.floor(room / (channel.requestCount + 1)));
-    const maxBytes = Math.min(fair, fetchBytes * ANSWER_PARTITIONS);
+    const maxBytes = Math.min(fair, channel.answerBytesMax);
     const sent: SentFetch = {
       readers: group.map(({ reader }) => ({ reader, generation: reader.generation })),
       sentMs: this.#deps.ports.clock.monotonicMs(),
@@ -193,7 +195,9 @@ export class Fetcher {
   #channel(address: string): FetchChannel {
     const known = this.#channels.get(address);
     if (known !== undefined) return known;
-    const channel = new FetchChannel(address, this.#deps, this.#settings, {
+    const { maxWaitMs, fetchBytes } = this.#settings;
+    const options = { maxWaitMs, answerBytesMax: fetchBytes * ANSWER_PARTITIONS };
+    const channel = new FetchChannel(address, this.#deps, options, {
       onAnswer: (sent, response) => this.#onAnswer(sent, response),
       onBroken: (...broken) => this.#onBroken(...broken),
       onReady: () => this.pump(),
@@ -358,6 +362,12 @@ function inParts(group: readonly LedReader[]): LedReader[][] {
     else waiting.push(led);
   }
   return [...parts, waiting].filter((part) => part.length > 0);
+}
+
+/** A broker counts the requests of all clients to choose the first partition, so consumers in step could always miss some. */
+function rotated(group: readonly LedReader[], fraction: number): LedReader[] {
+  const first = Math.floor(fraction * group.length);
+  return [...group.slice(first), ...group.slice(0, first)];
 }
 
 const keyOf = (topicId: string, partition: number): string => `${topicId}-${partition}`;

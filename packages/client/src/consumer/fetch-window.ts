@@ -1,0 +1,72 @@
+/**
+ * Fits the size of answers to the bandwidth. Heartbeats and pings share the connection, and wait behind
+ * the records. If that takes seconds, the connection counts as dead, and the same records are fetched again.
+ *
+ * The window shrinks only while answers are seen to arrive in parts, so a broker that waits or is far
+ * away does not shrink it.
+ */
+import type { MessageStream, TimerHandle, Timers } from '@relevo/base/ports';
+
+/** The window is halved for each such interval that one answer takes. */
+const CHECK_MS = 500;
+/** On a busy link, an answer that takes longer has waited behind too many others. */
+const QUEUED_MS = 1500;
+const GROWTH = 1.25;
+/** Two batches of the producer's default size. */
+const NARROW_BYTES = 128 * 1024;
+const BYTES_MIN = 4 * 1024;
+
+export class FetchWindow {
+  readonly #timers: Timers;
+  readonly #bytesMax: number;
+  #bytes: number;
+  /** How many checks have found the same answer incomplete. */
+  #checks = 0;
+  /** Whether the last check has found an incomplete answer. */
+  #isBusy = false;
+  #timer: TimerHandle | undefined;
+
+  constructor(timers: Timers, bytesMax: number) {
+    this.#timers = timers;
+    this.#bytesMax = bytesMax;
+    this.#bytes = bytesMax;
+  }
+
+  /** The size limit for the next answer. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Each answer has at least one whole batch, so a small window also needs few requests. */
+  get isNarrow(): boolean {
+    return this.#bytes < Math.min(NARROW_BYTES, this.#bytesMax);
+  }
+
+  /** Checks the stream until `stop`. */
+  watch(stream: Pick<MessageStream<never>, 'missingBytes'>): void {
+    if (stream.missingBytes === undefined) return;
+    this.#timer = this.#timers.after(CHECK_MS, () => {
+      this.#isBusy = stream.missingBytes?.() !== 0;
+      if (this.#isBusy && ++this.#checks > 1) this.#scale(1 / 2);
+      this.watch(stream);
+    });
+  }
+
+  answered(bytes: number, tookMs: number): void {
+    // A small answer says nothing about the bandwidth.
+    if (this.#checks <= 1 && bytes >= this.#bytes / 4) {
+      const wasQueued = this.#isBusy && tookMs > QUEUED_MS;
+      this.#scale(wasQueued ? 1 / GROWTH : GROWTH);
+    }
+    this.#checks = 0;
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#checks = 0;
+  }
+
+  #scale(factor: number): void {
+    this.#bytes = Math.min(Math.max(Math.floor(this.#bytes * factor), BYTES_MIN), this.#bytesMax);
+  }
+}

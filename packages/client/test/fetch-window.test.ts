@@ -1,0 +1,30 @@
+import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
+import { FetchWindow } from '../src/consumer/fetch-window.ts';
+
+const FULL = 2 ** 21;
+
+test('the size of answers follows the bandwidth, and not the wait for a broker', () => {
+  const world = new World({ seed: 1, limitMs: 3_600_000 });
+  return world.run(async () => {
+    const { timers } = await world.boot('app');
+    const window = new FetchWindow(timers, FULL);
+    let missing = 0;
+    window.watch({ missingBytes: () => missing });
+    async function sizeAt(bytesPerMs: number, waitMs = 0) {
+      for (let count = 0; count < 40; count++) {
+        await world.sleep(waitMs);
+        missing = window.bytes;
+        await world.sleep(missing / bytesPerMs);
+        window.answered(missing, waitMs + missing / bytesPerMs);
+        missing = 0;
+      }
+      return window.bytes;
+    }
+    const narrow = await sizeAt(40);
+    expect(narrow).toBeGreaterThan(10_000);
+    expect(narrow).toBeLessThan(50_000);
+    expect(await sizeAt(1e6, 3_001)).toBe(FULL);
+    window.stop();
+  });
+});
