@@ -1,10 +1,13 @@
 /** An admin change that is delayed does not take effect after its undo (K9). */
 import type { Method } from '@relevo/base/ports';
+import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
 import { AdminService as admin, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, aclRule, alterSecurityRequest } from '@relevo/rpc/gen/client/security';
 import { CheckedCluster } from '@relevo/simulation/cluster/checked-cluster';
+import { KAFKA_SETTINGS } from '@relevo/simulation/kafka/kafka-clients';
+import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -85,7 +88,7 @@ async function staged(act: (stage: Stage) => Promise<void>): Promise<void> {
     brokers: 5,
     voters: VOTERS,
     snapshotEntries: 5,
-    settings: () => ({ 'balancer.mode': 'off' }),
+    settings: () => ({ ...KAFKA_SETTINGS, 'balancer.mode': 'off' }),
     onEnded: () => undefined,
   });
   await world.run(async () => {
@@ -174,4 +177,30 @@ test('changes that are not overtaken succeed: in quick succession, at the same t
       'retention.ms': '3000',
       'retention.bytes': '4000',
     });
+  }));
+
+test('changes that a Kafka client sends without waiting do not overtake each other', () =>
+  staged(async ({ world, cluster }) => {
+    const link = await KafkaLink.open({
+      ports: await world.boot('tool'),
+      address: `${hostOf(FORWARDER)}:9092`,
+      clientId: 'tool',
+      requestTimeoutMs: 30_000,
+      choose: (_key, _min, max) => max,
+      onWrong: (error) => expect.unreachable(String(error)),
+    });
+    const heal = world.cut(hostOf(FORWARDER), VOTERS.map(hostOf));
+    const codes = ['1000', '2000', '3000'].map(async (value) => {
+      const configs = [{ name: 'retention.ms', configOperation: 0, value }];
+      const resources = [{ resourceType: 2, resourceName: 'orders', configs }];
+      const { responses } = await link.call(IncrementalAlterConfigsApi, {
+        resources,
+        validateOnly: false,
+      });
+      return responses[0]?.errorCode;
+    });
+    await world.sleep(500);
+    heal();
+    expect(await Promise.all(codes)).toEqual([0, 0, 0]);
+    expect(cluster.image.topicsByName.get('orders')?.config.get('retention.ms')).toBe('3000');
   }));

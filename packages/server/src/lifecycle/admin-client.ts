@@ -276,7 +276,7 @@ export class ControllerAdminClient {
     for (let after = 0; ;) {
       const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
       if (answer.conflict === 0) {
-        order.forwarded(answer.sequence);
+        order.forwarded(arrival(), answer.sequence);
         return method.response.decode(answer.response);
       }
       if (!order.mayFollow(arrival(), answer.conflict)) throw overtaken();

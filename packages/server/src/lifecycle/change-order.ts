@@ -22,6 +22,8 @@ export interface Arrival {
   readonly atMs: number;
   /** The client has cancelled it, or closed the connection. */
   readonly isAbandoned: boolean;
+  /** Stands for the connection, if that carries out its requests one by one in the client's order. */
+  readonly pipeline?: symbol | undefined;
 }
 
 export interface ChangeOrderDeps extends Pick<Ports, 'clock' | 'timers'> {
@@ -32,7 +34,7 @@ export class ChangeOrder {
   readonly #deps: ChangeOrderDeps;
   readonly #ticks: { readonly atMs: number; readonly lastClaim: number }[] = [];
   /** By sequence number: when this broker got the answer to a change that it had forwarded. */
-  readonly #forwarded = new Map<number, number>();
+  readonly #forwarded = new Map<number, Pick<Arrival, 'atMs' | 'pipeline'>>();
   #timer: TimerHandle | undefined;
 
   constructor(deps: ChangeOrderDeps) {
@@ -50,17 +52,20 @@ export class ChangeOrder {
     this.#timer?.cancel();
   }
 
-  forwarded(sequence: number): void {
-    this.#forwarded.set(sequence, this.#deps.clock.monotonicMs());
+  forwarded({ pipeline }: Arrival, sequence: number): void {
+    this.#forwarded.set(sequence, { atMs: this.#deps.clock.monotonicMs(), pipeline });
     const [oldest = 0] = this.#forwarded.keys();
     if (this.#forwarded.size > FORWARDED_KEPT) this.#forwarded.delete(oldest);
   }
 
-  mayFollow({ atMs, isAbandoned }: Arrival, sequence: number): boolean {
+  mayFollow({ atMs, isAbandoned, pipeline }: Arrival, sequence: number): boolean {
     // The network may have delayed it for any time.
     if (isAbandoned) return false;
     // A client that changes one thing again and again must also succeed on a broker that stalls.
-    if ((this.#forwarded.get(sequence) ?? Infinity) <= atMs) return true;
+    const forwarded = this.#forwarded.get(sequence);
+    if ((forwarded?.atMs ?? Infinity) <= atMs) return true;
+    // The request has waited for that change, which its client sent first.
+    if (pipeline !== undefined && forwarded?.pipeline === pipeline) return true;
     const before = this.#ticks.findLastIndex((tick) => tick.atMs <= atMs);
     const earliestMs = (this.#ticks[before - 1] ?? this.#ticks[before])?.atMs ?? -Infinity;
     const known = this.#ticks.find(({ lastClaim }) => lastClaim >= sequence);

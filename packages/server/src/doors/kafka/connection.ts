@@ -101,6 +101,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly #socket: Socket;
   readonly #login: ClientLogin;
   readonly #throttle: ClientThrottle;
+  readonly #pipeline = Symbol('pipeline');
   readonly #deps: ConnectionDeps;
   readonly #reader: FrameReader;
   readonly #unread: Claim;
@@ -376,6 +377,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const asking = kafkaCaller(this.client, clientId ?? '', () => ({
       atMs: arrivedMs,
       isAbandoned: this.#isGone,
+      pipeline: this.#pipeline,
     }));
     if (LOGIN_APIS.has(apiKey)) return asking;
     try {
