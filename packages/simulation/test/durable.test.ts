@@ -97,6 +97,11 @@ test('retention and compaction may remove a batch', () => {
 test('the answer follows the disk', () => {
   const replica = replicaWith(journaled(copyOfB));
   const file = replica.disk.port().open('/data/journal.1', 'existing');
+  for (const records of [B, OTHER_B, B]) {
+    file.write(journal({ ...copyOfB, records }), file.size());
+    file.datasyncNow();
+    expect(holds(replica)).toBe(records === B);
+  }
   file.write(journal(RELEASE), file.size());
   expect(holds(replica)).toBe(true);
   file.datasyncNow();

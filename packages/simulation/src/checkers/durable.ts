@@ -40,8 +40,21 @@ interface DurableLog {
   readonly batches: readonly Uint8Array[];
 }
 
+/** A segment with the first `applied` entries of its log. */
+interface Replay {
+  /** Everything else that it depends on. */
+  readonly inputs: readonly unknown[];
+  readonly batches: Uint8Array[];
+  applied: number;
+  last: Entry | undefined;
+  position: number;
+}
+
+const NO_FILE = new GrowingBytes();
+/** How many batches of a list are known to follow each other without a gap. The lists only grow. */
+const gapless = new WeakMap<readonly Uint8Array[], number>();
 const digestDirectories = new Map<string, string>();
-const batchesOfEntries = new WeakMap<Entry, readonly Uint8Array[]>();
+const replays = new WeakMap<GrowingBytes | readonly Entry[], Replay>();
 
 /** Whether a restart would recover the batch with this header, unless retention or compaction has removed it. */
 export function holdsBatch(
@@ -96,7 +109,7 @@ function durablePartition(
   if (directory === undefined) {
     if (journaled?.isYoung !== true) return undefined;
     const { topicId, entries } = journaled;
-    return { topicId, ...joined([[0, new GrowingBytes()]], entries, 0) };
+    return { topicId, ...joined([[0, NO_FILE]], entries, 0) };
   }
   const topicId = /topic_id: (\S{22})/.exec(durableText(directory, METADATA_FILE) ?? '')?.[1];
   if (topicId === undefined) return undefined;
@@ -116,40 +129,63 @@ function joined(
   compactedBelow: number,
 ): DurableLog {
   const start = segments[0]?.[0] ?? 0;
-  const batches: Uint8Array[] = [];
+  let batches: readonly Uint8Array[] = [];
   let end = start;
   for (const [at, [base, file]] of segments.entries()) {
     if (base !== end) break;
     const nextBase = segments[at + 1]?.[0] ?? Infinity;
-    const own = entries.filter(({ segment = 0 }) => segment === base);
-    for (const batch of replayed(file, own)) {
-      const first = baseOffsetAt(batch);
-      const next = nextOffsetAt(batch);
-      const continues = first === end || (first > end && next <= compactedBelow);
-      if (!continues || next > nextBase) break;
-      batches.push(batch);
-      end = next;
+    const valid = replayed(base, file, entries);
+    let count = gapless.get(valid) ?? 0;
+    const endAfter = (some: number): number => {
+      const last = valid[some - 1];
+      return last === undefined ? base : nextOffsetAt(last);
+    };
+    for (const batch of valid.slice(count)) {
+      const gap = baseOffsetAt(batch) - endAfter(count);
+      if (gap < 0 || (gap > 0 && nextOffsetAt(batch) > compactedBelow)) break;
+      count++;
     }
+    if (compactedBelow === 0) gapless.set(valid, count);
+    while (endAfter(count) > nextBase) count--;
+    const kept = count === valid.length ? valid : valid.slice(0, count);
+    batches = at === 0 ? kept : batches.concat(kept);
+    end = endAfter(count);
   }
   return { start, end, compactedBelow, batches };
 }
 
-/** The valid batches of a segment, after its entries have filled zeros and a missing end. */
-function replayed(file: GrowingBytes, entries: readonly Entry[]): readonly Uint8Array[] {
-  const stored = readSegment(file);
-  const batches = [...stored.batches];
-  let { position } = stored;
-  for (const entry of entries) {
-    if (endOf(entry) <= position) continue;
-    if (entry.position !== position || position < file.size) return filledIn(file, entries);
-    const added = batchesOfEntries.get(entry) ?? [...validBatches(entry.records)];
-    batchesOfEntries.set(entry, added);
-    for (const batch of added) {
-      batches.push(batch);
-      position += batch.length;
-    }
+/** The valid batches of a segment, after its entries have filled zeros and a missing end. It goes on from the last call if it can. */
+function replayed(
+  base: number,
+  file: GrowingBytes,
+  entries: readonly Entry[],
+): readonly Uint8Array[] {
+  const { batches, position } = readSegment(file);
+  if (entries.length === 0) return batches;
+  const key = file === NO_FILE ? entries : file;
+  const inputs = [base, entries, file.size, file.rewrites];
+  let replay = replays.get(key);
+  if (
+    replay?.inputs.every((input, at) => input === inputs[at]) !== true ||
+    entries[replay.applied - 1] !== replay.last
+  ) {
+    replay = { inputs, batches: [...batches], position, applied: 0, last: undefined };
+    replays.set(key, replay);
   }
-  return batches;
+  const isOwn = ({ segment }: Entry): boolean => (segment ?? 0) === base;
+  for (const entry of entries.slice(replay.applied)) {
+    if (isOwn(entry) && endOf(entry) > replay.position) {
+      if (entry.position !== replay.position || position < file.size)
+        return filledIn(file, entries.filter(isOwn));
+      for (const batch of validBatches(entry.records)) {
+        replay.batches.push(batch);
+        replay.position += batch.length;
+      }
+    }
+    replay.applied++;
+    replay.last = entry;
+  }
+  return replay.batches;
 }
 
 /** The same on a copy, for the rare segment to which its entries do not simply append. */
