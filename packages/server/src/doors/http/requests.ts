@@ -129,7 +129,7 @@ export class Requests {
     const ending = new AbortController();
     const session = login && sessions.open(login, (reason) => ending.abort(reason));
     const onClose = (): void => ending.abort(invalid('the client has closed the connection'));
-    raw.once('close', onClose);
+    const unwatch = whenClosed(raw, request.socket, onClose);
     this.#open.add(ending);
     const claim = this.#deps.fetchBudget.responses.claim();
     try {
@@ -142,7 +142,7 @@ export class Requests {
         claim,
       });
     } finally {
-      raw.off('close', onClose);
+      unwatch();
       this.#open.delete(ending);
       session?.close();
       releaseWhenSent(claim, raw, request.socket);
@@ -172,15 +172,24 @@ export class Requests {
 
 function releaseWhenSent(claim: Claim, response: ServerResponse, socket: Socket): void {
   if (socket.destroyed || response.writableFinished) return claim.release();
-  const release = (): void => {
-    socket.off('close', release);
-    claim.release();
-  };
-  response.once('close', release);
-  // A pipelined response that waits behind another one is not told when the connection ends.
-  if (response.socket === null) socket.setMaxListeners(0).once('close', release);
+  whenClosed(response, socket, () => claim.release());
   claim.stalled(() => {
     socket.destroy();
-    release();
+    claim.release();
   });
+}
+
+/** A pipelined response that waits behind another one is not told when the connection ends, so both are watched. */
+function whenClosed(response: ServerResponse, socket: Socket, then: () => void): () => void {
+  const unwatch = (): void => {
+    response.off('close', closed);
+    socket.off('close', closed);
+  };
+  const closed = (): void => {
+    unwatch();
+    then();
+  };
+  response.on('close', closed);
+  if (response.socket === null) socket.setMaxListeners(0).on('close', closed);
+  return unwatch;
 }

@@ -35,6 +35,8 @@ const GATHER_MS = 1;
 const TURN_BYTES = 512 * 1024;
 /** Added to the size of each delivery, for the fixed cost of a message. */
 const DELIVERY_BYTES = 16 * 1024;
+/** Responses count towards the budget only when they are delivered. With this much before that, no request is sent. */
+const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
 /** A consumer that waits for one partition. */
 export interface FetchWaiter {
@@ -43,7 +45,8 @@ export interface FetchWaiter {
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
   readonly wantsEmpty: () => boolean;
-  readonly fetched: (answer: Fetched) => void;
+  /** False: it has no room for the response, and has dropped it. */
+  readonly fetched: (answer: Fetched) => boolean;
   /** The leader did not answer. */
   readonly failed: (error: ApiError) => void;
 }
@@ -81,9 +84,11 @@ export interface LeaderFetchesDeps {
 export class LeaderFetches {
   readonly #deps: LeaderFetchesDeps;
   readonly #lanes = new Map<string, Lane>();
-  #deliveries: Delivery[] = [];
+  #deliveries: (Delivery | undefined)[] = [];
   #delivered = 0;
   #delivering = false;
+  /** The responses that have arrived since all were delivered. */
+  #arrivedBytes = 0;
 
   constructor(deps: LeaderFetchesDeps) {
     this.#deps = deps;
@@ -122,6 +127,7 @@ export class LeaderFetches {
   }
 
   #send(lane: Lane): void {
+    if (this.#arrivedBytes > UNDELIVERED_BYTES_MAX) return this.#schedule(lane);
     // Without new entries, wait for the next short request to return, and send all together.
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
@@ -175,6 +181,7 @@ export class LeaderFetches {
 
   #settle(lane: Lane, { at, waiters }: Want, fetched: Fetched): void {
     const isEmpty = fetched.kind === 'records' && fetched.batches.length === 0;
+    this.#arrivedBytes += bytesOf(fetched);
     const waiting: FetchWaiter[] = [];
     for (const waiter of waiters) {
       if (isEmpty && !waiter.wantsEmpty()) waiting.push(waiter);
@@ -194,12 +201,13 @@ export class LeaderFetches {
         this.#deliveries = [];
         this.#delivered = 0;
         this.#delivering = false;
+        this.#arrivedBytes = 0;
         return;
       }
-      this.#delivered += 1;
+      this.#deliveries[this.#delivered++] = undefined;
       if (next.waiter.isGone()) continue;
-      room -= DELIVERY_BYTES + (next.answer.kind === 'records' ? next.answer.batches.length : 0);
-      next.waiter.fetched(next.answer);
+      const isTaken = next.waiter.fetched(next.answer);
+      room -= DELIVERY_BYTES + (isTaken ? bytesOf(next.answer) : 0);
     }
     if (this.#delivered > this.#deliveries.length / 2) {
       this.#deliveries = this.#deliveries.slice(this.#delivered);
@@ -230,6 +238,9 @@ function takeWants(lane: Lane): Map<string, Want> {
   }
   return wants;
 }
+
+const bytesOf = (answer: Fetched): number =>
+  answer.kind === 'records' ? answer.batches.length : 0;
 
 const nameOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;
 

@@ -332,7 +332,10 @@ export class PlainConsumer {
       fetched: (answer) => {
         const bytes = answer.kind === 'records' ? answer.batches.length : 0;
         position.unsentBytes = bytes;
-        if (!read.fetched.trySet(bytes)) return taken();
+        if (!read.fetched.trySet(bytes)) {
+          taken();
+          return false;
+        }
         read.answer = answer;
         if (this.#blocked && this.#stallTimer === undefined) this.#stall(read);
         this.#queuedBytes += bytes;
@@ -348,6 +351,7 @@ export class PlainConsumer {
           )
           .then(taken)
           .catch(failed);
+        return true;
       },
       failed,
     });
