@@ -12,7 +12,7 @@ const SIMULATIONS = [
 
 /** Real clusters that are upgraded, damaged, restarted or secured. `npm run test:operations`. */
 const OPERATIONS =
-  'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits,testing-secure,security/logins,security/sessions,http/api,http/rights,mqtt/*}.test.ts';
+  'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits,testing-secure,security/logins,security/revocations,security/sessions,http/api,http/rights,mqtt/*}.test.ts';
 
 const project = (name: string, include: string[], options: object = {}) => ({
   test: {

@@ -10,15 +10,11 @@ import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/feature
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
-import {
-  FROM_SOURCE,
-  PREVIOUS_COMMIT,
-  earlierVersion,
-  hasCommit,
-} from '../upgrade/earlier-version.ts';
+import { FROM_SOURCE, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 import type { EarlierVersion } from '../upgrade/earlier-version.ts';
 
 const FIRST_RELEASE = 'ba7d2a1';
+const SECOND_RELEASE = '8348b10d';
 const MIB = 1024 * 1024;
 const ANY_SIZE = { 'max.message.bytes': 2 ** 31 - 1 };
 const PARTITIONS = [0, 1, 2];
@@ -31,7 +27,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
 
   beforeAll(async () => {
     first = earlierVersion(FIRST_RELEASE);
-    previous = earlierVersion(PREVIOUS_COMMIT);
+    previous = earlierVersion(SECOND_RELEASE);
     cluster = await TestCluster.create({ settings: PATIENT });
     for (const broker of cluster.brokers) broker.start([...FROM_SOURCE, previous.cli]);
     await cluster.ready(90_000);

@@ -9,6 +9,7 @@ import { until } from '../lib/wait.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from '../upgrade/delivery.ts';
 import { MOVES, finishMoves } from '../upgrade/moves.ts';
 import { MQTT, readMqtt } from '../upgrade/mqtt.ts';
+import { OWNERS } from '../upgrade/owners.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from '../upgrade/security.ts';
@@ -80,6 +81,8 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
       expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
     if (earlier.hasMqtt === true)
       expect(await readMqtt(relevo, mqttPorts(cluster)[1])).toEqual(MQTT);
+    if (earlier.hasOwners === true)
+      expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);

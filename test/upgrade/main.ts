@@ -17,6 +17,7 @@ import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordMoves } from './moves.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
+import { recordOwners } from './owners.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
@@ -81,6 +82,7 @@ try {
   }));
   await recordDelivery(relevo);
   await recordSecurity(relevo);
+  await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
   records.push(...(await recordMoves(relevo)));
   const { features } = await admin.describeCluster();
@@ -107,6 +109,7 @@ try {
     hasMoves: true,
     hasSecurity: true,
     hasMqtt: true,
+    hasOwners: true,
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

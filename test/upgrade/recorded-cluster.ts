@@ -38,6 +38,8 @@ export interface RecordedCluster {
   readonly hasSecurity?: boolean;
   /** Whether it has what `recordMqtt` writes. Missing in versions without MQTT. */
   readonly hasMqtt?: boolean;
+  /** See `owners.ts`. */
+  readonly hasOwners?: boolean;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }

@@ -63,7 +63,7 @@ async function auditedKinds(relevo: Relevo): Promise<string[]> {
     const { operation, details } = JSON.parse(String(value)) as AuditEvent;
     if (operation === 'alterSecurity')
       for (const { kind } of details as { kind: string }[]) kinds.add(kind);
-    if (kinds.size === SECURITY.audited.length) break;
+    if (SECURITY.audited.every((kind) => kinds.has(kind))) break;
   }
-  return [...kinds].toSorted();
+  return SECURITY.audited.filter((kind) => kinds.has(kind));
 }
