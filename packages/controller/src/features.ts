@@ -35,7 +35,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 9: users, rights, quotas and the audit log.
  * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
  * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
- * - 12: changes that arrive late are refused; queues record who chose their dead-letter topic.
+ * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes.
  */
 export const METADATA_VERSION = 'metadata.version';
 

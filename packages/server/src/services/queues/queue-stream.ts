@@ -1,6 +1,6 @@
 /** What the streams of workers have in common. */
 import { ApiError, ERRORS } from '@relevo/base/errors';
-import type { MessageStream } from '@relevo/base/ports';
+import type { MessageStream, Ports } from '@relevo/base/ports';
 import {
   DELAY_MAX_MS,
   JOB_ERROR_LENGTH_MAX,
@@ -11,10 +11,10 @@ import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/work/leader-messages';
+import type { CompressionCodecs } from '@relevo/record/compression';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
-import type { NodeDeps } from '../../node-types.ts';
 import type { PartitionIo, Refusal } from '../../partitions/partition-io.ts';
 import type { ShareIo } from '../../shares/share-io.ts';
 import type { Access } from '../access.ts';
@@ -23,10 +23,8 @@ import type { FetchBudget } from '../memory/fetch-budget.ts';
 import type { Topics } from '../topics.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
-export interface WorkerDeps extends Pick<
-  NodeDeps,
-  'clock' | 'timers' | 'random' | 'logger' | 'codecs'
-> {
+export interface WorkerDeps extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'> {
+  readonly codecs: CompressionCodecs;
   readonly nodeId: number;
   readonly image: () => ClusterImage;
   readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
