@@ -56,6 +56,10 @@ test.each([
   ['in a young log', { 'journal.1': journal(young) }],
   ['torn, but whole in the journal', { ...journaled(copyOfB), ...log(A, torn(B)) }],
   [
+    'torn in its offset, which the CRC does not cover, but whole in the journal',
+    { ...journaled(copyOfB), ...log(A, Uint8Array.from(B).fill(0, 0, 8)) },
+  ],
+  [
     'after a hole that the journal fills',
     { ...journaled({ ...copyOfB, position: 0, records: A }), ...log(torn(A), B) },
   ],
@@ -77,6 +81,7 @@ test.each([
   ['in an entry of a missing segment', journaled({ ...copyOfB, segment: 1, position: 0 })],
   ['in a young log that has a directory', journaled(young)],
   ['in a torn segment', log(A, torn(B))],
+  ['with a torn offset', log(A, Uint8Array.from(B).fill(0, 0, 8))],
   ['after a torn batch', log(torn(A), B)],
   ['after a short segment', { ...log(), [segment(1)]: B }],
   ['beyond the start of the next segment', { ...log(A, B), [segment(1)]: new Uint8Array(0) }],

@@ -174,7 +174,8 @@ function replayed(
   }
   const isOwn = ({ segment }: Entry): boolean => (segment ?? 0) === base;
   for (const entry of entries.slice(replay.applied)) {
-    if (isOwn(entry) && endOf(entry) > replay.position) {
+    // A valid CRC does not show that the entry has nothing to fill in: it leaves out the offset of the batch.
+    if (isOwn(entry) && !bytesEqual(file.view(entry.position, endOf(entry)), entry.records)) {
       if (entry.position !== replay.position || position < file.size)
         return filledIn(file, entries.filter(isOwn));
       for (const batch of validBatches(entry.records)) {
