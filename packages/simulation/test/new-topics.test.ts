@@ -59,6 +59,7 @@ test('a topic needs no retries although a broker that it needs is still starting
     });
     await world.sleep(3_000);
     expect(isCreated).toBe(false);
+    expect(cluster.parts(0)?.image().lastClaim, 'attempts so far').toBeLessThan(5);
     cluster.boot(2);
     expect(await creating).toMatchObject({ replicationFactor: 3 });
     await expect(create(4)).rejects.toMatchObject({ code: 'INVALID_REPLICATION_FACTOR' });
@@ -76,6 +77,7 @@ test('a topic is not refused because the last broker comes up while the refusal 
     // No fault of the network holds back one answer and lets the metadata pass.
     const calls = defined(cluster.parts(0), 'broker 0').controller;
     const createTopic = calls.createTopic.bind(calls);
+    calls.for = () => calls;
     calls.createTopic = (topic) =>
       createTopic(topic).catch(async (refusal: unknown) => {
         await cluster.start([2]);

@@ -432,7 +432,7 @@ export class Admin {
     const { clock, image } = this.#deps;
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {
-      const { index } = image();
+      const { brokers } = image();
       // The last broker may come up while the controller's refusal is on its way.
       const wereMissing = this.mayYetRegister(wanted);
       try {
@@ -444,7 +444,8 @@ export class Admin {
         const leftMs = endMs - clock.monotonicMs();
         if (leftMs <= 0) throw error;
         const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
-        await this.untilImage((changed) => changed.index > index, waitMs);
+        // Each attempt changes the image too, with its claim.
+        await this.untilImage((changed) => changed.brokers !== brokers, waitMs);
       }
     }
   }
