@@ -147,7 +147,7 @@ test('kafka.proxy passes the caller on, and nothing that its own broker refuses'
     const kafka = await connect(it, proxy);
     const producer = await kafka.init();
     expect(await kafka.produce(producer, leader, 'a')).toBe('NONE');
-    expect(it.callers.get(leader)).toEqual(it.callers.get(proxy));
+    expect(it.callers.get(leader)).toEqual({ ...it.callers.get(proxy), arrival: undefined });
     it.deniedOn = proxy;
     it.denied = ['write topic orders'];
     expect(await kafka.produce(producer, leader, 'b', 1)).toBe('TOPIC_AUTHORIZATION_FAILED');
