@@ -1,6 +1,6 @@
 /** An admin change that is delayed does not take effect after its undo (K9). */
 import type { Method } from '@relevo/base/ports';
-import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
+import { CreateAclsApi, DeleteAclsApi, IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
 import { AdminService as admin, createTopicRequest } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
@@ -179,16 +179,48 @@ test('changes that are not overtaken succeed: in quick succession, at the same t
     });
   }));
 
+const kafkaTool = async (world: World, broker: number): Promise<KafkaLink> =>
+  KafkaLink.open({
+    ports: await world.boot('tool'),
+    address: `${hostOf(broker)}:9092`,
+    clientId: 'tool',
+    requestTimeoutMs: 30_000,
+    choose: (_key, _min, max) => max,
+    onWrong: (error) => expect.unreachable(String(error)),
+  });
+
+test('a request that changes no rights fences only the rules that it has searched for', () =>
+  staged(async (stage) => {
+    const { world, cluster, through } = stage;
+    const link = await kafkaTool(world, 0);
+    const thaw = freeze(stage);
+    const late = ['User:a', 'User:b'].map((principal) =>
+      through(FORWARDER)(
+        SecurityService.alterSecurity,
+        alterSecurityRequest({ addAcls: [{ ...RULE, principal }] }),
+      ),
+    );
+    await world.sleep(500);
+    const created = link.call(CreateAclsApi, { creations: [] });
+    const any = { resourceTypeFilter: 1, patternTypeFilter: 1, operation: 1, permissionType: 1 };
+    const filter = {
+      ...any,
+      resourceNameFilter: null,
+      hostFilter: null,
+      principalFilter: 'User:b',
+    };
+    const deleted = link.call(DeleteAclsApi, { filters: [filter] });
+    await world.sleep(200);
+    thaw();
+    await Promise.all([created, deleted]);
+    const outcomes = await Promise.all(late.map((one) => one.then(() => 'granted', String)));
+    expect(outcomes).toEqual(['granted', expect.stringContaining('overtaken')]);
+    expect([...cluster.image.acls.values()]).toMatchObject([{ principal: 'User:a' }]);
+  }));
+
 test('changes that a Kafka client sends without waiting do not overtake each other', () =>
   staged(async ({ world, cluster }) => {
-    const link = await KafkaLink.open({
-      ports: await world.boot('tool'),
-      address: `${hostOf(FORWARDER)}:9092`,
-      clientId: 'tool',
-      requestTimeoutMs: 30_000,
-      choose: (_key, _min, max) => max,
-      onWrong: (error) => expect.unreachable(String(error)),
-    });
+    const link = await kafkaTool(world, FORWARDER);
     const heal = world.cut(hostOf(FORWARDER), VOTERS.map(hostOf));
     const codes = ['1000', '2000', '3000'].map(async (value) => {
       const configs = [{ name: 'retention.ms', configOperation: 0, value }];

@@ -54,6 +54,7 @@ import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/contr
 import { encodeRecords } from '../metadata/record-codec.ts';
 import type { Arrival, ChangeOrder } from './change-order.ts';
 import { securityPaths, settingPaths } from './change-subjects.ts';
+import type { SearchedPrincipals } from './change-subjects.ts';
 import type { AttemptOptions, ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
@@ -164,7 +165,11 @@ export class ControllerAdminClient {
     return (await this.#call(methods.alterBrokerSettings, change, { about })).index;
   }
 
-  async alterSecurity(id: string, change: AlterSecurity['records']): Promise<void> {
+  async alterSecurity(
+    id: string,
+    change: AlterSecurity['records'],
+    searched: SearchedPrincipals = [],
+  ): Promise<void> {
     const records = encodeRecords(change);
     if (records.length > SECURITY_CHANGE_BYTES_MAX) {
       throw new ApiError(
@@ -178,7 +183,7 @@ export class ControllerAdminClient {
     await this.#call(
       methods.alterSecurity,
       { id, records },
-      { about: securityPaths(change), intent },
+      { about: securityPaths(change, searched), intent },
     );
   }
 

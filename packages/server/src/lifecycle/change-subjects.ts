@@ -17,12 +17,20 @@ export function settingPaths(
   ]);
 }
 
+/** The principals among whose rules a revocation has searched; null: all. */
+export type SearchedPrincipals = readonly (string | null)[];
+
 /**
  * A removal lists only the entries that it has found, but must also fence those that are still on their
- * way. So it is about all rights of its principal, or about everybody's if it has found none.
+ * way. So it is about all rights of its principal, or about what it has searched if it has found none.
  */
-export const securityPaths = (records: readonly SecurityChange[]): SubjectPath[] =>
-  records.length === 0 ? [['rights']] : records.map(pathOf);
+export const securityPaths = (
+  records: readonly SecurityChange[],
+  searched: SearchedPrincipals,
+): SubjectPath[] =>
+  records.length === 0
+    ? searched.map((principal) => (principal === null ? ['rights'] : ['rights', principal]))
+    : records.map(pathOf);
 
 function pathOf(record: SecurityChange): SubjectPath {
   if (record.kind === 'clientQuota') return ['quotas', quotaKey(record)];

@@ -26,6 +26,8 @@ export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<R
     state: Parameters<Decide>[0],
     request: Request,
   ) => ReturnType<Decide>;
+  /** For a removal by filter: the principal that it names; null: any. */
+  readonly principalOf?: (entry: Entry) => string | null;
   readonly responseOf: (outcomes: readonly Outcome<Entry>[]) => Response;
 }
 
@@ -35,6 +37,7 @@ export const securityChanges = <Request, Response, Entry>(
     part,
     entriesOf,
     recordsOf,
+    principalOf,
     responseOf,
     ...messages
   }: SecurityChanges<Request, Response, Entry>,
@@ -44,7 +47,7 @@ export const securityChanges = <Request, Response, Entry>(
     handle: async (request, { caller }) => {
       const entries = entriesOf(request);
       const outcomes: Outcome<Entry>[] = [];
-      await deps.securityAdmin.alter(caller, [part], (state) => {
+      const decide: Decide = (state) => {
         checkCount('entries', entries.length, CHANGES_MAX);
         let count = 0;
         for (const entry of entries) {
@@ -58,7 +61,9 @@ export const securityChanges = <Request, Response, Entry>(
           checkCount('changes', count, CHANGES_MAX);
         }
         return outcomes.flatMap(({ records }) => records);
-      });
+      };
+      const searched = principalOf === undefined ? [] : entries.map(principalOf);
+      await deps.securityAdmin.alter(caller, [part], decide, '', searched);
       return responseOf(outcomes);
     },
     refuse: (error, request) =>

@@ -12,6 +12,7 @@ import { flawOfRecord } from '@relevo/controller/records';
 import { checkSecurityLevel } from '@relevo/controller/security-commands';
 import type { AclMode } from '../../config/security-config.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
+import type { SearchedPrincipals } from '../../lifecycle/change-subjects.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { Access } from '../access.ts';
 import { callerFor, canonicalHost, userOf } from '../caller.ts';
@@ -75,6 +76,7 @@ export class SecurityAdmin {
     parts: readonly Part[],
     decide: (state: SecurityState) => readonly SecurityChange[],
     changeId = '',
+    searched: SearchedPrincipals = [null],
   ): Promise<void> {
     const { access, standing, image, controller, random } = this.#deps;
     for (const part of parts)
@@ -90,12 +92,15 @@ export class SecurityAdmin {
     );
     // A revocation that finds nothing must still fence a grant that is on its way.
     const claims =
-      records.length > 0 ||
-      (!parts.includes('quotas') && access.holdsOnCluster(caller, 'alterRights'));
+      records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
     // An earlier attempt may have left nothing to do, but not have reached all brokers yet.
     if (!claims && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
-    const outcome = (claims ? controller.for(caller) : controller).alterSecurity(id, records);
+    const outcome = (claims ? controller.for(caller) : controller).alterSecurity(
+      id,
+      records,
+      searched,
+    );
     for (let at = 0; at < records.length; at += CHANGES_PER_EVENT) {
       void access.audited(
         caller,

@@ -22,6 +22,7 @@ export const deleteAcls = (deps: ApiDeps): KafkaApi =>
       checkCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
       return [...acls.values()].filter((acl) => matches(filter, acl)).map(removalOf);
     },
+    principalOf: ({ principalFilter }) => principalFilter,
     responseOf: (outcomes) =>
       deleteAclsResponse({
         filterResults: outcomes.map(({ records, errorCode, errorMessage }) => ({
