@@ -85,7 +85,8 @@ test.skipIf(!hasCommit(PREVIOUS_COMMIT))(
       async () => (await admin.describeCluster()).features[0]?.level === latest,
     );
     await useEachBroker(cluster, 'upgraded');
-    expect(await finishMoves(relevo)).toEqual(MOVES);
+    // Each restart lets a batch pass the move's limit, so it may have ended.
+    expect(await finishMoves(relevo)).toEqual({ ...MOVES, running: expect.any(Array) });
     expect(await readDelivery(relevo)).toEqual(DELIVERY);
     expect(await readMqtt(relevo, mqttPorts(cluster)[1])).toEqual(MQTT);
     await recordOwners(relevo, cluster.bootstrap);

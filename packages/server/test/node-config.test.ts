@@ -1,5 +1,6 @@
 import { CONFIG_KEYS, ConfigError, resolveConfig } from '@relevo/server/config/node-config';
 import { serviceLinksIn } from '@relevo/server/config/service-links';
+import { HIDDEN, SECRET_SETTINGS } from '@relevo/server/config/security-config';
 import { expect, test } from 'vitest';
 
 const minimal = {
@@ -198,7 +199,7 @@ test('all mistakes are reported at once', () => {
 
 test.each(CONFIG_KEYS)('a wrong value of %s is refused with what is valid', (key) => {
   const refusals = ['!!', 'a,b', '1.5', 1.5, -7, true, [], [7], [{}], ['']].flatMap((value) => {
-    const line = `- ${key} (${JSON.stringify(value)}): `;
+    const line = `- ${key} (${SECRET_SETTINGS.has(key) ? HIDDEN : JSON.stringify(value)}): `;
     const text = mistakesOf({ ...minimal, log: {}, 'log.dir': 'data', [key]: value });
     return text.split('\n').flatMap((one) => one.split(line)[1] ?? []);
   });
