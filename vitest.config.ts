@@ -10,9 +10,12 @@ const SIMULATIONS = [
   'packages/*/test/**/*-{chaos,model,property}.test.ts',
 ];
 
-/** Real clusters that are upgraded, damaged, restarted or secured. `npm run test:operations`. */
-const OPERATIONS =
-  'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits,testing-secure,security/logins,security/revocations,security/sessions,http/api,http/rights,mqtt/*}.test.ts';
+/** Real clusters that are upgraded, damaged, secured or connected to other systems. `npm run test:operations`. */
+const OPERATIONS = [
+  'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits,bad-input,doctor,slow-readers}.test.ts',
+  'test/cluster/{testing,testing-secure,streams-command,http/api,http/rights}.test.ts',
+  'test/cluster/{connect,mqtt,security}/*.test.ts',
+];
 
 const project = (name: string, include: string[], options: object = {}) => ({
   test: {
@@ -51,9 +54,9 @@ export default defineConfig({
       project(
         'cluster',
         ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts'],
-        { exclude: [LONG, OPERATIONS] },
+        { exclude: [LONG, ...OPERATIONS] },
       ),
-      project('operations', [OPERATIONS]),
+      project('operations', OPERATIONS),
       project('simulations', SIMULATIONS, shared),
       project('interop', ['test/interop/**/*.test.ts'], {
         testTimeout: 180_000,

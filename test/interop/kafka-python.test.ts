@@ -1,4 +1,4 @@
 import { KAFKA_PYTHON } from './clients.ts';
-import { passes } from './suite.ts';
+import { passBriefly } from './suite.ts';
 
-passes(KAFKA_PYTHON);
+passBriefly(KAFKA_PYTHON);

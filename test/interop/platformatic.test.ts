@@ -1,4 +1,4 @@
 import { PLATFORMATIC } from './clients.ts';
-import { passes } from './suite.ts';
+import { passBriefly } from './suite.ts';
 
-passes(PLATFORMATIC);
+passBriefly(PLATFORMATIC);
