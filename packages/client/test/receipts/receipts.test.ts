@@ -6,6 +6,7 @@ import type { Ports } from '@relevo/base/ports';
 import type { Receipt } from '@relevo/client';
 import { formatToken, parseToken } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
+import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import {
   ProduceService,
   initProducerIdRequest,
@@ -238,7 +239,11 @@ describe('a replica does not count', () => {
       await cluster.stop(2);
       await world.sleep(1000);
       const { transport } = await new Promise<Ports>((resolve) => cluster.process(2).boot(resolve));
-      await transport.listen(addressOf(2), routes);
+      // The SDK may ask any bootstrap address for metadata, and every version serves that.
+      const { getMetadata } = MetadataService;
+      const other = transport.dial(addressOf(0));
+      const metadata = route(getMetadata, (request) => other.call(getMetadata, request, CALL));
+      await transport.listen(addressOf(2), [metadata, ...routes]);
       const [check] = await admin.verifyReceipts(receipts);
       expect(check?.verdict).toBe('degraded');
       expect(check?.replicas[2]?.message).toContain(reason);
