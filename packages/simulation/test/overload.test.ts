@@ -48,6 +48,49 @@ test.each([1, 2, 3, 4])('the start of starvation causes no election (seed %i)', 
   });
 });
 
+const PATIENT = {
+  settings: () => ({
+    'controller.quorum.election.timeout.ms': '5000',
+    'broker.session.timeout.ms': '10000',
+  }),
+};
+
+test('short stalls do not lengthen a long election timeout', async () => {
+  const world = new World({ seed: 1 });
+  const cluster = new SimulatedCluster(world, PATIENT);
+  const lines = world.recordLines();
+  const leader = () =>
+    lines.findLast(({ event }) => event === 'leader of the quorum elected')?.fields['leader'];
+  await world.run(async () => {
+    await cluster.start();
+    const starvation = { forMs: 60_000, waitMaxMs: 150 };
+    const before = leader();
+    for (const id of cluster.ids) {
+      if (id === before) cluster.process(id).pause();
+      else void starve(world, cluster.process(id), starvation);
+    }
+    await world.until('another voter leads', () => leader() !== before, 22_000);
+  });
+});
+
+test.each([3, 8])('a starved cluster is soon ready after a restart (seed %i)', async (seed) => {
+  const world = new World({ seed });
+  const cluster = new SimulatedCluster(world, PATIENT);
+  await world.run(async () => {
+    await cluster.start();
+    await Promise.all(cluster.ids.map((id) => cluster.stop(id)));
+    // The voters ask for votes in vain, and then reach each other at once, so the vote may split.
+    for (const id of cluster.ids) cluster.cut(id, { out: true, into: true });
+    cluster.bootAll();
+    await world.sleep(200);
+    const starvation = { forMs: 60_000, waitMaxMs: 150 };
+    for (const id of cluster.ids) void starve(world, cluster.process(id), starvation);
+    await world.sleep(2_000);
+    world.network.heal();
+    await world.until('brokers are ready', () => cluster.unready(cluster.ids).length === 0, 25_000);
+  });
+});
+
 test('a lone broker does not fence itself, wherever a stall hits it', async () => {
   const world = new World({ seed: 1 });
   const cluster = new SimulatedCluster(world, { brokers: 1 });

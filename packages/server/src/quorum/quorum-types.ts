@@ -154,6 +154,15 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
   };
 }
 
+/**
+ * The factor for the configured timeouts, if stalls call for `factor` times the default ones. A longer
+ * timeout already allows for stalls. If it grew as much, one split vote could cost minutes.
+ */
+export function timeoutFactorFor(options: RaftDriverOptions, factor: number): number {
+  const share = DEFAULT_ELECTION_MS / (options.electionTimeoutMs ?? DEFAULT_ELECTION_MS);
+  return Math.max(1, factor * Math.min(1, share));
+}
+
 /** The members with the addresses in use. Until the cluster is founded: the configured voters. */
 export function shownMembers(
   known: Configuration | undefined,

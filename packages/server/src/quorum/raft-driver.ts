@@ -28,7 +28,7 @@ import { Peers } from './peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
 import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
-import { olderCopy, raftOptions, shownMembers } from './quorum-types.ts';
+import { olderCopy, raftOptions, shownMembers, timeoutFactorFor } from './quorum-types.ts';
 import type {
   RaftDriverDeps,
   QuorumLeadership,
@@ -389,7 +389,8 @@ export class RaftDriver {
     const core = this.#core;
     if (core === undefined || this.#state !== 'running') return;
     try {
-      core.stretchTimeouts(this.#deps.localHealth?.electionFactor ?? 1);
+      const factor = this.#deps.localHealth?.electionFactor ?? 1;
+      core.stretchTimeouts(timeoutFactorFor(this.#options, factor));
       act(core, this.#nowMs());
     } catch (error) {
       this.#fail(error);
