@@ -3,7 +3,7 @@
  * rarely reach. The seed draws latencies, timeouts and the fate of unsynced data. `--profile` chooses the drill;
  * without it, the seed does.
  */
-import { defined } from '@relevo/base/assert';
+import { assert, defined } from '@relevo/base/assert';
 import type { Scenario } from '../cluster/run.ts';
 import { simulate } from '../cluster/run.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
@@ -17,16 +17,19 @@ import { MQTT_TAKEOVER_DRILLS } from './mqtt-takeover-drills.ts';
 import { QUORUM_DRILLS } from './quorum-drills.ts';
 import { REPLICATION_DRILLS } from './replication-drills.ts';
 
-export const DRILLS: Readonly<Record<string, DrillScript>> = {
-  ...REPLICATION_DRILLS,
-  ...DAMAGE_DRILLS,
-  ...QUORUM_DRILLS,
-  ...CLIENT_DRILLS,
-  ...GROUP_DRILLS,
-  ...MOVE_DRILLS,
-  ...MQTT_DRILLS,
-  ...MQTT_TAKEOVER_DRILLS,
-};
+const SCRIPTS = [
+  REPLICATION_DRILLS,
+  DAMAGE_DRILLS,
+  QUORUM_DRILLS,
+  CLIENT_DRILLS,
+  GROUP_DRILLS,
+  MOVE_DRILLS,
+  MQTT_DRILLS,
+  MQTT_TAKEOVER_DRILLS,
+].flatMap((drills) => Object.entries(drills));
+
+export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);
+assert(Object.keys(DRILLS).length === SCRIPTS.length, 'no two drills have the same name');
 
 /** Slower than `World.until` polls, so that a script can act while a message is on its way. */
 const LINKS = {

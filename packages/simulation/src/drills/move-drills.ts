@@ -21,7 +21,7 @@ export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
   'interrupted-deletion': withMoves(interruptedDeletion),
   'late-cancel': withMoves(lateCancel),
   'late-move': withMoves(lateMove),
-  'unaware-leader': { ...withMoves(unawareLeader), settings: PATIENT },
+  'removed-leader': { ...withMoves(removedLeader), settings: PATIENT },
   'unaware-former-leader': { ...withMoves(unawareFormerLeader), settings: PATIENT },
   'cancel-removes-leader': { ...withMoves(cancelRemovesLeader), settings: PATIENT },
 };
@@ -122,7 +122,7 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
 }
 
 /** The target of a move is in sync already. */
-async function unawareLeader(drill: Drill, move: Move): Promise<void> {
+async function removedLeader(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 0, 2]);
   await removeUnaware(drill, () => move([0, 2]));
 }
