@@ -180,6 +180,12 @@ export type Mutation =
   | 'journal-not-replayed'
   | 'journal-released-early'
   | 'journal-unsynced'
+  | 'journal-before-release'
+  | 'journal-file-deleted-early'
+  | 'journal-release-ignored'
+  | 'tail-acknowledged'
+  | 'tail-dropped-without-room'
+  | 'tail-unwritten-at-sync'
   | 'young-log-unsynced';
 
 /** What each bug does. */
@@ -445,6 +451,14 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'journal-not-replayed': 'a start does not complete the segments from the journal',
   'journal-released-early': 'the entries of a log are released before the segment is synced',
   'journal-unsynced': 'a small append counts as durable before the journal is synced',
+  'journal-before-release':
+    'a log uses the journal while its roll, truncation or release is not durable',
+  'journal-file-deleted-early': 'a file of the journal is deleted while a log still needs it',
+  'journal-release-ignored': 'a start replays entries of the journal that were released',
+  'tail-acknowledged': 'with flush.mode=os, records are acknowledged while they are only in memory',
+  'tail-dropped-without-room':
+    'the tail of a segment is forgotten when the disk has no room for it',
+  'tail-unwritten-at-sync': 'a segment counts as synced while its tail is still in memory',
   'young-log-unsynced': 'records of a new log count as durable before the journal is synced',
   'watermark-below-min-isr':
     'the high watermark advances with fewer in-sync replicas than min.insync.replicas',

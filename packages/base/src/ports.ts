@@ -125,6 +125,8 @@ export interface DiskFile {
   setModifiedMs?(wallMs: number): void;
   /** Writes all `bytes` at `position`, or throws a DiskError. */
   write(bytes: Uint8Array, position: number): void;
+  /** Announces bytes that a later `write` will append. The simulator's checkers follow appends by it. */
+  willAppend?(bytes: Uint8Array): void;
   /**
    * Fills `into` from `position`. Returns the number of bytes read, less only at the end of the
    * file.

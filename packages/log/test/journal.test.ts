@@ -22,9 +22,9 @@ async function journaled({ count = 2, youngBytesMax = 2 ** 20 } = {}) {
   const synced = [];
   life.disk.operationListeners.add((what, path) => what === 'datasync' && synced.push(path));
   /** Returns the files that were synced. */
-  const write = async (value) => {
+  const write = async (...values) => {
     synced.length = 0;
-    for (const log of logs) appendValues(log, [value]);
+    for (const log of logs) appendValues(log, values);
     await Promise.all(logs.map((log) => log.sync()));
     return [...synced];
   };
@@ -37,12 +37,16 @@ function cutPower(life) {
   life.disk.crashKeeping(() => false, 'loseAll');
 }
 
+function passSeconds({ directory }, seconds) {
+  for (let left = seconds; left > 0; left--) directory.flushSome();
+}
+
 const reopened = (life) => open(begin(life.disk), 0, TOPIC_ID);
 
 test('one sync covers a hundred logs, and a start brings the records back', async () => {
   const life = await journaled({ count: 100 });
   expect(await life.write('d')).toEqual([JOURNAL]);
-  const { length } = life.disk.contents(SEGMENT);
+  const length = life.log.sizeBytes;
   cutPower(life);
   expect(life.disk.contents(SEGMENT).length).toBe(length / 4);
   expect(withJournal(life.disk.port(), '/data').disk.open(SEGMENT, 'readOnly').size()).toBe(length);
@@ -80,6 +84,81 @@ test.each([
   expect(await life.write('e')).toEqual(['/data/journal.2']);
   cutPower(life);
   expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'd', 'e']);
+});
+
+test.each([
+  { count: 1, file: SEGMENT },
+  { count: 3, file: JOURNAL },
+])(
+  'five batches of 16 KiB for each of $count logs are synced in $file',
+  async ({ count, file }) => {
+    const life = await journaled({ count });
+    const values = Array(5).fill('x'.repeat(16_000));
+    for (let round = 0; round < 2; round++) expect(await life.write(...values)).toEqual([file]);
+  },
+);
+
+describe('a tail', () => {
+  const unwritten = ({ disk, log }) => log.sizeBytes - disk.contents(SEGMENT).length;
+  const fillDisk = ({ disk }) =>
+    disk.fail({ operation: 'write', code: 'FULL', path: /\.log$/, times: Infinity });
+
+  test.each([
+    ['after four seconds', (life) => passSeconds(life, 4)],
+    ['for a receipt', ({ log }) => log.readStored(at(2))],
+    ['for a scrub', ({ log }) => log.scrub(0).next(1000)],
+    ['before a truncation', ({ log }) => log.truncateTo(at(2))],
+    ['when its log is closed', ({ log }) => log.close()],
+  ])('is written %s', async (_, act) => {
+    const life = await journaled();
+    expect(unwritten(life)).toBeGreaterThan(0);
+    await act(life);
+    expect(unwritten(life)).toBe(0);
+    expect(life.log.offlineReason).toBeUndefined();
+  });
+
+  test('is read together with the file, also off the event loop', async () => {
+    const life = await journaled();
+    await life.log.check(at(0), 1000);
+    expect(await life.log.offsetForTimestamp('latest', at(3))).toBeDefined();
+    expect(await valuesOf(life.log)).toEqual(['a', 'b', 'c']);
+    expect(unwritten(life)).toBeGreaterThan(0);
+  });
+
+  test('counts as used space, and shares one budget with the others', async () => {
+    const life = await journaled({ count: 20, youngBytesMax: 20_000 });
+    await life.write('x'.repeat(1500));
+    life.directory.space.check();
+    const held = life.disk.port().freeBytes('/data') - life.directory.space.freeBytes;
+    expect(held).toBeGreaterThan(10_000);
+    expect(held).toBeLessThanOrEqual(20_000);
+  });
+
+  test('that finds no room stays readable, keeps its entries, and is written later', async () => {
+    const life = await journaled();
+    fillDisk(life);
+    passSeconds(life, 40);
+    await turn();
+    expect(kindOf(() => appendValues(life.log, ['refused']))).toBe('diskFull');
+    expect(kindOf(() => life.log.truncateTo(at(1)))).toBe('diskFull');
+    expect(await valuesOf(life.log)).toEqual(['a', 'b', 'c']);
+    expect(journalsOf(life.disk)).toHaveLength(1);
+    life.disk.clearFaults();
+    passSeconds(life, 1);
+    expect(unwritten(life)).toBe(0);
+  });
+
+  test('is replayed after a kill when there is room, and its log is not marked', async () => {
+    const life = await journaled();
+    die(life);
+    fillDisk(life);
+    const next = begin(life.disk);
+    expect(kindOf(() => open(next, 0, TOPIC_ID))).toBe('diskFull');
+    life.disk.clearFaults();
+    expect(await valuesOf(open(next, 0, TOPIC_ID))).toEqual(['a', 'b', 'c']);
+    expect(next.directory.isNoted('orders-0', TOPIC_ID)).toBe(false);
+    expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
+  });
 });
 
 describe('journal files', () => {
@@ -274,6 +353,7 @@ describe('damage', () => {
   test('does no harm if the segment has the record', async () => {
     const life = await journaled({ count: 1 });
     await life.write('last');
+    passSeconds(life, 4);
     die(life);
     flip(life, 'last');
     expect(await valuesOf(reopened(life))).toEqual(['a', 'b', 'c', 'last']);

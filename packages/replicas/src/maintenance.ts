@@ -93,7 +93,7 @@ export class Maintenance {
     this.#every(FLUSH_INTERVAL_MS, () => {
       const { directory, image } = this.#deps;
       if (levelOf(image().features, METADATA_VERSION) >= JOURNAL_LEVEL) directory.journalAppends();
-      directory.flushSome();
+      directory.flushSome(this.#pace);
     });
     this.#every(this.#deps.retentionCheckMs, () => this.#deps.retention.run());
   }

@@ -377,7 +377,10 @@ export class Reconciler {
     if (!(error instanceof LogError || error instanceof DiskError)) throw error;
     if (error instanceof LogError && error.kind === 'diskFull') {
       if (!this.#waitingForSpace.has(name)) {
-        logger.error('no disk space for a new log', { partition: name, why: error.message });
+        logger.error('no disk space to create or recover a log', {
+          partition: name,
+          why: error.message,
+        });
       }
       this.#waitingForSpace.add(name);
       this.#deps.timers.after(DISK_FULL_RETRY_MS, () => this.#add(topicId, number));

@@ -12,6 +12,7 @@ import type { FailoverOptions } from './scenarios/failover.ts';
 import { flippedBitsRun } from './scenarios/flipped-bits.ts';
 import { forgingOutsiderRun } from './scenarios/forging-outsider.ts';
 import { groupsRun } from './scenarios/groups.ts';
+import { journalRun } from './scenarios/journal.ts';
 import { largeLogsRun } from './scenarios/large-logs.ts';
 import { largeTopicsRun } from './scenarios/large-topics.ts';
 import { ledgerRun } from './scenarios/ledger.ts';
@@ -49,6 +50,7 @@ export type ScenarioName =
   | 'forging-outsider'
   | 'groups'
   | 'hostile'
+  | 'journal'
   | 'kafka'
   | 'kafka-groups'
   | 'kafka-proxy'
@@ -81,6 +83,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'forging-outsider': forgingOutsiderRun,
   groups: groupsRun({ speaksKafka: false }),
   hostile: (seed, options) => swarmRun(seed, { ...options, profile: 'hostile' }),
+  journal: journalRun,
   kafka: (seed, options) => failoverRun(seed, { ...options, speaksKafka: true }),
   'kafka-proxy': (seed, options) =>
     failoverRun(seed, { ...options, speaksKafka: true, hasProxies: true }),

@@ -62,9 +62,13 @@ export class FaultyDisks {
     return this.#call('has_power');
   }
 
-  /** Kills the brokers. Each disk keeps a share (0 to 1) of what is unsynced, and then works again. */
-  async cutPower(brokers: readonly BrokerProcess[], keptShare: () => number): Promise<void> {
+  /** Kills the brokers. Each disk keeps a share (0 to 1) of what is unsynced, and then works again. Returns the files' sizes before the cut, by their paths below the mount. */
+  async cutPower(
+    brokers: readonly BrokerProcess[],
+    keptShare: () => number,
+  ): Promise<Record<string, number>> {
     await this.#call('stop');
+    const sizes = await this.#call<Record<string, number>>('sizes');
     const kills = brokers.filter(({ running }) => running).map((broker) => broker.kill());
     await this.#call('release');
     await Promise.all(kills);
@@ -72,6 +76,7 @@ export class FaultyDisks {
     for (const [kind, count] of Object.entries(losses)) {
       this.losses[kind] = (this.losses[kind] ?? 0) + count;
     }
+    return sizes;
   }
 
   async #call<Answer>(...command: unknown[]): Promise<Answer> {

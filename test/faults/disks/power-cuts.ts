@@ -1,6 +1,7 @@
 /** All brokers lose their power at the same instant. */
 import type { Prng } from '@relevo/simulation/prng';
-import { nowMs } from '../../lib/cluster.ts';
+import { nowMs, type BrokerProcess } from '../../lib/cluster.ts';
+import { hasTails } from '../../lib/tails.ts';
 import { pause } from '../../lib/wait.ts';
 import { Churn } from './churn.ts';
 import { BROKER_IDS, type FaultyDisks, type Operation } from './faulty-disks.ts';
@@ -38,10 +39,13 @@ export async function powerCuts(
       if (!running) throw new Error(`broker ${id} has ended by itself: see its log`);
     }
     const losesAll = prng.chance(0.3);
-    await disks.cutPower(stage.cluster.brokers, () =>
+    const sizes = await disks.cutPower(stage.cluster.brokers, () =>
       losesAll ? 0 : prng.pick([0, 0.5, 0.5, 0.9]),
     );
     stage.count('cuts');
+    const hadTails = ({ id, directory }: BrokerProcess): boolean =>
+      hasTails(directory, (file) => sizes[`/${id}/relevo/data/${file}`]);
+    stage.count('cutsWithTails', Number(stage.cluster.brokers.some(hadTails)));
     if (inRecovery) stage.count('cutsInRecovery');
     console.log(`  cut ${cut}: ${isOnTarget ? 'at' : 'before'} ${operation} number ${count}`);
     stage.startBrokers();

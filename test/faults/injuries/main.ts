@@ -19,6 +19,7 @@ import Table from 'cli-table3';
 import { CLI } from '../../lib/paths.ts';
 import { writeJson } from '../../lib/command.ts';
 import { TestCluster, nowMs, type BrokerProcess } from '../../lib/cluster.ts';
+import { hasTails } from '../../lib/tails.ts';
 import { until } from '../../lib/wait.ts';
 import { Workload, untilHandedBack } from '../../lib/workload.ts';
 import { injureAny, remember, type Injury } from './injury.ts';
@@ -68,6 +69,7 @@ const memory = mkdtempSync(join(tmpdir(), 'relevo-older-'));
 const healings: Healing[] = [];
 const rows: Row[] = [];
 const problems: string[] = [];
+let killsWithTails = 0;
 const cluster = await TestCluster.start({
   settings: {
     'log.segment.bytes': 128 * 1024,
@@ -130,6 +132,8 @@ try {
   for (const broker of cluster.brokers) problems.push(...verifyFiles(broker));
   if (healings.length > 0) console.log(healingTable(healings));
   if (rows.length > 0) console.log(restartTable());
+  const kills = rows.filter(({ moment }) => moment === 'killed').length;
+  if (kills > 0) console.log(`${killsWithTails} of ${kills} kills left unwritten tails`);
   console.log(
     `${healings.length + rows.length} injuries, ${verdict.acked} records acknowledged, ${verdict.lost} lost`,
   );
@@ -152,6 +156,7 @@ async function injureOne(random: Prng, round: number): Promise<Row> {
   const moment = random.pick<Moment>(['killed', 'stopped']);
   const linesBefore = broker.logText().length;
   if (moment === 'killed') await broker.kill();
+  if (moment === 'killed' && hasTails(data)) killsWithTails++;
   if (moment === 'stopped') await broker.stop();
   const injury = injureAny(random, data, olderFrom);
   const injuredMs = nowMs();

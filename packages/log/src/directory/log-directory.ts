@@ -161,7 +161,6 @@ export class LogDirectory {
     this.#lock = lock;
     this.#cache = new SegmentCache(options.openSegmentsMax);
     this.#namesSync = new GroupCommit(() => disk.syncDirectory(root));
-    this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger);
     this.#properties = takeOwnership(options, disk, deps.logger);
     this.clusterId = this.#properties.clusterId;
     this.directoryId = this.#properties.directoryId;
@@ -174,6 +173,7 @@ export class LogDirectory {
     const journalDeps = { ...deps, root, names: this.names };
     const stored = readJournal(root, journalDeps);
     this.#journal = new Journal(stored, journalDeps, options.youngBytesMax);
+    this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger, this.#journal.tails);
     if (this.#properties.layout === JOURNAL_LAYOUT) this.#journal.files.allowAppends();
     this.partitions = [
       ...listPartitions(root, disk),
@@ -273,6 +273,7 @@ export class LogDirectory {
     this.#unclean.add(name);
     yield* this.#journalCheckpoints.replay(name);
     const account = this.#journal.accountOf({ name, topic, partition, topicId });
+    const { youngMemory, tails } = this.#journal;
     const onYoung = (): void => this.#journalCheckpoints.youngLogBegan(name);
     const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
     const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
@@ -305,7 +306,7 @@ export class LogDirectory {
         writes: this.#writes,
         space: this.space,
         young: this.#young,
-        journal: { account, onYoung, youngMemory: this.#journal.youngMemory },
+        journal: { account, onYoung, youngMemory, tails },
         syncParent: () => this.#namesSync.request(),
         holdsRecords,
         beginsAt,
@@ -462,11 +463,12 @@ export class LogDirectory {
   }
 
   /**
-   * Flushes some logs in the background, and deletes the journal files that none needs. Call it every
+   * Writes old tails, flushes some logs in the background, and deletes the journal files that none needs. Call it every
    * second. About a hundred young logs get files soon, thousands only gradually, because that costs
    * more than writing their records.
    */
-  flushSome(): void {
+  flushSome(pace?: Pace): void {
+    void this.#journal.tails.step(this.space.isLow, pace);
     this.#journalCheckpoints.step(this.space.isLow);
   }
 

@@ -38,12 +38,18 @@ export interface Fullness {
 export const lacksRoom = (disk: Fullness | undefined, usesReserve = false): boolean =>
   (usesReserve ? disk?.isReserveUsed : disk?.isDiskFull) === true;
 
+/** Appends that are accepted, but not written yet. They count as used space. */
+interface Unwritten {
+  readonly unwrittenBytes: number;
+}
+
 export class FreeSpace implements Fullness {
   readonly #disk: Disk;
   readonly #path: string;
   /** Appends that would leave less than this free are rejected. */
   readonly reserveBytes: number;
   readonly #logger: Logger | undefined;
+  readonly #tails: Unwritten | undefined;
   /** Bytes that may still be appended before free space is measured again. */
   #allowanceBytes = 0;
   #freeBytes = 0;
@@ -51,7 +57,14 @@ export class FreeSpace implements Fullness {
   #neededBytes: number | undefined;
   #hasRefused = false;
 
-  constructor(disk: Disk, path: string, reserveBytes: number = RESERVE_BYTES, logger?: Logger) {
+  constructor(
+    disk: Disk,
+    path: string,
+    reserveBytes: number = RESERVE_BYTES,
+    logger?: Logger,
+    tails?: Unwritten,
+  ) {
+    this.#tails = tails;
     this.#disk = disk;
     this.#path = path;
     this.reserveBytes = reserveBytes;
@@ -142,7 +155,8 @@ export class FreeSpace implements Fullness {
   }
 
   #measure(): number {
-    this.#freeBytes = this.#disk.freeBytes(this.#path);
+    const unwritten = this.#tails?.unwrittenBytes ?? 0;
+    this.#freeBytes = Math.max(0, this.#disk.freeBytes(this.#path) - unwritten);
     return this.#freeBytes - (isMutated('reserve-used-up') ? 0 : this.reserveBytes);
   }
 

@@ -16,6 +16,8 @@ export class JournalAccount {
   readonly log: LogKey;
   /** Counted up by the owner of the journal, and reset by each entry. */
   idleSteps = 0;
+  /** The tail of a closed log, if it could not be written. It is replayed when the log is opened. */
+  leftOver: Entry | undefined;
   readonly #files: JournalFiles;
   /** Those with live entries, by name. */
   readonly #accounts: Map<string, JournalAccount>;
@@ -41,6 +43,9 @@ export class JournalAccount {
   }
   get lastFile(): number {
     return this.#lastFile;
+  }
+  get takesAppends(): boolean {
+    return this.#files.takesAppends;
   }
   get isLive(): boolean {
     return this.#lastFile >= this.#files.oldestNumber;
@@ -71,7 +76,6 @@ export class JournalAccount {
 
   /** Copies what was appended to a segment. False: the segment itself must be synced. */
   copy(segment: Offset, position: number, records: Uint8Array): boolean {
-    if (!this.#files.takesAppends) return false;
     try {
       this.#add({ kind: 'append', segment, position, records });
       return true;

@@ -62,6 +62,11 @@ export class JournalFile {
     this.#check(end);
   }
 
+  /** No entry follows. Later files must not overtake this one, or a killed process would leave a gap. */
+  seal(): void {
+    this.#write();
+  }
+
   /** Resolves when the first `bytes` are durable. Rejects with a DiskError. */
   syncTo(bytes: number): Promise<void> {
     if (bytes <= this.#syncedBytes) return Promise.resolve();

@@ -2,6 +2,7 @@
  * The files of the journal. Each start begins a new one. They are deleted oldest first, so that no
  * entry outlives the one that releases it. `RetainedFiles` handles those that offline logs hold up.
  */
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -105,6 +106,7 @@ export class JournalFiles {
 
   #seal(): void {
     if (this.#active === undefined) return;
+    this.#active.seal();
     const { path, failure } = this.#active;
     if (failure !== undefined && failure.code !== 'FULL')
       this.#deps.logger.warn('a file of the journal has failed', { path, why: failure.message });
@@ -116,7 +118,7 @@ export class JournalFiles {
 
   async #trim(): Promise<void> {
     const { disk, root, logger, neededFrom } = this.#deps;
-    const needed = neededFrom();
+    const needed = neededFrom() + (isMutated('journal-file-deleted-early') ? 1 : 0);
     const toCompact = this.#toCompact;
     this.#toCompact = undefined;
     if (needed > this.#activeNumber) this.#seal();

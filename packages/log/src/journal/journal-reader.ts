@@ -1,5 +1,6 @@
 /** Reads the journal: which entries of each log are live, and which logs may have lost some. */
 import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import { readFile } from '../files/checkpoint-file.ts';
@@ -149,7 +150,7 @@ export class JournalReader {
     const { kind, segment, position, records } = entry;
     let log = this.logs.get(key.name);
     if (kind === 'release') {
-      if (log?.topicId === key.topicId) release(log);
+      if (log?.topicId === key.topicId && !isMutated('journal-release-ignored')) release(log);
       return;
     }
     const isYoung = kind === 'young';

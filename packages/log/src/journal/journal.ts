@@ -10,11 +10,14 @@ import type { LogKey } from './entries.ts';
 import { JournalAccount } from './journal-account.ts';
 import { JournalFiles } from './journal-files.ts';
 import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
-import { replay } from './replay.ts';
+import { completeSegments, replay } from './replay.ts';
+import { Tails } from './tails.ts';
 import { YoungMemory } from './young-file.ts';
 
 /** Default of `bytesMax`, and the largest size of a file. */
 export const JOURNAL_BYTES: number = 32 * 2 ** 20;
+/** The memory of all tails together. */
+const TAILS_BYTES_MAX = 24 * 2 ** 20;
 
 export interface JournalDeps extends ReaderDeps {
   readonly root: string;
@@ -24,6 +27,7 @@ export interface JournalDeps extends ReaderDeps {
 export class Journal {
   readonly files: JournalFiles;
   readonly youngMemory: YoungMemory;
+  readonly tails: Tails;
   readonly #deps: JournalDeps;
   readonly #accounts: Map<string, JournalAccount> = new Map();
   readonly #found: Map<string, FoundLog> = new Map();
@@ -37,6 +41,7 @@ export class Journal {
       neededFrom: () => this.live().reduce((min, each) => Math.min(min, each.neededFrom), Infinity),
     });
     this.youngMemory = new YoungMemory(bytesMax, this.files);
+    this.tails = new Tails(Math.min(bytesMax, TAILS_BYTES_MAX));
     for (const log of stored.logs.values()) {
       const { name, topic, partition, topicId } = log;
       this.accountOf({ name, topic, partition, topicId }).adopt(log);
@@ -67,8 +72,13 @@ export class Journal {
     return [...this.#accounts.values()];
   }
 
-  /** Does nothing unless the log is in `found`. Throws a DiskError, or a LogError if the log is damaged. */
+  /** Completes the files of a log that is not open. Throws a DiskError, or a LogError if the log is damaged. */
   *replay(name: string): Steps<void> {
+    const account = this.#accounts.get(name);
+    if (account?.leftOver !== undefined) {
+      yield* completeSegments({ ...account.log, entries: [account.leftOver] }, this.#deps);
+      account.leftOver = undefined;
+    }
     const log = this.#found.get(name);
     if (log === undefined) return;
     if (log.isDamaged) {
@@ -91,6 +101,7 @@ export class Journal {
     const account = this.#accounts.get(name);
     if (account === undefined || (topicId ?? account.log.topicId) !== account.log.topicId) return;
     this.#found.delete(name);
+    account.leftOver = undefined;
     await account.release();
   }
 

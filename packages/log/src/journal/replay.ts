@@ -14,7 +14,7 @@ import { statedTopic } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
 import { PAUSE, syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
-import type { Entry } from './entries.ts';
+import type { Entry, LogKey } from './entries.ts';
 import { endOf } from './journal-reader.ts';
 import type { FoundLog } from './journal-reader.ts';
 
@@ -59,7 +59,10 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
 }
 
 /** A missing segment is skipped: recovery knows whether it was deleted or lost. */
-function* completeSegments(log: FoundLog, { disk, root, names }: Target): Steps<void> {
+export function* completeSegments(
+  log: LogKey & Pick<FoundLog, 'entries'>,
+  { disk, root, names }: Target,
+): Steps<void> {
   const directory = `${root}/${names.of(log)}`;
   if (log.entries.length === 0 || isMutated('journal-not-replayed')) return;
   if ((readTopicId(disk, directory) ?? log.topicId) !== log.topicId) return;
@@ -105,9 +108,10 @@ function runsOf(entries: readonly Entry[]): Run[] {
  */
 function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   const stored = new Uint8Array(end - position);
-  file.readSync(stored, position);
+  const storedEnd = position + file.readSync(stored, position);
   const fits = ({ position: from, records }: Entry): boolean => {
-    for (let at = 0; at < records.length; at++) {
+    const length = Math.min(records.length, storedEnd - from);
+    for (let at = 0; at < length; at++) {
       const byte = stored[from - position + at];
       if (byte !== records[at] && byte !== 0) return false;
     }

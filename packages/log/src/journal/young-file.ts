@@ -91,6 +91,10 @@ export class YoungFile implements DiskFile {
     this.#resize(end);
   }
 
+  willAppend(bytes: Uint8Array): void {
+    this.#real?.willAppend?.(bytes);
+  }
+
   readSync(into: Uint8Array, position: number): number {
     if (this.#real !== undefined) return this.#real.readSync(into, position);
     const found = this.#bytes.subarray(position, Math.min(this.#size, position + into.length));

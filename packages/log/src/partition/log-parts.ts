@@ -8,7 +8,8 @@ import { GapsFile } from '../compaction/gaps-file.ts';
 import { GroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError } from '../files/log-error.ts';
+import { LogError, isDiskError, noRoomFor } from '../files/log-error.ts';
+import { JournalChoice } from '../journal/journal-choice.ts';
 import { LogFiles } from '../segment/log-files.ts';
 import { LogHealth } from '../segment/log-health.ts';
 import type { ReadHost } from '../segment/log-reads.ts';
@@ -49,6 +50,7 @@ export class LogParts {
   readonly gapsFile: GapsFile;
   readonly epochFile: EpochFile;
   readonly recent: RecentWrites;
+  readonly journalChoice: JournalChoice;
   readonly commit: GroupCommit = new GroupCommit(() => this.#sync());
 
   constructor(
@@ -80,6 +82,7 @@ export class LogParts {
       named: () => this.files.named(),
       young: deps.young,
       journal: deps.journal?.account,
+      writeTail: () => this.writeTail(),
     });
     const { health, durability } = this;
     this.segments = new SegmentList(recovered.segments, {
@@ -95,7 +98,26 @@ export class LogParts {
     });
     this.gapsFile = new GapsFile({ disk, directory, gaps, files: this.files, health });
     this.epochFile = new EpochFile(disk, directory, this.epochs, health);
-    this.recent = new RecentWrites(deps.writes ?? new WriteCount());
+    const writes = deps.writes ?? new WriteCount();
+    this.recent = new RecentWrites(writes);
+    this.journalChoice = new JournalChoice(writes);
+  }
+
+  /** The file of the active segment lacks its last appends; see `TailedFile`. */
+  get hasTail(): boolean {
+    return this.segments.all.at(-1)?.tailed?.hasTail === true;
+  }
+
+  /** Throws a LogError: `diskFull` if the tail stays for later, or `offline`. */
+  writeTail(): void {
+    this.health.assertWritable();
+    try {
+      this.segments.active.tailed?.writeTail();
+    } catch (error) {
+      if (!isDiskError(error, 'FULL')) throw this.health.fail('a write failed', error);
+      this.deps.space?.exhausted(0);
+      throw noRoomFor(`the latest records of ${this.directory}`, error);
+    }
   }
 
   /** See `PartitionLog.flush`. */
@@ -114,6 +136,7 @@ export class LogParts {
     if (this.health.state === 'offline') throw this.health.refusal;
     const { active, first } = this.segments;
     const generation = this.generation;
+    this.journalChoice.roundEnds();
     try {
       await this.durability.run(this.endOffset);
     } catch (error) {
@@ -148,6 +171,7 @@ export class LogParts {
       },
       syncedEnd: () => this.durability.end,
       hasFiles: () => this.files.isMade,
+      writeTail: () => this.writeTail(),
       generation: () => this.generation,
       epochAt: (offset) => this.epochs.epochAt(offset),
       damaged: (what, cause, segment) => {

@@ -40,6 +40,7 @@ export class LogTruncation {
       return offset;
     }
     const from = log.endOffset;
+    log.writeTail();
     try {
       this.#repair.beforeTruncatingTo(offset);
       this.#compaction.beforeTruncatingTo(offset);
@@ -66,6 +67,7 @@ export class LogTruncation {
     log.health.assertOnline();
     const facts = { directory: log.directory, from: log.endOffset, to: offset };
     log.files.makeNow();
+    log.writeTail();
     try {
       log.durability.releaseJournaledNow();
       this.#compaction.beforeTruncatingTo(ZERO);

@@ -4,7 +4,7 @@
  *
  *     log start ≤ … ≤ synced end ≤ log end
  *
- * Appends go to the page cache immediately and count as *synced* after `sync`. If an operation
+ * Appends can be read immediately, and count as *synced* after `sync`. If an operation
  * fails and leaves the state of a file unknown, the log goes offline (L3). It must then be opened
  * again and recovered, or rebuilt from another replica.
  *
@@ -15,6 +15,7 @@
 import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Allocate } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import type { JournalAccount } from '../journal/journal-account.ts';
@@ -137,11 +138,13 @@ export class PartitionLog {
   get logEndOffset(): Offset {
     return this.#parts.endOffset;
   }
-  /** Everything below is durable. With `flushMode: 'os'` this is the log end. */
+  /** Everything below is durable. With `flushMode: 'os'` it only has to survive the process. */
   get syncedEndOffset(): Offset {
-    return this.#parts.config.flushMode === 'os'
-      ? this.#parts.endOffset
-      : this.#parts.durability.end;
+    const parts = this.#parts;
+    // A tail can be left from before the mode has changed.
+    const isWritten =
+      parts.config.flushMode === 'os' && (!parts.hasTail || isMutated('tail-acknowledged'));
+    return isWritten ? parts.endOffset : parts.durability.end;
   }
   /** The log is new: its sync waits for other new logs, so a slow one does not mean a slow disk. */
   get isYoung(): boolean {

@@ -10,6 +10,7 @@ import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
+import type { TailOwner } from '../journal/tailed-file.ts';
 import { YOUNG_LOG_BYTES } from '../journal/young-file.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
@@ -23,10 +24,12 @@ export class SegmentWriter {
   readonly contiguous: ContiguousRecords = new ContiguousRecords();
   readonly #log: LogParts;
   readonly #checkpoints: LogCheckpoints;
+  readonly #tailOwner: TailOwner | undefined;
 
   constructor(log: LogParts, checkpoints: LogCheckpoints) {
     this.#log = log;
     this.#checkpoints = checkpoints;
+    this.#tailOwner = tailOwnerOf(log);
   }
 
   /**
@@ -44,7 +47,15 @@ export class SegmentWriter {
     const { space } = log.deps;
     const usesReserve = log.config.usesReserve === true || headers.every(isMarker);
     if (space?.take(bytes.length, usesReserve) === false) throw this.#full(space.shortage);
-    const segment = this.#write(bytes, last.lastOffset, first.maxTimestamp, nowMs);
+    log.files.prepare(bytes.length);
+    this.#rollIfNeeded(bytes.length, last.lastOffset, first.maxTimestamp, nowMs);
+    const segment = log.segments.active;
+    const usesJournal = log.journalChoice.add(bytes.length, headers.length) && this.#mayJournal();
+    try {
+      segment.write(bytes, nowMs, usesJournal ? this.#tailOwner : undefined);
+    } catch (error) {
+      throw this.#writeFailed(segment, bytes.length, error);
+    }
     let at = 0;
     for (const header of headers) {
       segment.note(header);
@@ -56,30 +67,22 @@ export class SegmentWriter {
       if (isMutated('log-end-behind-marker') && header.isControl && header.isTransactional) break;
       log.endOffset = header.nextOffset;
     }
-    const mayJournal = log.config.flushMode === 'sync' && log.files.isMade && space?.isLow !== true;
-    log.durability.appended(segment, bytes, mayJournal);
+    log.durability.appended(segment, bytes, usesJournal);
     log.recent.note(first.baseOffset, bytes.length);
     if (log.files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void log.flush();
   }
 
-  /** Returns the segment that got the bytes. `timestamp`: the latest one of the first batch. */
-  #write(bytes: Uint8Array, lastOffset: Offset, timestamp: number, nowMs: number): Segment {
-    const { files, segments } = this.#log;
-    files.prepare(bytes.length);
-    this.#rollIfNeeded(bytes.length, lastOffset, timestamp, nowMs);
-    const segment = segments.active;
-    try {
-      segment.write(bytes, nowMs);
-    } catch (error) {
-      throw this.#writeFailed(segment, bytes.length, error);
-    }
-    return segment;
+  #mayJournal(): boolean {
+    const { config, files, deps, durability } = this.#log;
+    const syncs = config.flushMode === 'sync' || isMutated('tail-acknowledged');
+    return syncs && files.isMade && deps.space?.isLow !== true && durability.mayJournal;
   }
 
   /** Starts a new segment. Throws like `append`. */
   roll(): void {
     const { segments, files, deps, health } = this.#log;
     files.makeNow();
+    this.#log.writeTail();
     try {
       segments.add();
     } catch (error) {
@@ -111,6 +114,7 @@ export class SegmentWriter {
     });
   }
 
+  /** `timestamp`: the latest one of the first batch. */
   #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number, nowMs: number): void {
     const { segments, files, durability } = this.#log;
     const segment = segments.active;
@@ -131,6 +135,9 @@ export class SegmentWriter {
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {
     const { health, durability, deps } = this.#log;
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
+    deps.space?.exhausted(bytes);
+    // It was the tail that found no room, so the file has nothing of these bytes.
+    if (this.#log.hasTail) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();
       // The next append uses this file too, so the truncation must be durable first.
@@ -139,11 +146,30 @@ export class SegmentWriter {
       return health.fail('could not remove a partial write', cause);
     }
     durability.truncated(segment, this.#log.endOffset);
-    deps.space?.exhausted(bytes);
     return this.#full(messageOf(error));
   }
 
   #full(why: string): LogError {
     return new LogError('diskFull', `no room to append to ${this.#log.directory}: ${why}`);
   }
+}
+
+function tailOwnerOf(log: LogParts): TailOwner | undefined {
+  const { journal } = log.deps;
+  if (journal === undefined) return undefined;
+  return {
+    tails: journal.tails,
+    expired: () => {
+      try {
+        log.writeTail();
+      } catch (error) {
+        // The log has reported it. After a full disk, the next step tries again.
+        if (!(error instanceof LogError)) throw error;
+      }
+    },
+    leftOver: (position, records) => {
+      const segment = log.segments.active.baseOffset;
+      journal.account.leftOver = { kind: 'append', segment, position, records };
+    },
+  };
 }

@@ -16,11 +16,10 @@ import type { Segment } from './segment.ts';
 import type { Slots } from '../files/slots.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 
-/** With more bytes per sync than this, a sync of the segment costs less than writing them twice. */
-const JOURNALED_BYTES_MAX = 48 * 2 ** 10;
-
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
+  /** See `LogParts.writeTail`. */
+  readonly writeTail?: (() => void) | undefined;
   /** Runs after the first sync, before any offset counts as synced. */
   readonly beforeFirst?: (() => Promise<void>) | undefined;
   /** Syncs the data directory, in one call for many logs. */
@@ -55,9 +54,6 @@ export class Durability {
   #flushing: Segment | undefined;
   /** The next run releases the log's entries in the journal. It gets no new ones until then. */
   #mustRelease = false;
-  /** Appended since the last run began, and before that run. */
-  #appendedBytes = 0;
-  #runBytes = 0;
 
   readonly #deps: DurabilityDeps;
   #isFirst = true;
@@ -95,12 +91,15 @@ export class Durability {
     return this.#truncated.has(segment) || this.#truncatedInRun.has(segment);
   }
 
+  /** An entry in the journal is enough to make the next append durable. */
+  get mayJournal(): boolean {
+    const isSettled = !this.hasWork || isMutated('journal-before-release');
+    return !this.#isNew && isSettled && this.#deps.journal?.takesAppends === true;
+  }
+
   /** `bytes` are now at the end of the segment. */
-  appended(segment: Segment, bytes: Uint8Array, mayJournal: boolean): void {
-    this.#appendedBytes += bytes.length;
-    const isSmall = Math.max(this.#appendedBytes, this.#runBytes) <= JOURNALED_BYTES_MAX;
-    const journal =
-      mayJournal && isSmall && !this.#isNew && !this.hasWork ? this.#deps.journal : undefined;
+  appended(segment: Segment, bytes: Uint8Array, usesJournal: boolean): void {
+    const journal = usesJournal ? this.#deps.journal : undefined;
     if (journal?.copy(segment.baseOffset, segment.sizeBytes - bytes.length, bytes) === true)
       this.#journaled = segment;
     else this.#segments.add(segment);
@@ -120,6 +119,7 @@ export class Durability {
   releaseJournaledNow(): void {
     const { journal } = this.#deps;
     if (journal?.lastAppend === undefined) return;
+    this.#deps.writeTail?.();
     for (const segment of [this.#flushing, this.#journaled]) {
       if (segment?.isRemoved === false) segment.file().datasyncNow();
     }
@@ -202,21 +202,20 @@ export class Durability {
 
   /**
    * Makes all changes reported so far durable. `logEnd` is the current end of the log. Rejects with
-   * a LogError (`diskFull`) if everything is synced but there was no room for an entry in a file of the
+   * a LogError (`diskFull`) if there was no room for the tail, or for an entry in a file of the
    * data directory; it can then be called again. After any other rejection it is unknown what is on the
    * disk.
    */
   async run(logEnd: Offset): Promise<void> {
     this.#runEnd = logEnd;
-    this.#runBytes = this.#appendedBytes;
-    this.#appendedBytes = 0;
     let syncsFiles = this.hasWork;
     if (!syncsFiles && this.#journaled !== undefined && !isMutated('journal-unsynced')) {
       try {
         await this.#deps.journal?.sync();
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
-        // The segment has the same bytes.
+        // The segment has the same bytes. A later run must sync it too, if this one finds no room.
+        this.flushJournaled();
         syncsFiles = !isMutated('journal-failure-ignored');
       }
     }
@@ -243,6 +242,7 @@ export class Durability {
 
   async #syncFiles(): Promise<void> {
     const { young, journal } = this.#deps;
+    if (!isMutated('tail-unwritten-at-sync')) this.#deps.writeTail?.();
     const mustRelease = this.#mustRelease;
     for (const segment of this.#truncated) this.#truncatedInRun.add(segment);
     this.#truncated.clear();

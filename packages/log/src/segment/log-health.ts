@@ -30,6 +30,7 @@ export class LogHealth {
   #state: LogState = 'online';
   #reason: LogError | undefined;
   #damage: LogError | undefined;
+  #hasFailedWrite = false;
 
   constructor(directory: string, logger: Logger, events: HealthEvents = {}) {
     this.#directory = directory;
@@ -58,6 +59,11 @@ export class LogHealth {
 
   assertOnline(): void {
     if (this.#state !== 'online') throw this.refusal;
+  }
+
+  /** Nothing is written after a failed write or sync (L3). After a failed read, the files may still be completed. */
+  assertWritable(): void {
+    if (this.#hasFailedWrite) throw this.refusal;
   }
 
   close(): void {
@@ -97,7 +103,10 @@ export class LogHealth {
    */
   fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
     const isDisk = cause instanceof DiskError && (cause.code !== 'FULL' || during === 'sync');
-    if (isDisk && during !== 'read') this.#events.writeFailed?.();
+    if (isDisk && during !== 'read') {
+      this.#hasFailedWrite = true;
+      this.#events.writeFailed?.();
+    }
     if (this.#state === 'offline') return this.refusal;
     const message = `${what}: ${messageOf(cause)}`;
     if (this.#state === 'closed') {

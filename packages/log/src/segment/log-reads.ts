@@ -39,6 +39,8 @@ export interface ReadHost {
   range(): { readonly start: Offset; readonly end: Offset };
   /** False while the log has no files of its own. */
   hasFiles(): boolean;
+  /** See `LogParts.writeTail`. */
+  writeTail(): void;
   /** Changes with every truncation. */
   generation(): number;
   /** Handles damage or a failed read, and returns the error to throw. */
@@ -158,6 +160,7 @@ export class LogReads {
     if (!this.#host.hasFiles()) {
       throw new LogError('offline', `the files in ${directory} are not created yet: try again`);
     }
+    if (segment.isActive) this.#host.writeTail();
     try {
       return deps.disk.open(segment.path(LOG_SUFFIX), 'readOnly');
     } catch (error) {

@@ -45,6 +45,8 @@ export interface ScrubHost {
   syncedEnd(): Offset;
   /** False while the log has no files of its own. */
   hasFiles(): boolean;
+  /** See `LogParts.writeTail`. */
+  writeTail(): void;
   /** Changes with every truncation. */
   generation(): number;
   /** Reports damage that was found. */
@@ -202,6 +204,7 @@ export class LogScrub {
    */
   #openFile(segment: Segment): DiskFile | undefined {
     const { disk, logger } = this.#host.deps;
+    if (segment.isActive) this.#host.writeTail();
     try {
       return disk.open(segment.path(LOG_SUFFIX), 'readOnly');
     } catch (error) {
@@ -272,7 +275,7 @@ export class LogScrub {
     const isStale = place !== undefined && this.#isStale(place);
     this.#leave();
     if (error instanceof LogError) {
-      // The log was closed or is offline.
+      // The log was closed, is offline, or has no room for its tail.
       this.close();
       return undefined;
     }

@@ -10,6 +10,7 @@ import type { Slots } from '../files/slots.ts';
 import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
+import type { Tails } from '../journal/tails.ts';
 import type { YoungMemory } from '../journal/young-file.ts';
 
 export interface RecoveryOptions {
@@ -99,6 +100,7 @@ export interface PartitionLogDeps {
 export interface LogJournal {
   readonly account: JournalAccount;
   readonly youngMemory: YoungMemory;
+  readonly tails: Tails;
   /** The log has got its first records, and has no files. */
   readonly onYoung: () => void;
 }

@@ -23,6 +23,8 @@ import {
 } from '../files/file-names.ts';
 import type { Gaps } from '../files/gaps.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
+import { TailedFile } from '../journal/tailed-file.ts';
+import type { TailOwner } from '../journal/tailed-file.ts';
 import type { Marker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { PositionHints } from './position-hints.ts';
@@ -100,6 +102,10 @@ export class Segment {
   }
   get isRemoved(): boolean {
     return this.#state === 'removed';
+  }
+  /** The open file, if appends have collected in its tail at some time. */
+  get tailed(): TailedFile | undefined {
+    return this.#file instanceof TailedFile ? this.#file : undefined;
   }
   get indexesChanged(): boolean {
     return this.#indexesChanged;
@@ -289,13 +295,18 @@ export class Segment {
     return this.#sizeBytes + bytes <= segmentBytes && !this.indexes.offsets.isFull;
   }
 
-  /** Writes complete batches at the end. Then call `note` for each of them. */
-  write(bytes: Uint8Array, nowMs: number): void {
+  /** Writes complete batches at the end, into the tail if it has an owner. Then call `note` for each of them. */
+  write(bytes: Uint8Array, nowMs: number, owner?: TailOwner): void {
     assert(this.#state === 'active', 'only the active segment is written to', {
       base: this.baseOffset,
     });
     this.#pinned = true;
-    this.file().write(bytes, this.#sizeBytes);
+    if (owner === undefined) this.file().write(bytes, this.#sizeBytes);
+    else {
+      const tailed = this.tailed ?? new TailedFile(this.file(), owner);
+      this.#file = tailed;
+      tailed.collect(bytes, this.#sizeBytes);
+    }
     if (this.#sizeBytes === 0) this.#firstWriteMs = nowMs;
     this.#lastWriteMs = nowMs;
   }

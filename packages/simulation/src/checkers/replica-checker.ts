@@ -2,7 +2,7 @@
 import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
-import { parsePartitionName } from '@relevo/log/files/file-names';
+import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '@relevo/log/files/file-names';
 import { partitionDirectory } from '@relevo/log/files/partition-directory';
 import type { Entry } from '@relevo/log/journal/entries';
 import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader';
@@ -24,13 +24,30 @@ interface StoredBatch {
   readonly position: number;
 }
 
-/** The whole batches of a partition on one disk, in order, without a torn tail. */
+/** The whole batches of a partition on one disk, in order: those of its segments, then those that only the journal has. */
 export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
   const directory = directoryOf(dataDir, name);
-  if (disk.lookup(directory) === undefined) {
-    const entries = journalEntries(disk.lookup(dataDir), name);
-    return entries.filter(({ kind }) => kind === 'young').flatMap(batchesOfEntry);
+  const isYoung = disk.lookup(directory) === undefined;
+  const isOnlyCopy = ({ segment, position }: Entry): boolean => {
+    if (segment === undefined) return isYoung;
+    const file = disk.lookup(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`);
+    return file?.kind === 'file' && position >= file.visible.size;
+  };
+  const stored = segmentBatches(disk, dataDir, name);
+  for (const { segment, records } of journalEntries(disk.lookup(dataDir), name).filter(
+    isOnlyCopy,
+  )) {
+    const file = offsetFileName(segment ?? 0, LOG_SUFFIX);
+    // After a truncation, the log goes on in a later segment while the entries wait for their release.
+    if (file >= (stored.at(-1)?.file ?? '')) stored.push(...batchesIn(records, file));
   }
+  return stored;
+}
+
+/** The whole batches in the partition's own files, in order, without a torn tail. */
+export function segmentBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
+  const directory = directoryOf(dataDir, name);
+  if (disk.lookup(directory) === undefined) return [];
   const files = disk.list(directory).filter((entry) => entry.name.endsWith('.log'));
   return files.flatMap(({ name: file }) => batchesIn(disk.contents(`${directory}/${file}`), file));
 }
@@ -47,8 +64,6 @@ function journalEntries(root: TreeNode | undefined, name: string): Entry[] {
     reader.read(number, path, node.visible.view());
   return reader.logs.get(name)?.entries ?? [];
 }
-
-const batchesOfEntry = ({ records }: Entry): StoredBatch[] => batchesIn(records, 'the journal');
 
 /** The directory of a replica, by the name of its partition. */
 export function directoryOf(dataDir: string, name: string): string {

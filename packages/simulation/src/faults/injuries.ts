@@ -1,5 +1,5 @@
 /** Damages what is durable of a replica, as a failing disk or a person would. */
-import { batchesIn, directoryOf, storedBatches } from '../checkers/replica-checker.ts';
+import { batchesIn, directoryOf, segmentBatches } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
@@ -30,7 +30,7 @@ export function injure(
 ): string | undefined {
   const { disk, dataDir } = replica;
   const directory = directoryOf(dataDir, name);
-  const batches = storedBatches(disk, dataDir, name);
+  const batches = segmentBatches(disk, dataDir, name);
   const batch = batches.length === 0 ? undefined : prng.pick(batches.slice(-LAST_BATCHES));
   if (batch === undefined || disk.lookup(directory) === undefined) return undefined;
   if (injury === 'lostDirectory') {
@@ -59,7 +59,7 @@ export function flipInBatch(
   bytesOf = (length: number): readonly [number, number] => [0, length - 1],
 ): void {
   const { disk, dataDir } = cluster.replica(id);
-  const { position, bytes, file, baseOffset } = prng.pick(storedBatches(disk, dataDir, name));
+  const { position, bytes, file, baseOffset } = prng.pick(segmentBatches(disk, dataDir, name));
   const [at, bit] = [prng.integer(...bytesOf(bytes.length)), prng.integer(0, 7)];
   cluster.damage.injure(id);
   disk.flipBit(`${directoryOf(dataDir, name)}/${file}`, position + at, bit);

@@ -15,6 +15,7 @@ export const EXPECTED_COVERAGE: readonly string[] = [
     (kind) => `${categoryOf(kind)}: ${kind}`,
   ),
   'checked: removals of replicas',
+  'kills and power cuts: with tails',
   'moves cancelled',
   'balancer: auto',
   'broker decommissioned: live',

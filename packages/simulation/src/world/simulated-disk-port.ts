@@ -20,6 +20,7 @@ export interface PortedDisk {
   readonly image: DiskImage;
   readonly capacityBytes: number;
   readonly usedBytes: number;
+  readonly tails: Set<DiskFile>;
   readonly writeListeners: ReadonlySet<(path: string, bytes: Uint8Array) => void>;
   lookup(path: string): TreeNode | undefined;
   directory(path: string): DirectoryNode;
@@ -229,8 +230,18 @@ class SimulatedFile implements DiskFile {
     const size = this.#node.visible.size;
     this.#disk.account(this.#node, this.path, Math.max(size, position + bytes.length));
     this.#disk.image.write(this.#node, bytes, position);
-    for (const listener of this.#disk.writeListeners) listener(this.path, bytes);
+    if (!this.#disk.tails.delete(this)) this.#tell(bytes);
     this.#spend(bytes.length);
+  }
+
+  willAppend(bytes: Uint8Array): void {
+    this.#checkWritable('write');
+    this.#disk.tails.add(this);
+    this.#tell(bytes);
+  }
+
+  #tell(bytes: Uint8Array): void {
+    for (const listener of this.#disk.writeListeners) listener(this.path, bytes);
   }
 
   readSync(into: Uint8Array, position: number): number {
@@ -274,6 +285,7 @@ class SimulatedFile implements DiskFile {
   close(): void {
     assertAlive(this.#owner, `close ${this.path}`);
     this.#closed = true;
+    this.#disk.tails.delete(this);
   }
 
   #sync(upTo: number): void {

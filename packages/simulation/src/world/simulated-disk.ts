@@ -5,7 +5,7 @@
  * hung disk are switched on from outside.
  */
 import { DiskError } from '@relevo/base/ports';
-import type { DirectoryEntry, Disk, DiskErrorCode } from '@relevo/base/ports';
+import type { DirectoryEntry, Disk, DiskErrorCode, DiskFile } from '@relevo/base/ports';
 import { DirectoryNode, DiskImage } from './disk-image.ts';
 import type { CrashMode, FileNode, TreeNode } from './disk-image.ts';
 import { checkName, missing, partsOf } from './disk-paths.ts';
@@ -71,6 +71,8 @@ export class SimulatedDisk implements PortedDisk {
   readonly errorRates: DiskErrorRates = { read: 0, write: 0, datasync: 0 };
   /** For checkers. They get the path that the file was opened with, and must copy what they keep. */
   readonly writeListeners: Set<(path: string, bytes: Uint8Array) => void> = new Set();
+  /** The open files with appends that are announced, but not written. Listeners get the announcement. */
+  readonly tails: Set<DiskFile> = new Set();
   /** Called before each operation, with the error that it is going to fail with. */
   readonly operationListeners: Set<
     (operation: DiskOperation, path: string, error: DiskErrorCode | undefined) => void

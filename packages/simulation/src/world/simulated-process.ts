@@ -31,6 +31,7 @@ export interface ProcessDeps {
   readonly crc32c: Crc32c;
   readonly hmacSha256: HmacSha256;
   readonly logger: (owner: EventOwner, clock: Clock) => Logger;
+  readonly count: (what: string) => void;
   readonly note: (kind: string, target: string, text: string) => void;
 }
 
@@ -128,6 +129,11 @@ export class SimulatedProcess {
         owner.held = [];
         this.#deps.network.processDied(owner, options.silent !== true);
         this.disk.releaseLocks(owner);
+        if (this.disk.usedBytes > 0)
+          this.#deps.count(
+            `kills and power cuts: ${this.disk.tails.size > 0 ? 'with' : 'no'} tails`,
+          );
+        this.disk.tails.clear();
         const fate = options.unsynced === 'lose' ? this.disk.crash() : 'page cache kept';
         this.#deps.note('kill', this.name, `${options.silent === true ? 'silent, ' : ''}${fate}`);
       });

@@ -280,6 +280,7 @@ export class World {
       crc32c,
       hmacSha256,
       logger: (owner: EventOwner, clock: Clock) => this.#logger(owner, clock, {}),
+      count: (what: string) => this.count(what),
       note: (kind: string, target: string, text: string) => this.note(kind, target, text),
     };
     return new SimulatedProcess(name, deps, simulatedDisk, {

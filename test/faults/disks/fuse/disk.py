@@ -44,6 +44,9 @@ class File:
         if any(self.durable[at : at + len(data)] != data for at, data in sectors):
             yield path
 
+    def sizes(self, path):
+        yield path, len(self.data)
+
     def after_cut(self, survives, losses):
         kept = [at for at in sorted(self.dirty) if survives()]
         if self.shortest < len(self.durable) and not survives():
@@ -81,6 +84,10 @@ class Directory:
     def with_dropped_data(self, path):
         for name, node in self.names.items():
             yield from node.with_dropped_data(f"{path}/{name.decode()}")
+
+    def sizes(self, path):
+        for name, node in self.names.items():
+            yield from node.sizes(f"{path}/{name.decode()}")
 
     def after_cut(self, survives, losses):
         """Hard links become separate files."""

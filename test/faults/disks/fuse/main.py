@@ -79,6 +79,10 @@ class Server:
     def with_dropped_data(self, number):
         return list(self._disks[number].root.with_dropped_data(""))
 
+    def sizes(self):
+        """The size of each file in the page cache, by its path below the mount."""
+        return dict(self._root.sizes(""))
+
     def stop_after(self, operation, count):
         """Calls `stop` after that many calls of an operation, or of any "change"."""
         self._trigger = CHANGES | SYNCS if operation == "change" else {operation}

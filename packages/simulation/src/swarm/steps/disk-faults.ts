@@ -1,6 +1,6 @@
 /** Slow, hung and full disks, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
-import { directoryOf, storedBatches } from '../../checkers/replica-checker.ts';
+import { directoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import { hostOf } from '../../cluster/simulated-cluster.ts';
 import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
 import type { FileInjury } from '../../faults/file-injuries.ts';
@@ -125,7 +125,7 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
   const shorten = (id: number): void => {
     const { disk, dataDir } = cluster.replica(id);
     if (disk.lookup(directoryOf(dataDir, name)) === undefined) return;
-    const batches = storedBatches(disk, dataDir, name);
+    const batches = segmentBatches(disk, dataDir, name);
     const last = batches.filter(({ file }) => file === batches.at(-1)?.file);
     if (last.length === 0) return;
     const { file, position, baseOffset } = prng.pick(last);

@@ -1,0 +1,44 @@
+/**
+ * Decides whether the journal is the cheaper way to make a log's appends durable. It shares one sync
+ * among logs, but each byte is written twice. A *round* is what the log appends between two syncs;
+ * the last one predicts the next.
+ */
+import type { WriteCount } from '../files/recent-writes.ts';
+
+/** Writing this much again costs about as much as a write or a sync of the segment. */
+const SMALL_BYTES = 48 * 2 ** 10;
+/** The limit for a round of small batches, while other logs share the sync. */
+const SHARED_BYTES_MAX = 256 * 2 ** 10;
+
+export class JournalChoice {
+  readonly #allLogs: WriteCount;
+  #allBytesBefore: number;
+  #bytes = 0;
+  #batches = 0;
+  #wasShared = false;
+  #wasCheaper = true;
+
+  constructor(allLogs: WriteCount) {
+    this.#allLogs = allLogs;
+    this.#allBytesBefore = allLogs.bytes;
+  }
+
+  /** Counts an append, and returns whether it should go through the journal. */
+  add(bytes: number, batches: number): boolean {
+    this.#bytes += bytes;
+    this.#batches += batches;
+    return this.#wasCheaper && this.#isCheaper();
+  }
+
+  roundEnds(): void {
+    this.#wasShared = this.#allLogs.bytes - this.#allBytesBefore > this.#bytes;
+    this.#wasCheaper = this.#isCheaper();
+    this.#allBytesBefore = this.#allLogs.bytes;
+    this.#bytes = this.#batches = 0;
+  }
+
+  #isCheaper(): boolean {
+    const bytesMax = this.#wasShared ? SHARED_BYTES_MAX : SMALL_BYTES;
+    return this.#bytes <= Math.min(bytesMax, this.#batches * SMALL_BYTES);
+  }
+}

@@ -1,0 +1,152 @@
+/**
+ * The file of an active segment whose last bytes, its *tail*, are still in memory. Appends that the
+ * journal makes durable collect there, because a write costs about the same for 200 bytes as for
+ * 20 KiB. Reads see the tail. Every other operation writes it first, and keeps it if that fails.
+ */
+import { assert } from '@relevo/base/assert';
+import { isMutated } from '@relevo/base/mutations';
+import type { DiskFile } from '@relevo/base/ports';
+import type { Tail, Tails } from './tails.ts';
+
+const TAIL_BYTES_MAX = 256 * 2 ** 10;
+const NOTHING = new Uint8Array(0);
+
+/** The log of a tail. */
+export interface TailOwner {
+  readonly tails: Tails;
+  /** Writes the tail, and handles a failure. */
+  expired(): void;
+  /** The file was closed without these bytes. */
+  leftOver(position: number, records: Uint8Array): void;
+}
+
+export class TailedFile implements DiskFile, Tail {
+  readonly path: string;
+  ageSteps = 0;
+  readonly #file: DiskFile;
+  readonly #owner: TailOwner;
+  #buffer: Uint8Array = NOTHING;
+  /** The tail is the first `#length` bytes of the buffer, and belongs at this position. */
+  #from = 0;
+  #length = 0;
+
+  constructor(file: DiskFile, owner: TailOwner) {
+    this.path = file.path;
+    this.#file = file;
+    this.#owner = owner;
+  }
+
+  get hasTail(): boolean {
+    return this.#length > 0;
+  }
+
+  /** Like `write` at the end of the file, but into the tail if there is memory for it. */
+  collect(bytes: Uint8Array, position: number): void {
+    if (!this.#makeRoom(this.#length + bytes.length)) this.writeTail();
+    if (!this.#makeRoom(bytes.length)) return this.#file.write(bytes, position);
+    if (this.#length === 0) this.#from = position;
+    assert(position === this.#from + this.#length, 'a tail has no gaps');
+    this.#buffer.set(bytes, this.#length);
+    this.#setLength(this.#length + bytes.length);
+    this.#file.willAppend?.(bytes);
+  }
+
+  writeTail(): void {
+    if (this.#length === 0) return;
+    const tail = this.#buffer.subarray(0, this.#length);
+    if (isMutated('tail-dropped-without-room')) this.#setLength(0);
+    this.#file.write(tail, this.#from);
+    this.#setLength(0);
+    this.ageSteps = 0;
+  }
+
+  expire(): void {
+    if (this.hasTail) this.#owner.expired();
+    if (!this.hasTail) this.#free();
+  }
+
+  size(): number {
+    return this.hasTail ? this.#from + this.#length : this.#file.size();
+  }
+
+  write(bytes: Uint8Array, position: number): void {
+    this.writeTail();
+    this.#file.write(bytes, position);
+  }
+
+  readSync(into: Uint8Array, position: number): number {
+    const stored = this.#storedOf(position, into.length);
+    if (stored === into.length) return this.#file.readSync(into, position);
+    const read = stored === 0 ? 0 : this.#file.readSync(into.subarray(0, stored), position);
+    return read < stored ? read : stored + this.#copyTail(into.subarray(stored), position + stored);
+  }
+
+  read(position: number, length: number, into?: Uint8Array): Promise<Uint8Array> {
+    const stored = this.#storedOf(position, length);
+    if (stored === length) return this.#file.read(position, length, into);
+    const bytes = into ?? new Uint8Array(length);
+    // The tail is copied first, because its buffer may be reused during the read.
+    const end = stored + this.#copyTail(bytes.subarray(stored), position + stored);
+    if (stored === 0) return Promise.resolve(bytes.subarray(0, end));
+    return this.#file.read(position, stored, bytes.subarray(0, stored)).then((read) => {
+      if (read.buffer !== bytes.buffer) bytes.set(read);
+      return bytes.subarray(0, read.length < stored ? read.length : end);
+    });
+  }
+
+  async datasync(): Promise<void> {
+    if (!isMutated('tail-unwritten-at-sync')) this.writeTail();
+    await this.#file.datasync();
+  }
+
+  datasyncNow(): void {
+    this.writeTail();
+    this.#file.datasyncNow();
+  }
+
+  truncate(size: number): void {
+    this.writeTail();
+    this.#file.truncate(size);
+  }
+
+  close(): void {
+    this.expire();
+    if (this.hasTail) this.#owner.leftOver(this.#from, this.#buffer.slice(0, this.#length));
+    this.#free();
+    this.#file.close();
+  }
+
+  /** How many bytes of a range lie before the tail. */
+  #storedOf(position: number, length: number): number {
+    return this.hasTail ? Math.max(0, Math.min(length, this.#from - position)) : length;
+  }
+
+  #copyTail(into: Uint8Array, position: number): number {
+    const start = position - this.#from;
+    const found = this.#buffer.subarray(start, Math.min(this.#length, start + into.length));
+    into.set(found);
+    return found.length;
+  }
+
+  #makeRoom(length: number): boolean {
+    if (length <= this.#buffer.length) return true;
+    const size = 2 ** Math.ceil(Math.log2(length));
+    if (size > TAIL_BYTES_MAX || !this.#owner.tails.reserve(this, size)) return false;
+    const grown = new Uint8Array(size);
+    grown.set(this.#buffer);
+    this.#buffer = grown;
+    return true;
+  }
+
+  #setLength(length: number): void {
+    this.#owner.tails.unwrittenBytes += length - this.#length;
+    this.#length = length;
+  }
+
+  #free(): void {
+    this.#setLength(0);
+    this.#buffer = NOTHING;
+    this.ageSteps = 0;
+    this.#owner.tails.free(this);
+  }
+}
