@@ -87,6 +87,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   );
   const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
   const damage = damagesTwo ? { damagedMax: 2 } : {};
+  const isSettled = prng.split('settled').chance(profile.settled ?? 0);
+  // A smaller journal is full most of the time, and the logs then sync their own files.
+  const journal = isSettled && { 'log.young.bytes.max': String(prng.pick([128, 32_768]) * KIB) };
   const isWild = prng.chance(0.3);
   return {
     ...layout,
@@ -107,13 +110,15 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     clockDrift: isTimed ? 1e-4 : prng.pick([0, 1e-4, 5e-3]),
     clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
     snapshotEntries: prng.pick([3, 3, 15, 10_000]),
-    settings: { ...drawSettings(prng.split('settings')), ...balancer },
-    load: drawLoad(prng.split('load')),
+    settings: { ...drawSettings(prng.split('settings')), ...balancer, ...journal },
+    // Timestamps far from now are refused or start new segments, and neither leaves a tail.
+    load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
       drawReplicatedTopic(prng, { ...layout, ...damage, steps }),
     ),
     workloads,
     steps,
+    ...(isSettled && { isSettled }),
     ...(isInspected && { isInspected }),
     ...(isUpgrade && { recording: prng.uint32() }),
   };

@@ -16,6 +16,7 @@ export type ProfileName =
   | 'voters'
   | 'moves'
   | 'disks'
+  | 'tails'
   | 'minority'
   | 'power-cuts'
   | 'admin'
@@ -42,6 +43,8 @@ export interface Profile {
   readonly voterChanges?: number;
   /** The chance that replicas are moved in a run. Default: 0. */
   readonly moves?: number;
+  /** The chance that a plan `isSettled`. Default: 0. */
+  readonly settled?: number;
   /** Whether the nodes start on recorded data directories, and are upgraded. Default: false. */
   readonly isUpgrade?: boolean;
   /** Whether two of five nodes may be damaged, instead of one. All topics then have five replicas. Default: false. */
@@ -75,6 +78,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       mqtt: 0.08,
       http: 0.05,
     },
+    settled: 0.2,
     voterChanges: 0.05,
     moves: 0.25,
   },
@@ -112,6 +116,14 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     description: 'records on slow, full, failing and damaged disks',
     kinds: [...DISK_FAULTS, ...DAMAGE, 'powerCut', 'powerCutAll'],
     workloads: RECORDS,
+  },
+  tails: {
+    description: 'all faults, while the latest records are only in memory and in the journal',
+    kinds: [...ALL, ...DISK_FAULTS, 'kill', 'kill', 'powerCut', 'powerCutAll', 'fullDisk'],
+    workloads: { ...RECORDS, compaction: 0.05, transactions: 0.04, receipts: 0.1, lossy: 0.2 },
+    settled: 1,
+    moves: 0.1,
+    layouts: LAYOUTS.slice(0, 1),
   },
   minority: {
     description: 'records with five replicas, while two nodes are damaged',

@@ -20,6 +20,9 @@ import { describeLayout } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 import { STARTERS } from './workloads.ts';
 
+/** A young log gets its own files within this time. */
+const YOUNG_MS = 2_200;
+
 export interface SwarmOptions extends RunOptions {
   /** Replaces the plan drawn from the seed. */
   readonly swarmPlan?: SwarmPlan | undefined;
@@ -85,6 +88,7 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
     const start = STARTERS[name];
     if (start !== undefined) finishes.push(await start(swarm));
   }
+  if (plan.isSettled === true) await world.sleep(YOUNG_MS);
   world.note('phase', 'scenario', 'the steps begin');
   await runSteps(swarm, moments);
   // Older nodes refuse all devices.
