@@ -148,6 +148,44 @@ describe('a tail', () => {
     expect(unwritten(life)).toBe(0);
   });
 
+  const setAside = ({ disk, directory }) =>
+    disk.contents(
+      SEGMENT.replace('/data/orders-0', directory.setAside('orders-0', TOPIC_ID, 0).to),
+    );
+
+  test.each([
+    { times: 1, batches: 3 },
+    { times: Infinity, batches: 1 },
+  ])(
+    'whose write fails $times times leaves $batches batches to set aside',
+    async ({ times, batches }) => {
+      const life = await journaled();
+      const batchBytes = life.log.sizeBytes / 3;
+      life.disk.fail({ operation: 'write', path: /orders-0/, times });
+      await life.log.flush();
+      await life.directory.drop('orders-0');
+      expect(setAside(life)).toHaveLength(batches * batchBytes);
+    },
+  );
+
+  test('with a damaged entry is set aside with the intact ones after a kill', async () => {
+    const life = await journaled({ count: 1 });
+    const values = ['before', 'damaged', 'after'];
+    await life.write(...values);
+    die(life);
+    life.disk.flipBit(JOURNAL, Buffer.from(life.disk.contents(JOURNAL)).indexOf('damaged'), 1);
+    const kept = Buffer.from(setAside(begin(life.disk)));
+    expect(values.filter((value) => kept.includes(value))).toEqual(['before', 'after']);
+  });
+
+  test('that finds no room is no damage for a receipt or a scrub', async () => {
+    const life = await journaled();
+    fillDisk(life);
+    await expect(life.log.readStored(at(2))).rejects.toMatchObject({ kind: 'diskFull' });
+    expect((await life.log.scrub(0).next(1000)).damage).toBeUndefined();
+    expect(life.log.state).toBe('online');
+  });
+
   test('is replayed after a kill when there is room, and its log is not marked', async () => {
     const life = await journaled();
     die(life);

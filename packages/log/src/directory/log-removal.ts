@@ -74,6 +74,7 @@ export class LogRemoval {
     if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
     if (!disk.exists(from)) return undefined;
+    runNow(journal.salvage(name));
     const to = setAsideDirectory(from, topicId, nowMs);
     disk.rename(from, to);
     disk.syncDirectoryNow(root);

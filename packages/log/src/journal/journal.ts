@@ -3,6 +3,7 @@
  * durable. README.md explains its rules. This class knows which logs have entries.
  */
 import type { Uuid } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { LogError } from '../files/log-error.ts';
 import type { Steps } from '../files/steps.ts';
@@ -91,6 +92,24 @@ export class Journal {
     }
     yield* replay(log, this.#deps);
     if (this.#found.delete(name)) this.#accounts.get(name)?.releaseLater();
+  }
+
+  /**
+   * Writes what is left of the tail of a failed or damaged log, before it is set aside. A disk error
+   * is only logged, because it must not hold up the new copy.
+   */
+  *salvage(name: string): Steps<void> {
+    const account = this.#accounts.get(name);
+    if (account === undefined) return;
+    const { log, leftOver } = account;
+    const entries = leftOver === undefined ? (this.#found.get(name)?.entries ?? []) : [leftOver];
+    try {
+      yield* completeSegments({ ...log, entries }, this.#deps);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      const facts = { log: name, why: error.message };
+      this.#deps.logger.warn('a log that is set aside may lack its latest records', facts);
+    }
   }
 
   /**
