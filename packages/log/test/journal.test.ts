@@ -355,6 +355,12 @@ describe('damage', () => {
     ]);
   });
 
+  async function stopOffline(life, name) {
+    life.directory.noteOffline(name, TOPIC_ID);
+    await life.directory.writeNotes();
+    cutPower(life);
+  }
+
   const flip = (life, value) =>
     life.disk.flipBit(JOURNAL, Buffer.from(life.disk.contents(JOURNAL)).lastIndexOf(value), 1);
 
@@ -372,12 +378,7 @@ describe('damage', () => {
       const next = begin(life.disk);
       expect(await valuesOf(open(next, 0, TOPIC_ID))).toHaveLength(5);
       expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
-      cutPower(next);
-      writeFailedLogs(
-        life.disk.port(),
-        '/data',
-        new Map([['orders-1', { topicId: TOPIC_ID, why: 'other' }]]),
-      );
+      await stopOffline(next, 'orders-1');
       acceptLoss(life.disk.port(), '/data', ['orders-1']);
       for (let starts = 0; starts < 2; starts++) {
         const later = begin(life.disk);
@@ -387,6 +388,21 @@ describe('damage', () => {
       }
     },
   );
+
+  test('that looks like a torn end can be accepted only for a log that it keeps closed', async () => {
+    const life = await journaled();
+    await life.directory.checkpoint(new Map([['orders-1', at(3)]]));
+    die(life);
+    life.disk.shorten(JOURNAL, life.disk.contents(JOURNAL).length - 10);
+    const next = begin(life.disk);
+    expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(true);
+    expect(kindOf(() => open(next, 1, TOPIC_ID))).toBe('corrupt');
+    await stopOffline(next, 'orders-1');
+    const accept = (name) => acceptLoss(life.disk.port(), '/data', [name]);
+    expect(() => accept('orders-0')).toThrow('(offline logs: orders-1)');
+    accept('orders-1');
+    expect(await valuesOf(open(begin(life.disk), 1, TOPIC_ID))).toEqual(['a', 'b']);
+  });
 
   test('does no harm if the segment has the record', async () => {
     const life = await journaled({ count: 1 });

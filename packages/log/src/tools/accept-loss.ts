@@ -15,7 +15,6 @@ import { crc32c } from '@relevo/record/crc32c';
 import { encodeCheckpoint, replaceFileNow, writeFile } from '../files/checkpoint-file.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { FAILED_LOGS_FILE, readFailedLogs, writeFailedLogs } from '../directory/failed-logs.ts';
-import type { FailedLog } from '../directory/failed-logs.ts';
 import {
   DELETED_SUFFIX,
   LOG_SUFFIX,
@@ -31,7 +30,9 @@ import { replaceMetadataNow } from '../files/partition-metadata.ts';
 import { runNow } from '../files/steps.ts';
 import { readJournal } from '../journal/journal-reader.ts';
 import { replay } from '../journal/replay.ts';
-import { knownExtentOf } from './verify-log.ts';
+import { withJournal } from './journal-view.ts';
+import type { JournalView } from './journal-view.ts';
+import { knownExtentOf, verifyLog } from './verify-log.ts';
 
 const COPY_BYTES = 2 ** 20;
 
@@ -55,13 +56,19 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
       'rewrites the file and lists every log in it. Then stop the broker and run this again';
     throw new LogError('corrupt', message);
   }
-  const isOffline = (name: string): boolean => OFFLINE.has(failed.get(name)?.why ?? 'cut');
-  const wrong = names.find((name) => !isOffline(name) || parsePartitionName(name) === undefined);
+  const directories = new DirectoryNames(disk, root);
+  const view = withJournal(disk, root);
+  const isOffline = (name: string): boolean => {
+    const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];
+    if (why === undefined || log === undefined) return false;
+    // A log keeps the line `cut` when it goes offline, so only its files can tell.
+    return why !== 'cut' || hasDamage(view, `${root}/${directories.of(log)}`);
+  };
+  const wrong = names.find((name) => !isOffline(name));
   if (wrong !== undefined) {
     const offline = [...failed.keys()].filter(isOffline).join(', ') || 'none';
     throw new LogError('foreign', `${wrong} is not offline here (offline logs: ${offline})`);
   }
-  const directories = new DirectoryNames(disk, root);
   const target = { disk, root, names: directories };
   const journal = readJournal(root, { crc32c, ...target });
   return names.map((name) => {
@@ -77,7 +84,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
       replaceMetadataNow(disk, directory, { topicId, topic });
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
     }
-    const bytes = rewrite(disk, directory, why === 'other');
+    const bytes = rewrite(disk, directory, why === 'other' || why === 'cut');
     // Not earlier: the old files may be unreadable.
     if (journaled?.isYoung === false) runNow(replay(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
@@ -86,7 +93,11 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
   });
 }
 
-const OFFLINE: ReadonlySet<FailedLog['why']> = new Set(['failed', 'other', 'accepted'] as const);
+function hasDamage({ disk, damaged }: JournalView, directory: string): boolean {
+  if (damaged.has(directory) || !disk.exists(directory)) return true;
+  const known = knownExtentOf(disk, directory);
+  return verifyLog({ directory, known }, { disk, crc32c }).damages > 0;
+}
 
 /**
  * Skips segments below the recovery point, which were synced before the failure, unless the log is
