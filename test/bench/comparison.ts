@@ -33,6 +33,8 @@ export interface Row extends Judged {
   readonly runs: Readonly<Record<string, Run>>;
   /** The runs leave nothing for the disk to do, so there is no pause between them. */
   readonly isReadOnly?: boolean;
+  /** The runs delete nothing, so a sync of the disk between them is enough. */
+  readonly keepsTopics?: boolean;
 }
 
 /** The figures of each system. */
@@ -103,7 +105,7 @@ export class Comparison {
         const seen: Record<string, Figures> = {};
         const runs = Object.entries(row.runs);
         for (const [system, run] of round % 2 === 0 ? runs.toReversed() : runs) {
-          if (row.isReadOnly !== true) await settle();
+          if (row.isReadOnly !== true) await settle(row.keepsTopics === true ? 0 : SETTLE_MS);
           seen[system] = await run(isWarmUp ? WARM_UP_SHARE : 1);
           const title = isWarmUp ? 'warm-up' : `round ${round} of ${options.rounds}`;
           print(title, row, { [system]: seen[system] });
@@ -138,8 +140,8 @@ export class Comparison {
 }
 
 /** What one system wrote or deleted must not cost the next one time. */
-async function settle(): Promise<void> {
-  await pause(SETTLE_MS);
+async function settle(pauseMs = SETTLE_MS): Promise<void> {
+  await pause(pauseMs);
   await output('sync', []);
 }
 

@@ -13,6 +13,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['compaction', () => import('./compaction.ts')],
   ['recovery', () => import('./recovery.ts')],
   ['peers', () => import('./peers.ts')],
+  ['chart', () => import('./chart.ts')],
   ['sdk', () => import('./sdk/sdk.ts')],
   ['groups', () => import('./groups.ts')],
   ['group-peers', () => import('./group-peers.ts')],

@@ -19,6 +19,7 @@ import { assertRoom } from './disk.ts';
 import { installKafka } from './kafka.ts';
 import { buildCommit } from './other-commit.ts';
 import { BEFORE_ROWS, TRANSACTION_ROWS } from './peers/before-rows.ts';
+import { JAVA_ROWS } from './peers/java-rows.ts';
 import { KAFKA_ROWS } from './peers/kafka-rows.ts';
 import { LIMIT_ROWS, ONE_BROKER_ROWS } from './peers/limit-rows.ts';
 import { NODE_ROWS } from './peers/node-rows.ts';
@@ -27,10 +28,11 @@ import { Stage, type Plan } from './peers/stage.ts';
 import { FEW_PARTITIONS, STEADY_ROWS } from './peers/steady-rows.ts';
 import { STORED_ROWS } from './peers/stored-rows.ts';
 
-const BESIDE_KAFKA = { ...KAFKA_ROWS, ...NODE_ROWS };
+const HEADLINE_ROWS = { ...JAVA_ROWS, ...NODE_ROWS };
 /** The rows of a plan share their clusters. */
 const PLANS = [
-  BESIDE_KAFKA,
+  HEADLINE_ROWS,
+  KAFKA_ROWS,
   ONE_BROKER_ROWS,
   LIMIT_ROWS,
   STEADY_ROWS,
@@ -38,8 +40,8 @@ const PLANS = [
   // It needs much time and disk space, so it must be asked for.
   ...(options.only === undefined ? [] : [STORED_ROWS]),
 ];
-const NEED_KAFKA = [BESIDE_KAFKA, ONE_BROKER_ROWS, TRANSACTION_ROWS];
-const USE_BEFORE = [STEADY_ROWS, TRANSACTION_ROWS, BEFORE_ROWS];
+const NEED_KAFKA = [HEADLINE_ROWS, KAFKA_ROWS, ONE_BROKER_ROWS, TRANSACTION_ROWS];
+const USE_BEFORE = [HEADLINE_ROWS, STEADY_ROWS, TRANSACTION_ROWS, BEFORE_ROWS];
 
 const known = Object.fromEntries(PLANS.flatMap((plan) => Object.entries(plan)));
 const asked = new Set(chosen('row', options.only, known).map(([name]) => name));

@@ -112,13 +112,13 @@ const produceWithJava = async (stage: Stage, load: JavaLoad): Promise<PreparedRo
   bars: [...JAVA_PRODUCE_BARS, ...withJava(atLeast(2, 'recordsPerS', FSYNC))],
 });
 
-export const relevoBrokers = shared(async (stage) => {
+const relevoBrokers = shared(async (stage) => {
   const brokers = await stage.startRelevo();
   await warmUp(new JavaSystem(stage, brokers), WARM_UP_MS.relevo);
   return brokers;
 });
 
-export const kafkaBrokers = shared(async (stage) => {
+const kafkaBrokers = shared(async (stage) => {
   const brokers = { pids: await stage.startKafka(), kafka: stage.kafka.bootstrap };
   await warmUp(new JavaSystem(stage, brokers), WARM_UP_MS.kafka);
   return brokers;

@@ -7,7 +7,7 @@ import { ROOT } from '../../lib/paths.ts';
 import { shown } from '../comparison.ts';
 import { createTopic, deleteTopic } from '../kafka-admin.ts';
 import { PARTITIONS } from '../systems.ts';
-import { kafkaBrokers, relevoBrokers } from './kafka-rows.ts';
+import { warmKafka, warmVersions } from './java-rows.ts';
 import { sized } from './options.ts';
 import { eachOf, shared, type Plan, type PreparedRow, type Stage } from './stage.ts';
 
@@ -15,8 +15,8 @@ const PROGRAM = join(import.meta.dirname, 'node-clients.mjs');
 /** node-rdkafka compiles librdkafka when it is installed. */
 const VERSIONS = { kafkajs: '2.2.4', '@platformatic/kafka': '1.35.0', 'node-rdkafka': '3.6.1' };
 const ARRAYS = { action: 'send', callers: 4, perCall: 500 };
-const SEND_MS = 2500;
-const READ_RECORDS = 300_000;
+const SEND_MS = 2000;
+const READ_RECORDS = 200_000;
 const TIMEOUT_MS = 180_000;
 
 export const NODE_ROWS: Plan = {
@@ -31,7 +31,7 @@ type Client = (request: object) => Promise<Figures>;
 async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promise<PreparedRow> {
   const all = await clients(stage);
   const topic = randomUUID();
-  const clusters = [await relevoBrokers(stage), await kafkaBrokers(stage)];
+  const clusters = [(await warmVersions(stage)).Relevo, await warmKafka(stage)];
   for (const { kafka } of clusters)
     await createTopic(kafka, {
       name: topic,
@@ -44,6 +44,7 @@ async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promi
     await writer({ ...ARRAYS, topic, records: load.records });
   return {
     isReadOnly,
+    keepsTopics: true,
     runs: eachOf(all, (client) => client({ ...load, topic })),
     bars: Object.keys(VERSIONS).map((name) => shown('recordsPerS', name)),
     end: () => Promise.all(clusters.map(({ kafka }) => deleteTopic(kafka, topic))),
@@ -51,8 +52,8 @@ async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promi
 }
 
 const clients = shared(async (stage) => {
-  const { cluster } = await relevoBrokers(stage);
-  const { kafka } = await kafkaBrokers(stage);
+  const { cluster } = (await warmVersions(stage)).Relevo;
+  const { kafka } = await warmKafka(stage);
   const all: Record<string, Client> = {
     Relevo: start(stage, ROOT, '@relevo/client', String(cluster.bootstrap)),
   };

@@ -9,8 +9,8 @@ const SYSTEMS = { sdk: 'Relevo', java: JAVA, os: NO_FSYNC, kafka: 'Kafka', fsync
 
 /** What `--headline` stands for: the figures of the README. Later options override these. */
 const HEADLINE = [
-  ...['--rounds', '3', '--warm-tools', '--systems', 'java,os,kafka,fsync', '--only'],
-  'produce-1k-defaults,produce-300-partitions,produce-1k-rf3,produce-100b-rf3,consume,end-to-end,' +
+  ...['--rounds', '5', '--warm-ups', '1', '--only'],
+  'java-defaults,java-followed,java-1k,java-100b,java-consume,java-end-to-end,java-300-partitions,' +
     'node-arrays,node-200-callers,node-consume',
 ];
 

@@ -13,7 +13,6 @@ const TOPIC_TO_READ = 'read';
 /** Relevo, measured with `relevo bench` of the same version. */
 export class RelevoSystem implements System {
   readonly cluster: TestCluster;
-  readonly pids: readonly number[];
   /** The addresses for clients of the Kafka protocol. */
   readonly kafka: string;
   #isFilled = false;
@@ -21,8 +20,11 @@ export class RelevoSystem implements System {
 
   private constructor(cluster: TestCluster, kafka: string) {
     this.cluster = cluster;
-    this.pids = cluster.brokers.flatMap(({ pid }) => pid ?? []);
     this.kafka = kafka;
+  }
+
+  get pids(): readonly number[] {
+    return this.cluster.brokers.flatMap(({ pid }) => pid ?? []);
   }
 
   /** `root` is a workspace that is built. */

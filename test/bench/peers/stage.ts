@@ -12,6 +12,7 @@ const JAVA_SOURCES = [
   'test/bench/java/CommitLoad.java',
   'test/bench/java/DeliveryLoad.java',
   'test/bench/java/LatencyLoad.java',
+  'test/bench/java/RateLoad.java',
   'test/interop/programs/KafkaTools.java',
 ];
 /** The tools print numbers for the locale. */

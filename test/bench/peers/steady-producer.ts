@@ -1,12 +1,14 @@
 /**
  * Sends records to one partition after the other at a fixed rate, however slow the answers are. The
- * producer has its default settings. Each line of the input is a `SteadyOrder` as JSON, and is answered
+ * producer is that of the built workspace in the argument, with its default settings.
+ * Each line of the input is a `SteadyOrder` as JSON, and is answered
  * with the times to the acknowledgements and the brokers' CPU time.
  */
 import { randomBytes } from 'node:crypto';
 import { createInterface } from 'node:readline';
+import { pathToFileURL } from 'node:url';
 import { Pace } from '@relevo/cli/bench/pace';
-import { Relevo } from '@relevo/client';
+import type * as Client from '@relevo/client';
 import { percentile, type Figures } from '../../lib/figures.ts';
 import { pause } from '../../lib/wait.ts';
 import { cpuS } from './cost.ts';
@@ -26,7 +28,10 @@ const LEAD_IN = RECORDS_PER_S;
 /** So large that each log gets its own files at once, like those of a topic in use. */
 const FIRST_VALUE = randomBytes(65 * 1024);
 
-type Producer = ReturnType<Relevo['producer']>;
+const sdk = pathToFileURL(`${process.argv[2]}/packages/client/dist/index.js`);
+const { Relevo }: typeof Client = await import(sdk.href);
+
+type Producer = Client.Producer;
 const producers = new Map<string, Producer>();
 
 for await (const line of createInterface({ input: process.stdin })) {

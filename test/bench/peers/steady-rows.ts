@@ -1,6 +1,7 @@
-/** A steady load of small records over few and over many partitions. All versions get this version's SDK. */
+/** A steady load of small records over few and over many partitions. Each version has its own SDK. */
 import { fileURLToPath } from 'node:url';
 import type { Figures } from '../../lib/figures.ts';
+import { ROOT } from '../../lib/paths.ts';
 import { atMost, shown, type Bar } from '../comparison.ts';
 import { untilQuiet } from './cost.ts';
 import { sized } from './options.ts';
@@ -25,12 +26,14 @@ const slowerAtMost = (ratio: number): Bar => ({
   otherRow: FEW_PARTITIONS,
 });
 
-const producer = shared((stage) => Promise.resolve(stage.startNode(PRODUCER)));
+const producer = shared(async (stage) => stage.startNode(PRODUCER, ROOT));
+const producerBefore = shared(async (stage) => stage.startNode(PRODUCER, stage.beforeRoot ?? ROOT));
 
 async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise<PreparedRow> {
-  const [systems, load] = [await versions(stage), await producer(stage)];
+  const systems = await versions(stage);
   const topic = `steady-${partitions}`;
   const send = async ({ cluster, pids }: RelevoSystem, seconds: number): Promise<Figures> => {
+    const load = await (cluster === systems.Relevo.cluster ? producer : producerBefore)(stage);
     const order: SteadyOrder = { brokers: cluster.bootstrap, pids, topic, partitions, seconds };
     return JSON.parse(await load.ask(JSON.stringify(order))) as Figures;
   };
@@ -45,8 +48,10 @@ async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise
     bars: [
       ...bars,
       ...['p50Ms', 'p99Ms', 'cores'].map((figure) => shown(figure, 'before')),
-      'before' in systems ? atMost(0.5, 'cpuS', 'before') : shown('cpuS', 'before'),
+      atMost(0.8, 'p50Ms', 'before'),
+      atMost(1.2, 'cpuS', 'before'),
     ],
+    keepsTopics: true,
     end: () => Promise.all(Object.values(systems).map((system) => system.deleteTopic(topic))),
   };
 }

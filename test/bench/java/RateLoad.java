@@ -1,0 +1,118 @@
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.Map;
+import java.util.Random;
+import java.util.Scanner;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+/**
+ * Runs Kafka's clients in one JVM that stays warm. Each line of its input is `BROKERS TOPIC` and a load,
+ * and is answered with a line of JSON. The loads are `produce MS RECORDS BYTES BATCH_BYTES` (until either limit),
+ * `follow` (the same with a consumer at the end), `consume RECORDS TIMES` and `end-to-end RECORDS BYTES`.
+ */
+class RateLoad {
+  record Writes(long ms, long records, int bytes, int batchBytes) {
+    Writes(Scanner input) {
+      this(input.nextLong(), input.nextLong(), input.nextInt(), input.nextInt());
+    }
+  }
+
+  final String brokers;
+  final String topic;
+  long startNs;
+
+  RateLoad(String brokers, String topic) {
+    this.brokers = brokers;
+    this.topic = topic;
+  }
+
+  public static void main(String[] none) {
+    try (var input = new Scanner(System.in)) {
+      while (input.hasNext()) System.out.println("{" + new RateLoad(input.next(), input.next()).run(input) + "}");
+    } catch (Exception error) {
+      error.printStackTrace();
+      System.exit(1);
+    }
+    System.exit(0);
+  }
+
+  String run(Scanner input) throws Exception {
+    var load = input.next();
+    return switch (load) {
+      case "produce" -> rate(produce(new Writes(input)));
+      case "follow" -> follow(new Writes(input));
+      case "consume" -> consume(input.nextLong(), input.nextInt());
+      case "end-to-end" -> DeliveryLoad.percentiles(
+          Arrays.stream(LatencyLoad.endToEnd(brokers, topic, input.nextInt(), input.nextInt())).boxed().toList());
+      default -> throw new IllegalArgumentException(load);
+    };
+  }
+
+  String rate(long records) {
+    return "\"records\":" + records + ",\"recordsPerS\":" + records * 1e9 / (System.nanoTime() - startNs);
+  }
+
+  /** The partitions take turns. Returns the number of records, when all are acknowledged. */
+  long produce(Writes writes) throws Exception {
+    var value = new byte[writes.bytes];
+    new Random(1).nextBytes(value);
+    var failure = new AtomicReference<Exception>();
+    var settings = Map.<String, Object>of("bootstrap.servers", brokers, "batch.size", writes.batchBytes);
+    long sent = 0;
+    try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+      int partitions = producer.partitionsFor(topic).size();
+      startNs = System.nanoTime();
+      for (; sent < writes.records && System.nanoTime() - startNs < writes.ms * 1_000_000; sent++) {
+        producer.send(new ProducerRecord<>(topic, (int) (sent % partitions), null, value), (at, error) -> {
+          if (error != null) failure.set(error);
+        });
+      }
+    }
+    if (failure.get() != null) throw failure.get();
+    return sent;
+  }
+
+  String follow(Writes writes) throws Exception {
+    try (var consumer = consumer()) {
+      consumer.seekToEnd(consumer.assignment());
+      consumer.assignment().forEach(consumer::position);
+      var records = new AtomicLong(Long.MAX_VALUE);
+      var reading = LatencyLoad.THREADS.submit(() -> read(consumer, records));
+      records.set(produce(writes));
+      reading.get();
+      return rate(records.get());
+    }
+  }
+
+  String consume(long records, int times) {
+    try (var consumer = consumer()) {
+      startNs = System.nanoTime();
+      for (int time = 0; time < times; time++) {
+        consumer.assignment().forEach(partition -> consumer.seek(partition, 0));
+        read(consumer, new AtomicLong(records));
+      }
+      return rate(records * times);
+    }
+  }
+
+  /** The receive buffer is that of Kafka's own consumer benchmark. A short wait keeps the end of a log from stalling a pass. */
+  KafkaConsumer<byte[], byte[]> consumer() {
+    var settings = Map.<String, Object>of("bootstrap.servers", brokers, "receive.buffer.bytes", 2 << 20, "fetch.max.wait.ms", 20);
+    var consumer = new KafkaConsumer<>(settings, LatencyLoad.BYTES, LatencyLoad.BYTES);
+    consumer.assign(consumer.partitionsFor(topic).stream().map(at -> new TopicPartition(topic, at.partition())).toList());
+    return consumer;
+  }
+
+  static void read(KafkaConsumer<byte[], byte[]> consumer, AtomicLong records) {
+    long endMs = System.currentTimeMillis() + 120_000;
+    for (long count = 0; count < records.get(); count += consumer.poll(Duration.ofMillis(10)).count()) {
+      if (System.currentTimeMillis() > endMs) throw new IllegalStateException("only " + count + " records arrived");
+    }
+  }
+}
