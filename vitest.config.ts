@@ -1,5 +1,6 @@
 import { defineConfig } from 'vitest/config';
 import { BriefReporter } from './test/lib/brief-reporter.ts';
+import { SlowFirst } from './test/lib/slow-first.ts';
 
 /** Minutes rather than seconds: real failovers and random faults at length. `npm run test:long`. */
 const LONG = '**/*.long.test.ts';
@@ -42,6 +43,7 @@ export default defineConfig({
   test: {
     pool: 'forks',
     reporters: [new BriefReporter()],
+    sequence: { sequencer: SlowFirst },
     globalSetup: ['test/lib/compile.ts'],
     projects: [
       project(
