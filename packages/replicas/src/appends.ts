@@ -1,7 +1,7 @@
 /**
  * Appends batches on the leader. Per batch, in the event-loop turn in which it arrives:
  *
- *     find the partition ─> epoch, lease, in-sync size ─> header, CRC, records ─> page cache
+ *     find the partition ─> epoch, lease, in-sync size ─> header, CRC, records ─> the log
  *        ─> the same bytes to the followers' streams ─> fdatasync when the turn ends (group commit)
  *
  * `done` is called when `acks` is satisfied: for -1 when the high watermark has passed the batch,

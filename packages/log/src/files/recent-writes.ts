@@ -1,5 +1,5 @@
 /**
- * Tells which offsets were written so recently that they are certainly in the page cache. Reading
+ * Tells which offsets were written so recently that they are certainly in memory. Reading
  * those synchronously takes microseconds, less than a round trip to the thread pool. All logs of a
  * broker share one count of written bytes.
  */

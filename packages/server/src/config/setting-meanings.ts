@@ -89,7 +89,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     '`CreateTime`: records keep the timestamps of their producers. `LogAppendTime`: they get the time of the broker.',
   'log.disk.reserve.bytes': 'Appends are refused if less than this is free on the disk.',
   'log.young.bytes.max':
-    'How much new partitions together may keep in the journal before they get files of their own. Also the size of a journal file, up to 32 MiB. 0: no journal; each partition syncs its own files.',
+    'How much new partitions together may keep in the journal before they get files of their own. Also the size of a journal file, up to 32 MiB, and the memory for appends that are not written to their segments yet, up to 24 MiB. 0: no journal; each partition syncs its own files.',
   'offsets.topic.num.partitions':
     'Partitions of `__consumer_offsets`, the topic with the state of all groups. Only used when the topic is created, with the first group.',
   'offsets.topic.replication.factor':

@@ -224,7 +224,7 @@ class History {
     const replayed = withJournal(this.#disk.port(), ROOT).disk;
     for (const { path, bytes } of this.#failed) {
       const found = readFile(replayed, path)?.subarray(0, bytes.length);
-      check(found !== undefined && bytesEqual(found, bytes), `L2: ${path} has lost records`);
+      check(found !== undefined && bytesEqual(found, bytes), `L6: ${path} has lost records`);
     }
     this.#owner = { ...this.#owner, alive: true };
     this.#directory = this.#boot();
@@ -235,7 +235,7 @@ class History {
   async #checkRecovered(model: Model, least: number): Promise<void> {
     const { name, topicId, values, before } = model;
     const found = await readValues(this.#open(model));
-    check(found.length >= least, `L2: ${name} has ${found.length} of ${least} records`);
+    check(found.length >= least, `L6: ${name} has ${found.length} of ${least} records`);
     const isBeginning = (all: readonly string[]): boolean =>
       found.every((value, at) => value === all[at]);
     check([values, ...before].some(isBeginning), `L1: ${name} has records that it never had`);
