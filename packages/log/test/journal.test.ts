@@ -140,7 +140,6 @@ describe('a tail', () => {
     passSeconds(life, 40);
     await turn();
     expect(kindOf(() => appendValues(life.log, ['refused']))).toBe('diskFull');
-    expect(kindOf(() => life.log.truncateTo(at(1)))).toBe('diskFull');
     expect(await valuesOf(life.log)).toEqual(['a', 'b', 'c']);
     expect(journalsOf(life.disk)).toHaveLength(1);
     life.disk.clearFaults();
@@ -184,6 +183,17 @@ describe('a tail', () => {
     await expect(life.log.readStored(at(2))).rejects.toMatchObject({ kind: 'diskFull' });
     expect((await life.log.scrub(0).next(1000)).damage).toBeUndefined();
     expect(life.log.state).toBe('online');
+  });
+
+  test.each([1, 2])('that finds no room can be truncated to offset %i', async (end) => {
+    const life = await journaled();
+    fillDisk(life);
+    expect(life.log.truncateTo(at(end))).toBe(end);
+    await turn();
+    life.disk.clearFaults();
+    await life.write('new');
+    cutPower(life);
+    expect(await valuesOf(reopened(life))).toEqual([...['a', 'b'].slice(0, end), 'new']);
   });
 
   test('is replayed after a kill when there is room, and its log is not marked', async () => {

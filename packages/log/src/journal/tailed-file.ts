@@ -1,7 +1,7 @@
 /**
  * The file of an active segment whose last bytes, its *tail*, are still in memory. Appends that the
  * journal makes durable collect there, because a write costs about the same for 200 bytes as for
- * 20 KiB. Reads see the tail. Every other operation writes it first, and keeps it if that fails.
+ * 20 KiB. Reads see the tail. Writes and syncs write it first, and keep it if that fails.
  */
 import { assert } from '@relevo/base/assert';
 import { isMutated } from '@relevo/base/mutations';
@@ -104,9 +104,11 @@ export class TailedFile implements DiskFile, Tail {
     this.#file.datasyncNow();
   }
 
+  /** Needs no room on the disk. */
   truncate(size: number): void {
-    this.writeTail();
-    this.#file.truncate(size);
+    const stored = this.#storedOf(0, size);
+    this.#file.truncate(stored);
+    this.#setLength(size - stored);
   }
 
   close(): void {

@@ -120,6 +120,15 @@ export class LogParts {
     }
   }
 
+  /** Like `writeTail`, but throws nothing. A failure is reported, and a tail without room stays. */
+  tryWriteTail(): void {
+    try {
+      this.writeTail();
+    } catch (error) {
+      if (!(error instanceof LogError)) throw error;
+    }
+  }
+
   /** See `PartitionLog.flush`. */
   async flush(): Promise<void> {
     if (this.health.state !== 'online') return;

@@ -40,7 +40,8 @@ export class LogTruncation {
       return offset;
     }
     const from = log.endOffset;
-    log.writeTail();
+    log.tryWriteTail();
+    log.health.assertOnline();
     try {
       this.#repair.beforeTruncatingTo(offset);
       this.#compaction.beforeTruncatingTo(offset);

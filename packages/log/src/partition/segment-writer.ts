@@ -159,14 +159,7 @@ function tailOwnerOf(log: LogParts): TailOwner | undefined {
   if (journal === undefined) return undefined;
   return {
     tails: journal.tails,
-    expired: () => {
-      try {
-        log.writeTail();
-      } catch (error) {
-        // The log has reported it. After a full disk, the next step tries again.
-        if (!(error instanceof LogError)) throw error;
-      }
-    },
+    expired: () => log.tryWriteTail(),
     leftOver: (position, records) => {
       const segment = log.segments.active.baseOffset;
       journal.account.leftOver = { kind: 'append', segment, position, records };

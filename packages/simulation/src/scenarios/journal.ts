@@ -90,7 +90,7 @@ class History {
     upgrade: () => this.#directory.journalAppends(),
     passTime: () => this.#passSeconds(this.#prng.pick([1, 30])),
     configure: (log) =>
-      log.configure({ ...log.config, flushMode: this.#prng.pick(['sync', 'sync', 'os']) }),
+      log.configure({ ...log.config, flushMode: this.#prng.pick(['sync', 'os']) }),
     restart: () => this.#restart(),
   };
 
@@ -182,6 +182,7 @@ class History {
       const act = this.#prng.pick<() => unknown>([
         () => this.#append(log, model),
         () => this.#sync(log, model),
+        () => this.#truncate(log, model),
         () => this.#passSeconds(5),
         () => log.flush(),
       ]);

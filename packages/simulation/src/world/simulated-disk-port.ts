@@ -280,6 +280,7 @@ class SimulatedFile implements DiskFile {
     this.#disk.check('truncate', this.path);
     this.#disk.account(this.#node, this.path, size);
     this.#disk.image.truncate(this.#node, size);
+    this.#disk.tails.delete(this);
   }
 
   close(): void {
