@@ -100,6 +100,8 @@ class Member {
 class MemberWorld {
   readonly world = new World({ seed: 1, limitMs: 600_000 });
   readonly cluster = new SimulatedCluster(this.world, {
+    // Without a journal, one write that finds no room refuses a commit.
+    settings: () => ({ 'log.young.bytes.max': '0' }),
     startOptions: () => ({
       authorizer: { allows: ({ address }) => !address.startsWith('stranger') },
     }),
@@ -187,7 +189,7 @@ test.each([0, 1000])(
       await world.untilShared(a, b);
       const coordinator = await world.find(await world.process('asker'));
       const { disk } = world.cluster.process(world.cluster.addresses.indexOf(coordinator));
-      const path = /young-logs|journal|__consumer_offsets/;
+      const path = /__consumer_offsets/;
       const fail = async (): Promise<void> => {
         disk.fail({ operation: 'write', path, code: 'FULL', times: 1 });
         const offsets = [committedOffset({ topic: 'orders', partition: 0, offset: 1 })];
