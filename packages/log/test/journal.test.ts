@@ -117,6 +117,15 @@ describe('a tail', () => {
     expect(life.log.offlineReason).toBeUndefined();
   });
 
+  test('is not acknowledged with flush.mode=os, and later appends get none', async () => {
+    const life = await journaled();
+    appendValues(life.log, ['d']);
+    life.log.configure({ ...life.log.config, flushMode: 'os' });
+    expect(life.log.syncedEndOffset).toBe(3);
+    appendValues(life.log, ['e']);
+    expect([life.log.syncedEndOffset, unwritten(life)]).toEqual([5, 0]);
+  });
+
   test('is read together with the file, also off the event loop', async () => {
     const life = await journaled();
     await life.log.check(at(0), 1000);

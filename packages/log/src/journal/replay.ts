@@ -111,11 +111,21 @@ function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   const storedEnd = position + file.readSync(stored, position);
   const fits = ({ position: from, records }: Entry): boolean => {
     const length = Math.min(records.length, storedEnd - from);
-    for (let at = 0; at < length; at++) {
-      const byte = stored[from - position + at];
+    const present = stored.subarray(from - position);
+    for (let at = equalWords(present, records, length); at < length; at++) {
+      const byte = present[at];
       if (byte !== records[at] && byte !== 0) return false;
     }
     return true;
   };
   for (const run of runsOf(entries.filter(fits))) file.write(recordsOf(run.entries), run.position);
+}
+
+/** How many bytes are equal at the start, in whole words. After a kill, nearly all are. */
+function equalWords(one: Uint8Array, other: Uint8Array, length: number): number {
+  const a = new DataView(one.buffer, one.byteOffset);
+  const b = new DataView(other.buffer, other.byteOffset);
+  let at = 0;
+  while (at + 4 <= length && a.getInt32(at, true) === b.getInt32(at, true)) at += 4;
+  return at;
 }
