@@ -18,6 +18,8 @@ const DEFAULT_BATCH_BYTES = 16 * KIB;
 const READ_RECORDS = sized(600_000);
 /** Records of 1 KiB before the first row. Kafka's compilers are busy for about 2 GB. */
 const WARM_UP_RECORDS = { kafka: sized(2_000_000), relevo: sized(700_000) };
+const JIT_SHARE_MAX = 0.2;
+const COLD_RUNS_MAX = 3;
 
 const timed = (load: string, bytes: number, batchBytes: number): string =>
   `${load} ${sized(2000)} ${UNLIMITED} ${bytes} ${batchBytes}`;
@@ -44,14 +46,6 @@ interface JavaRow {
 }
 
 const ROWS: Readonly<Record<string, JavaRow>> = {
-  'java-defaults': {
-    load: timed('produce', KIB, DEFAULT_BATCH_BYTES),
-    bars: rateBars(atLeast(1.1, RATE, 'Kafka')),
-  },
-  'java-followed': {
-    load: timed('follow', KIB, DEFAULT_BATCH_BYTES),
-    bars: rateBars(atLeast(1.1, RATE, 'Kafka')),
-  },
   'java-1k': { load: timed('produce', KIB, 64 * KIB), bars: rateBars(shown(RATE, 'Kafka')) },
   'java-100b': { load: timed('produce', 100, 64 * KIB), bars: rateBars(shown(RATE, 'Kafka')) },
   'java-consume': {
@@ -71,6 +65,15 @@ const ROWS: Readonly<Record<string, JavaRow>> = {
     partitions: 300,
     load: timed('produce', 200, DEFAULT_BATCH_BYTES),
     bars: rateBars(atLeast(1, RATE, 'Kafka')),
+  },
+  // These gain most from a warm Kafka, so they come last.
+  'java-defaults': {
+    load: timed('produce', KIB, DEFAULT_BATCH_BYTES),
+    bars: rateBars(atLeast(1.1, RATE, 'Kafka')),
+  },
+  'java-followed': {
+    load: timed('follow', KIB, DEFAULT_BATCH_BYTES),
+    bars: rateBars(atLeast(1.1, RATE, 'Kafka')),
   },
 };
 
@@ -103,11 +106,12 @@ async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIO
 }
 
 async function warmUp(stage: Stage, brokers: Brokers, records: number): Promise<void> {
-  const topic = await newTopic(stage, brokers);
-  // In parts, because a JVM compiles again when a client ends.
-  for (const load of ['follow', 'produce', 'produce', 'produce'])
+  // In parts, because a JVM compiles again after the first deletion of a topic.
+  for (const load of ['follow', 'produce', 'follow', 'produce']) {
+    const topic = await newTopic(stage, brokers);
     await topic.run(counted(load, Math.ceil(records / 4), DEFAULT_BATCH_BYTES));
-  await topic.delete();
+    await topic.delete();
+  }
 }
 
 export const warmVersions = shared(async (stage) => {
@@ -121,6 +125,14 @@ export const warmKafka = shared(async (stage) => {
   await warmUp(stage, brokers, WARM_UP_RECORDS.kafka);
   return brokers;
 });
+
+/** A JVM compiles again when its load changes. Such a run would flatter Relevo, so it is repeated. */
+async function whenWarm(run: () => Promise<Figures>): Promise<Figures> {
+  for (let left = sized(COLD_RUNS_MAX); ; left--) {
+    const figures = await run();
+    if (left === 0 || !(figures.jitS > JIT_SHARE_MAX * figures.cpuS)) return figures;
+  }
+}
 
 async function prepare(stage: Stage, row: JavaRow): Promise<PreparedRow> {
   const { load, bars, partitions, fill } = row;
@@ -142,7 +154,7 @@ async function prepare(stage: Stage, row: JavaRow): Promise<PreparedRow> {
     if (brokers === undefined || !systems.has(system) || isRepeat) continue;
     const topic = await newTopic(stage, brokers, partitions, settings);
     if (fill !== undefined) await topic.run(fill);
-    runs[name] = () => topic.run(load);
+    runs[name] = () => whenWarm(() => topic.run(load));
     ends.push(topic.delete);
   }
   return { runs, bars, keepsTopics: true, end: () => Promise.all(ends.map((end) => end())) };
