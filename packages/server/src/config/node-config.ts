@@ -378,7 +378,8 @@ export interface NodeConfig
   readonly 'log.disk.reserve.bytes': number;
   /**
    * How much new partitions together may keep in the journal before they get files of their own.
-   * Also the size of a journal file, up to 32 MiB. 0: no journal; each partition syncs its own files.
+   * Also the size of a journal file, up to 32 MiB, and the memory for appends that are not written
+   * to their segments yet, up to 24 MiB. 0: no journal; each partition syncs its own files.
    * Default: 32 MiB.
    */
   readonly 'log.young.bytes.max': number;
