@@ -69,7 +69,11 @@ function recovery(system: RelevoSystem): Promise<Figures> {
     for (const broker of brokers) broker.start();
     await system.cluster.ready();
     const relevo = await Relevo.connect({ bootstrap, logLevel: 'silent' });
-    const records = Array.from({ length: PARTITIONS }, (_, partition) => ({ topic, partition, value: '' }));
+    const records = Array.from({ length: PARTITIONS }, (_, partition) => ({
+      topic,
+      partition,
+      value: '',
+    }));
     await relevo.producer().send(records);
     const recoveryMs = performance.now() - startMs;
     await relevo.close();
