@@ -73,8 +73,14 @@ test('a topic is created, written to, changed and deleted, and numbers keep thei
   expect(await page.locator('dialog button.danger').isDisabled()).toBe(true);
   await confirm(page, 'shop.orders', 'Delete');
   await see(page, 'No topics to show');
+  await press(page, 'Restore');
+  await submit(page, { Name: 'shop.restored' }, 'Restore');
+  await see(page, 'Restored shop.restored.');
+  await press(page, 'Delete');
+  await confirm(page, 'shop.restored', 'Delete');
+  await see(page, 'No topics to show');
   // The view may have asked for the topic while it was being deleted.
-  errors = errors.filter((error) => !/404 .*topics\/shop\.orders$/.test(error));
+  errors = errors.filter((error) => !/404 .*topics\/shop\.(orders|restored)$/.test(error));
 });
 
 test('records are browsed and found, and a search can be continued and linked to', async () => {

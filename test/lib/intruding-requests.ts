@@ -12,7 +12,7 @@ export const OPEN = new Set([
   'Login.Authenticate',
 ]);
 /** These leave out what the caller may not see. */
-export const LISTINGS = /List(Groups|Queues|Transactions)$/;
+export const LISTINGS = /List(DeletedTopics|Groups|Queues|Transactions)$/;
 export const REFUSAL =
   /_AUTHORIZATION_FAILED|(?:[eE]rror|[cC]ode): (?:29|30|31|53|135)\b|granted: \[ 135 /;
 
@@ -89,6 +89,10 @@ export const textOf = (value: unknown): string =>
 
 /** All that no request names is called "secret". */
 export async function createSecrets(relevo) {
+  for (const topic of ['secret-deleted', 'orders']) {
+    await relevo.admin.createTopic({ topic, partitions: 1 });
+    await relevo.admin.deleteTopic(topic);
+  }
   await relevo.admin.createTopic({ topic: 'secret-topic', partitions: 1 });
   const { topicId } = await relevo.admin.createTopic({ topic: 'orders', partitions: 1 });
   const record = { topic: 'orders', value: 'secret record' };

@@ -89,6 +89,7 @@ export type ErrorCode =
   | 'STORAGE_ERROR'
   | 'FETCH_SESSION_ID_NOT_FOUND'
   | 'INVALID_FETCH_SESSION_EPOCH'
+  | 'TOPIC_DELETION_DISABLED'
   | 'FENCED_LEADER_EPOCH'
   | 'UNKNOWN_LEADER_EPOCH'
   | 'STALE_BROKER_EPOCH'
@@ -304,6 +305,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     true,
     'ABORTED',
     'the request does not continue its fetch session',
+  ),
+  TOPIC_DELETION_DISABLED: facts(
+    73,
+    false,
+    'FAILED_PRECONDITION',
+    'topics cannot be deleted in this cluster',
   ),
   FENCED_LEADER_EPOCH: facts(
     74,

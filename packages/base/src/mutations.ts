@@ -173,6 +173,10 @@ export type Mutation =
   | 'watermark-before-truncation'
   | 'watermark-below-min-isr'
   | 'watermark-read-twice'
+  | 'hidden-jobs-forgotten'
+  | 'hidden-offsets-expire'
+  | 'hidden-topics-get-no-markers'
+  | 'restored-log-trusts-sequences'
   | 'http-keys-forgotten'
   | 'http-leases-ignored'
   | 'http-stale-take-commits'
@@ -443,6 +447,11 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
     'what a member of a shared subscription has not acknowledged goes to no other',
   'mqtt-will-dies-with-broker':
     'the connections of a silent broker never end, so their wills are not sent',
+  'hidden-jobs-forgotten': 'the state of queues is removed when their topic is hidden',
+  'hidden-offsets-expire': 'committed offsets are removed when their topic is hidden',
+  'hidden-topics-get-no-markers': 'a transaction ends without markers in its hidden topics',
+  'restored-log-trusts-sequences':
+    'a restored log takes the batches of a producer that starts again for repeats',
   'http-keys-forgotten':
     'a repeat of an unfinished request with an idempotency key uses a new producer',
   'http-leases-ignored': 'a take gets a partition that another take has leased',

@@ -30,7 +30,7 @@ test('a broker starts, compacts and deletes logs, stops cleanly, and starts agai
   await until('both have directories', () => has('kept') && existsSync(join(data, 'gone-0')));
   for (let at = 0; at < 3; at++)
     await producer.send({ topic: 'kept', key: 'k', value: 'x'.repeat(40_000) });
-  await client.admin.deleteTopic('gone');
+  await client.admin.deleteTopic('gone', { purge: true });
   await client.close();
   await until('the deletion', () => !has('gone'));
   // A clean stop writes the recovery point, below which the next run compacts.

@@ -88,6 +88,21 @@ const DAY_MS = 86_400_000;
 const INT32_MIN = -(2 ** 31);
 const INT32_MAX = 2 ** 31 - 1;
 
+export interface TopicDeletionOptions extends AdminCallOptions {
+  /** Erases the topic now, so that it cannot be restored. Default: false. */
+  readonly purge?: boolean | undefined;
+}
+
+export interface TopicPurgeOptions extends AdminCallOptions {
+  /** Chooses among deleted topics of the same name; see `listDeletedTopics`. Default: any. */
+  readonly topicId?: string | undefined;
+}
+
+export interface TopicRestoreOptions extends TopicPurgeOptions {
+  /** The name of the restored topic. Default: the one that it had. */
+  readonly as?: string | undefined;
+}
+
 const CALL: NamesOf<AdminCallOptions> = { timeoutMs: true, signal: true };
 const NEW_TOPIC: NamesOf<NewTopic> = {
   topic: true,
@@ -131,6 +146,18 @@ export function checkCall(
 ): void {
   checkNames(what, options, { ...names, ...CALL });
   checkCallValues(options);
+}
+
+/** For the calls that delete, restore and purge topics. An empty id would stand for any topic. */
+export function checkUndo(
+  what: string,
+  options: TopicDeletionOptions & TopicRestoreOptions,
+  names: Readonly<Record<string, true>>,
+): void {
+  checkCall(what, options, names);
+  flag('purge', options.purge ?? false);
+  if (options.topicId !== undefined) text('topicId', options.topicId);
+  if (options.as !== undefined) text('as', options.as);
 }
 
 export function checkNewTopic(options: NewTopic): void {

@@ -78,3 +78,20 @@ export interface ElectionOutcome {
   /** Why leadership could not be moved. */
   readonly error: RelevoError | undefined;
 }
+
+export interface RestoredTopic {
+  readonly topic: string;
+  /** A topic keeps its id when it is restored. */
+  readonly topicId: string;
+  readonly partitions: number;
+}
+
+/** A deleted topic that can be restored. `topic` is the name that it had. */
+export interface DeletedTopic extends RestoredTopic {
+  /** The time of the deletion, in ms since 1970. */
+  readonly deletedMs: number;
+  /** When it is purged, unless space is needed earlier. */
+  readonly expiresMs: number;
+  /** Partitions without a leader. */
+  readonly offlinePartitions: number;
+}

@@ -20,6 +20,7 @@ import {
   checkRecordsDeletion,
   checkTopic,
   checkTotal,
+  checkUndo,
 } from './admin-options.ts';
 import type {
   AdminCallOptions,
@@ -29,10 +30,15 @@ import type {
   NewTopic,
   OffsetsQuery,
   RecordsDeletion,
+  TopicDeletionOptions,
+  TopicPurgeOptions,
+  TopicRestoreOptions,
 } from './admin-options.ts';
 import type {
   CreatedTopic,
   DeletedRecords,
+  DeletedTopic,
+  RestoredTopic,
   DescribedCluster,
   DescribedTopic,
   ElectionOutcome,
@@ -187,11 +193,20 @@ export class Admin {
     };
   }
 
-  /** Rejects with UNKNOWN_TOPIC_OR_PARTITION if the topic does not exist. */
-  async deleteTopic(topic: string, options: AdminCallOptions = {}): Promise<void> {
+  /**
+   * Frees the name at once. `restoreTopic` can undo this for the brokers' `deleted.topic.retention.ms`. Rejects with
+   * UNKNOWN_TOPIC_OR_PARTITION if the topic does not exist.
+   */
+  async deleteTopic(
+    topic: string,
+    options: AdminCallOptions | TopicDeletionOptions = {},
+  ): Promise<void> {
     checkTopic(topic);
-    checkCall('call of deleteTopic', options);
-    const request = deleteTopicRequest({ name: topic });
+    checkUndo('call of deleteTopic', options, { purge: true });
+    const request = deleteTopicRequest({
+      name: topic,
+      purge: 'purge' in options && options.purge === true,
+    });
     const what = `deleting topic "${topic}"`;
     const { deleteTopic } = AdminService;
     const gone = 'UNKNOWN_TOPIC_OR_PARTITION';
@@ -202,6 +217,50 @@ export class Admin {
       () => (isGone(view.topic(topic), answer?.topicId) ? true : undefined),
       what,
     );
+  }
+
+  /** The deleted topics that can be restored, oldest first. */
+  async listDeletedTopics(options: AdminCallOptions = {}): Promise<readonly DeletedTopic[]> {
+    checkCall('call of listDeletedTopics', options);
+    const { topics } = await this.#calls
+      .read(AdminService.listDeletedTopics, {}, 'listing deleted topics', options)
+      .catch(explainNoUndo);
+    return topics;
+  }
+
+  /**
+   * Brings a deleted topic back, with its records, settings, committed offsets and jobs. Rejects with TOPIC_ALREADY_EXISTS if
+   * the name is taken, UNKNOWN_TOPIC_OR_PARTITION if no such topic is kept, and INVALID_REQUEST if several are.
+   */
+  async restoreTopic(topic: string, options: TopicRestoreOptions = {}): Promise<RestoredTopic> {
+    checkTopic(topic);
+    checkUndo('call of restoreTopic', options, { topicId: true, as: true });
+    const { as: newName = topic, topicId: chosen, ...call } = options;
+    // With the id, a repeat after a lost answer succeeds.
+    const kept = chosen === undefined ? await this.listDeletedTopics(call) : [];
+    const [only, other] = kept.filter((each) => each.topic === topic);
+    const topicId = chosen ?? (only && !other ? only.topicId : '');
+    const what = `restoring topic "${topic}"`;
+    const restored = await this.#calls
+      .call(AdminService.restoreTopic, { topic, topicId, newName }, what, call)
+      .catch(explainNoUndo);
+    const { view } = this.#deps.metadata;
+    return this.#seen(
+      call,
+      () => (view.topic(newName)?.topicId === restored.topicId ? restored : undefined),
+      what,
+    );
+  }
+
+  /** Erases the deleted topics of this name, but never a live one. Rejects with UNKNOWN_TOPIC_OR_PARTITION if none is kept. */
+  async purgeTopic(topic: string, options: TopicPurgeOptions = {}): Promise<void> {
+    checkTopic(topic);
+    checkUndo('call of purgeTopic', options, { topicId: true });
+    const request = { topic, topicId: options.topicId ?? '' };
+    const what = `purging topic "${topic}"`;
+    await this.#calls
+      .change(AdminService.purgeTopic, request, what, options, 'UNKNOWN_TOPIC_OR_PARTITION')
+      .catch(explainNoUndo);
   }
 
   /** Increases the number of partitions to `total`. It cannot be reduced later. */
@@ -523,6 +582,8 @@ export class Admin {
     return bounded(wait, options).finally(stop);
   }
 }
+
+const explainNoUndo = (error: unknown): never => explainOldBroker(error, 'restore topics');
 
 const isGone = (view: TopicView | undefined, deletedId: string | undefined): boolean =>
   view === undefined || (deletedId !== undefined && view.topicId !== deletedId);

@@ -192,6 +192,12 @@ export class ClusterView {
       this.#delete(namesake, change);
     }
     let topic = this.#byId.get(told.topicId);
+    if (topic !== undefined && topic.name !== told.name) {
+      // Same id, new name: the topic was deleted and restored.
+      if (!isCurrent) return;
+      this.#delete(topic, change);
+      topic = undefined;
+    }
     if (topic === undefined) {
       topic = { name: told.name, topicId: told.topicId, partitionCount: 0, partitions: [] };
       this.#byName.set(topic.name, topic);

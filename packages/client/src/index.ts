@@ -68,6 +68,8 @@ export type { Admin } from './admin.ts';
 export type {
   CreatedTopic,
   DeletedRecords,
+  DeletedTopic,
+  RestoredTopic,
   DescribedCluster,
   DescribedPartition,
   DescribedTopic,
@@ -151,6 +153,9 @@ export type {
   NewTopic,
   OffsetsQuery,
   RecordsDeletion,
+  TopicDeletionOptions,
+  TopicPurgeOptions,
+  TopicRestoreOptions,
   TopicConfig,
 } from './admin-options.ts';
 export type { AuditEvent } from '@relevo/base/audit-event';

@@ -9,7 +9,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Activate, ClusterDefaults, Decision, Nothing } from './commands.ts';
 import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import { levelRecords } from './feature-commands.ts';
-import { METADATA_VERSION, MOVES_LEVEL } from './features.ts';
+import { METADATA_VERSION, MOVES_LEVEL, UNDO_LEVEL } from './features.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
@@ -34,14 +34,14 @@ export function decideActivation(
   // new cluster has no old nodes.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
   if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
-  if (
-    image.clusterId === undefined &&
-    (command.features?.get(METADATA_VERSION) ?? 0) >= MOVES_LEVEL
-  ) {
+  const firstLevel =
+    image.clusterId === undefined ? (command.features?.get(METADATA_VERSION) ?? 0) : 0;
+  if (firstLevel >= MOVES_LEVEL) {
     records.push({ kind: 'balancerChange', ...image.balancer, isAutoByDefault: true });
   }
+  if (firstLevel >= UNDO_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
   const conditions = conditionsOf(image);
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     const rules = rulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
       if (isNeverLed(partition)) return;
@@ -85,7 +85,8 @@ function laterEpoch(
   return { leader: change?.leader ?? leader, epochStep };
 }
 
-const unchanged = (topicId: Uuid, partition: number): PartitionChangeRecord => ({
+/** A change of a partition that changes no field yet. */
+export const unchanged = (topicId: Uuid, partition: number): PartitionChangeRecord => ({
   kind: 'partitionChange',
   ...{ topicId, partition, unclean: false },
   ...{ leader: undefined, isr: undefined, elr: undefined, offline: undefined },

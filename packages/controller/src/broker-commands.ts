@@ -129,7 +129,7 @@ function doubts(
       isr === undefined ? [] : [`${topicId} ${partition}`],
     ),
   );
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     if (topicSettings(topic.config, defaults.topic).flushMode !== 'os') continue;
     topic.partitions.forEach(({ isr }, partition) => {
       if (isr.length !== 1 || isr[0] !== brokerId) return;
@@ -266,7 +266,7 @@ export function decideShutdown(
  */
 export function leadershipsToMove(image: ClusterImage, brokerId: BrokerId): number {
   let count = 0;
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     for (const { leader, replicas } of topic.partitions) {
       if (leader === brokerId && replicas.some((id) => id !== leader && isEligible(image, id))) {
         count++;
@@ -343,7 +343,7 @@ function changeWhere(
   ) => Pick<PartitionChange, 'isr' | 'lost' | 'offline'> | undefined,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     const rules = rulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];

@@ -9,6 +9,7 @@ import type { Decision, Nothing, RemoveBroker } from './commands.ts';
 import { BROKER_REMOVAL_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { BrokerImage, ClusterImage } from './image.ts';
 import type { MetadataRecord } from './records.ts';
+import { replay } from './replay.ts';
 
 /** Partitions and brokers named in a refusal. */
 const NAMES_MAX = 5;
@@ -31,7 +32,10 @@ export function decideRemoval(
       `broker ${brokerId} is running at ${broker.peerAddress}: stop it first, or it would register again`,
     );
   }
-  return { records: removalRecords(image, broker), atomic: true, response: {} };
+// Operators delete the last topics of a broker in order to remove it, so those must not stand in the way.
+const purges = [...image.hiddenTopics.values()].filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId))).map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));
+const removal = removalRecords(replay(image, purges, image).image, broker);
+return { records: [...purges, ...removal], atomic: true, response: {} };
 }
 
 /** Throws BROKER_ID_NOT_REGISTERED. */
@@ -68,7 +72,7 @@ export function removalRecords(image: ClusterImage, broker: BrokerImage): Metada
 
 function partitionsOn(image: ClusterImage, id: BrokerId): readonly string[] {
   const found: string[] = [];
-  for (const { name, partitions } of image.topicsById.values()) {
+  for (const { name, partitions } of image.storedTopics.values()) {
     partitions.forEach(({ replicas }, partition) => {
       if (replicas.includes(id)) found.push(partitionName(name, partition));
     });

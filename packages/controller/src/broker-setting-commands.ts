@@ -66,7 +66,7 @@ function electionsUnder(
     before.minInsyncReplicas === after.minInsyncReplicas &&
     before.uncleanLeaderElectionEnable === after.uncleanLeaderElectionEnable;
   if (isSame) return [];
-  return [...image.topicsById.values()].flatMap((topic) =>
+  return [...image.storedTopics.values()].flatMap((topic) =>
     electionsAfter(image, topic, rulesOf(image, topic.config, after)),
   );
 }

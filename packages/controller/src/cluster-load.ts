@@ -100,7 +100,7 @@ export class LoadReports implements ClusterLoad {
   }
 
   partition(topicId: string, partition: number): ReplicaLoad | undefined {
-    const topics: ReadonlyMap<string, TopicImage> = this.#image().topicsById;
+    const topics: ReadonlyMap<string, TopicImage> = this.#image().storedTopics;
     const placement = topics.get(topicId)?.partitions[partition];
     let largest: ReplicaLoad | undefined;
     for (const id of placement?.replicas ?? []) {

@@ -179,6 +179,23 @@ export interface DeleteTopic {
   readonly name: string;
   /** Refused if the topic has another id. Default: any id. */
   readonly topicId?: Uuid;
+  /** Hides the topic, as deleted at this wall time. Default: it is purged. */
+  readonly hideAtMs?: number;
+}
+
+/** One deletion of a topic. A command for it is refused once the topic was restored and deleted again. */
+export interface DeletionRef {
+  readonly topicId: Uuid;
+  readonly deletedMs: number;
+}
+
+export interface RestoreTopic extends DeletionRef {
+  readonly kind: 'restoreTopic';
+  readonly name: string;
+}
+
+export interface PurgeTopic extends DeletionRef {
+  readonly kind: 'purgeTopic';
 }
 
 export interface DeleteTopicAnswer {
@@ -268,6 +285,8 @@ export interface AlterMoves {
 
 export interface MoveTarget {
   readonly topic: string;
+  /** Finds the topic in place of its name, also if it is hidden. */
+  readonly topicId?: Uuid;
   readonly partition: number;
   /** The preferred leader first. Empty: cancel the move. */
   readonly replicas: readonly number[];
@@ -433,6 +452,8 @@ export interface Commands {
   readonly retireBroker: { command: RetireBroker; answer: Nothing };
   readonly alterBalancer: { command: AlterBalancer; answer: Nothing };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
+  readonly restoreTopic: { command: RestoreTopic; answer: Nothing };
+  readonly purgeTopic: { command: PurgeTopic; answer: Nothing };
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };
   readonly alterTopicConfig: { command: AlterTopicConfig; answer: Nothing };

@@ -35,6 +35,7 @@ import {
   decideCreateTopic,
   decideDeleteTopic,
 } from './topic-commands.ts';
+import { decidePurgeTopic, decideRestoreTopic } from './undo-commands.ts';
 
 type Deciders = {
   readonly [Kind in CommandKind]: (
@@ -57,6 +58,8 @@ const DECIDERS: Deciders = {
   alterBalancer: decideAlterBalancer,
   createTopic: decideCreateTopic,
   deleteTopic: decideDeleteTopic,
+  restoreTopic: decideRestoreTopic,
+  purgeTopic: decidePurgeTopic,
   createPartitions: decideCreatePartitions,
   alterTopicConfig: decideAlterTopicConfig,
   alterGroupConfig: decideAlterGroupConfig,

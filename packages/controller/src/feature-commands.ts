@@ -34,7 +34,7 @@ export const levelRecords = (
 export function brokersToUpgrade(image: ClusterImage): ReadonlySet<BrokerId> {
   const ids = new Set<BrokerId>();
   for (const { id, fenced } of image.brokers.values()) if (!fenced) ids.add(id);
-  for (const { partitions } of image.topicsById.values()) {
+  for (const { partitions } of image.storedTopics.values()) {
     for (const { replicas } of partitions) for (const id of replicas) ids.add(id);
   }
   return ids;

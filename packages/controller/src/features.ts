@@ -36,6 +36,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
  * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
  * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes; marks in redrive positions.
+ * - 13: deleted topics are hidden, and can be restored.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -107,9 +108,12 @@ export const PURGE_LEVEL = 12;
 /** From this level on, MQTT connections have epochs, and coordinators find wills, count, and answer many filters at once. */
 export const MQTT_EPOCHS_LEVEL = 12;
 
+/** From this level on, a deleted topic can be kept and restored. */
+export const UNDO_LEVEL = 13;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 12 }],
+  [METADATA_VERSION, { min: 0, max: 13 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

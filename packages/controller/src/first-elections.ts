@@ -24,7 +24,7 @@ export function decideElectFirst(
 ): Decision<ElectFirstAnswer> {
   const conditions = conditionsOf(image);
   const records: PartitionChangeRecord[] = [];
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     const rules = rulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];

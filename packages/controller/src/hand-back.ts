@@ -64,13 +64,13 @@ export class HandBackSchedule {
     }
     // A broker that registers again stays in sync, and can lead again once it is unfenced.
     const changed = new Set(delta.brokers.map(({ after }) => after.id));
-    for (const topic of changed.size === 0 ? [] : image.topicsById.values()) {
+    for (const topic of changed.size === 0 ? [] : image.storedTopics.values()) {
       topic.partitions.forEach((partition, number) => {
         if (!changed.has(preferredLeader(partition))) return;
         this.#look(image, topic.id, number, partition, nowMs);
       });
     }
-    for (const topic of delta.removedTopics) {
+    for (const topic of delta.purgedTopics) {
       topic.partitions.forEach((_, partition) =>
         this.#candidates.delete(`${topic.id} ${partition}`),
       );

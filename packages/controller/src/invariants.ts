@@ -22,10 +22,12 @@ export function violationsOf(image: ClusterImage): string[] {
     if (!image.brokers.has(id)) found.push(`broker ${id} is decommissioned but not registered`);
   }
   if (image.topicsById.size !== image.topicsByName.size) found.push('topic names are not unique');
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     if (image.deletedTopics.has(topic.id))
       found.push(`${topic.name} has the id of a deleted topic`);
-    if (image.topicsByName.get(topic.name) !== topic)
+    if (image.topicsByStorageName.get(topic.storageName) !== topic)
+      found.push(`${topic.name} is not found by its storage name`);
+    if (topic.deletion === undefined && image.topicsByName.get(topic.name) !== topic)
       found.push(`${topic.name} is not found by its name`);
     topic.partitions.forEach((partition, number) => {
       for (const violation of partitionViolations(image, partition)) {
@@ -73,11 +75,11 @@ export function regressionsOf(before: ClusterImage, after: ClusterImage): string
     if (now !== undefined && now.epoch < broker.epoch)
       found.push(`the epoch of broker ${broker.id} decreased`);
   }
-  for (const topic of before.topicsById.values()) {
-    const isGone = !after.topicsById.has(topic.id);
+  for (const topic of before.storedTopics.values()) {
+    const isGone = !after.storedTopics.has(topic.id);
     if (isGone && !after.deletedTopics.has(topic.id))
       found.push(`${topic.name} is missing but not listed as deleted`);
-    const now = after.topicsById.get(topic.id);
+    const now = after.storedTopics.get(topic.id);
     if (now !== undefined) found.push(...topicRegressions(topic, now));
   }
   return found;

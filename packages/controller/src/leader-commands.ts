@@ -82,7 +82,7 @@ export function decideHandBack(
 ): Decision<HandBackAnswer> {
   const records: PartitionChangeRecord[] = [];
   for (const { topicId, partition } of command.partitions) {
-    const topic = image.topicsById.get(topicId);
+    const topic = image.storedTopics.get(topicId);
     if (topic === undefined) continue;
     const change = towardsPreferred(image, topic, partition, defaults);
     if (change !== undefined) records.push(change);

@@ -14,12 +14,13 @@ import { changePartition, conditionsOf, mustHandOver, rulesOf } from './election
 import type { ElectionRules } from './elections.ts';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
 import { isNeverLed } from './image.ts';
-import type { ClusterImage, PartitionImage } from './image.ts';
+import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
 import { afterMove, movingTo, replicationFactorOf } from './moves.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
 import { REPLICATION_FACTOR_MAX } from './topic-commands.ts';
+import { idInLabel } from './topic-names.ts';
 
 /** Maximum number of partitions in one request. */
 const TARGETS_MAX = 100_000;
@@ -84,7 +85,7 @@ function changeFor(
   defaults: ClusterDefaults,
 ): PartitionChangeRecord | undefined {
   const { partition } = target;
-  const topic = image.topicsByName.get(target.topic);
+  const topic = topicOf(image, target);
   const known = topic?.partitions[partition];
   if (topic === undefined || known === undefined) throw unknownPartition(image, target, command);
   const rules = rulesOf(image, topic.config, defaults.topic);
@@ -108,6 +109,12 @@ function changeFor(
     conditions: conditionsOf(image),
     rules,
   });
+}
+
+/** The list of moves shows a hidden topic by its label, so that label can cancel a move. */
+function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): TopicImage | undefined {
+  const id = topicId ?? idInLabel(topic);
+  return id === undefined ? image.topicsByName.get(topic) : image.storedTopics.get(id);
 }
 
 /** Looking for a similar name is too slow for each of many partitions. */

@@ -12,7 +12,7 @@ export interface MovingPartition {
 const found = new WeakMap<TopicImage, readonly MovingPartition[]>();
 
 export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     const moving = found.get(topic) ?? movingIn(topic);
     found.set(topic, moving);
     yield* moving;

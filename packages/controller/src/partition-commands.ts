@@ -61,7 +61,7 @@ export function decideAlterPartitions(
   const records: PartitionChangeRecord[] = [];
   const seen = new Set<string>();
   const partitions = command.partitions.map((proposal): PartitionOutcome => {
-    const topic = image.topicsById.get(proposal.topicId);
+    const topic = image.storedTopics.get(proposal.topicId);
     const known = topic?.partitions[proposal.partition];
     const key = `${proposal.topicId}-${proposal.partition}`;
     const error = seen.has(key) ? 'INVALID_REQUEST' : refusal(image, command.brokerId, proposal);
@@ -90,7 +90,7 @@ export function decideAlterPartitions(
 }
 
 function refusal(image: ClusterImage, proposer: BrokerId, proposal: PartitionProposal): ErrorCode {
-  const topic = image.topicsById.get(proposal.topicId);
+  const topic = image.storedTopics.get(proposal.topicId);
   if (topic === undefined) return 'UNKNOWN_TOPIC_ID';
   const known = topic.partitions[proposal.partition];
   if (known === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION';
@@ -178,7 +178,7 @@ export function decideReportReplicas(
   const conditions = conditionsOf(image);
   const records = new Map<string, PartitionChangeRecord>();
   for (const { topicId, partition, offline, mayLack, leaderEpoch } of replicas) {
-    const topic = image.topicsById.get(topicId);
+    const topic = image.storedTopics.get(topicId);
     const known = topic?.partitions[partition];
     const key = `${topicId}-${partition}`;
     // The topic was deleted, or the replica is on another broker now.

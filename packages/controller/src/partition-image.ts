@@ -10,3 +10,10 @@ export function partitionImage(
   // The cast is safe: an invalid id is just not found.
   return image.topicsById.get(topicId as Uuid)?.partitions[partition];
 }
+
+/** Like `partitionImage`, but also finds the partitions of hidden topics. */
+export const storedPartition = (
+  image: ClusterImage,
+  topicId: string,
+  partition: number,
+): PartitionImage | undefined => image.storedTopics.get(topicId as Uuid)?.partitions[partition];

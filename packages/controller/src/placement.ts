@@ -159,7 +159,7 @@ function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>):
     successors: new Map(),
   }));
   const byId = new Map(loads.map((load) => [load.id, load]));
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     for (const partition of topic.partitions) {
       targetOf(partition).forEach((id, position) => {
         const load = byId.get(id);

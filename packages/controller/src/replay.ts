@@ -12,7 +12,7 @@ import { assert } from '@relevo/base/assert';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from './image.ts';
 import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
-import { TopicsDraft } from './parts/topics.ts';
+import { TopicsDraft, missingIn } from './parts/topics.ts';
 import type { PartitionDelta, TopicChanges } from './parts/topics.ts';
 import { definitionOf } from './records.ts';
 import type { MetadataDraft, MetadataRecord } from './records.ts';
@@ -89,29 +89,29 @@ export function difference(before: ClusterImage, after: ClusterImage): MetadataD
       brokers.push({ before: known, after: broker });
     }
   }
-  const createdTopics: TopicImage[] = [];
   const reconfiguredTopics: TopicImage[] = [];
   const partitions: PartitionDelta[] = [];
-  for (const topic of after.topicsById.values()) {
-    const known = before.topicsById.get(topic.id);
-    if (known === undefined) createdTopics.push(topic);
-    else if (!sameConfig(known.config, topic.config)) reconfiguredTopics.push(topic);
+  for (const topic of after.storedTopics.values()) {
+    const known = before.storedTopics.get(topic.id);
+    if (known !== undefined && !sameConfig(known.config, topic.config))
+      reconfiguredTopics.push(topic);
     topic.partitions.forEach((partition, number) => {
       const was = known?.partitions[number];
       if (was?.partitionEpoch === partition.partitionEpoch) return;
       partitions.push({ topic, partition: number, before: was, after: partition });
     });
   }
-  const removedTopics = [...before.topicsById.values()].filter(
-    (topic) => !after.topicsById.has(topic.id),
+  const purgedTopics = [...before.storedTopics.values()].filter(
+    (topic) => !after.storedTopics.has(topic.id),
   );
   return {
     from: before.index,
     to: after.index,
     brokers,
     removedBrokers: missing(before.brokers, after.brokers),
-    createdTopics,
-    removedTopics,
+    createdTopics: missingIn(before, after.topicsById.values()),
+    removedTopics: missingIn(after, before.topicsById.values()),
+    purgedTopics,
     reconfiguredTopics,
     partitions,
   };

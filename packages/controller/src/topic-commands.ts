@@ -12,6 +12,7 @@ import {
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
+import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
 import type {
   AlterTopicConfig,
   ClusterDefaults,
@@ -98,11 +99,25 @@ export function decideCreateTopic(
   const isGiven = command.assignment.length > 0;
   const partitions = newPartitions(image, { topicId, first: 0, assignment, isGiven }, defaults);
   const records = [
-    { kind: 'topicCreation', topicId, name, internal } as const,
+    { kind: 'topicCreation', topicId, name, internal, ...storageNameFor(image, command) } as const,
     ...settings,
     ...partitions,
   ];
   return { records, atomic: true, response };
+}
+
+/** A hidden topic, or one that was restored under another name, may still store its data under the name. */
+function storageNameFor(
+  { topicsByStorageName }: ClusterImage,
+  { name, topicId }: CreateTopic,
+): { storageName?: string } {
+  if (!topicsByStorageName.has(name)) return {};
+  const storageName = `${name.slice(0, TOPIC_NAME_MAX - topicId.length - 1)}.${topicId}`;
+  if (!topicsByStorageName.has(storageName)) return { storageName };
+  throw new ApiError(
+    'INVALID_REQUEST',
+    `the topic id ${topicId} is part of another topic's name: use a new one`,
+  );
 }
 
 /** The same request again: the caller did not get the first answer. */
@@ -174,7 +189,7 @@ function checkTakesWrites(topic: string, before: TopicSettings, after: TopicSett
 }
 
 /** Only for new topics: a topic that already has a reserved name keeps it. */
-function checkNotReserved(name: string): void {
+export function checkNotReserved(name: string): void {
   if (!isReserved(name) || isMutated('quorum-among-partitions')) return;
   const reserved = [...RESERVED_NAMES, `${RESERVED_PREFIX}*`].join(', ');
   throw new ApiError(
@@ -192,7 +207,7 @@ function checkTopicId(image: ClusterImage, { topicId, name }: CreateTopic): void
     const message = `the topic id ${topicId} belongs to a deleted topic: use a new one`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  const holder = image.topicsById.get(topicId);
+  const holder = image.storedTopics.get(topicId);
   if (holder === undefined || holder.name === name) return;
   throw new ApiError(
     'INVALID_REQUEST',
@@ -406,7 +421,14 @@ export function decideDeleteTopic(
       `topic "${command.name}" has the id ${topicId} now, not ${command.topicId}: it was deleted and created again`,
     );
   }
-  return { records: [{ kind: 'topicRemoval', topicId }], atomic: true, response: { topicId } };
+  const decision = { atomic: true, response: { topicId } };
+  if (command.hideAtMs === undefined)
+    return { ...decision, records: [{ kind: 'topicRemoval', topicId }] };
+  // The times give the order of the deletions, whatever the clocks of the controllers do.
+  let deletedMs = Math.floor(command.hideAtMs);
+  for (const { deletion } of image.hiddenTopics.values())
+    deletedMs = Math.max(deletedMs, deletion.deletedMs + 1);
+  return { ...decision, records: [{ kind: 'topicHiding', topicId, deletedMs }] };
 }
 
 export function decideCreatePartitions(

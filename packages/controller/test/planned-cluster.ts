@@ -19,7 +19,12 @@ export class PlannedCluster {
   readonly topics = new Map<TopicImage['id'], Topic>();
   /** `others`: bytes of other programs. Default: a disk without limit. */
   readonly disks = new Map<number, { size: number; others?: number }>();
-  readonly image: ClusterImage = { ...EMPTY_IMAGE, brokers: this.brokers, topicsById: this.topics };
+  readonly image: ClusterImage = {
+    ...EMPTY_IMAGE,
+    brokers: this.brokers,
+    topicsById: this.topics,
+    storedTopics: this.topics,
+  };
   /** What each pause of the last plan reported. */
   steps: number[] = [];
 
@@ -51,7 +56,13 @@ export class PlannedCluster {
         ? placeReplicas(this.image, { ...request, replicationFactor: replicas })
         : sizes.map((_, partition) => ids(...replicas(partition)));
     const partitions = placed.map((one) => ({ ...neverLed(one), ...more }));
-    const topic = { id: topicId(seed), name: `t${seed}`, internal: false, config: new Map() };
+    const topic = {
+      id: topicId(seed),
+      name: `t${seed}`,
+      storageName: `t${seed}`,
+      internal: false,
+      config: new Map(),
+    };
     this.topics.set(topic.id, { ...topic, partitions, sizes });
     return this;
   }

@@ -212,6 +212,7 @@ describe('hand-back', () => {
         removedBrokers: [],
         createdTopics: [],
         removedTopics: [],
+        purgedTopics: [],
         reconfiguredTopics: [],
         partitions: due.map(({ partition }) => ({
           topic: cluster.topic('t'),

@@ -50,6 +50,14 @@ export class Topics implements TopicCatalog {
     return this.#topics.get(name);
   }
 
+  storedAs(name: string): CatalogTopic | undefined {
+    return this.find(name);
+  }
+
+  isHidden(): boolean {
+    return false;
+  }
+
   byId(topicId: string): CatalogTopic | undefined {
     return [...this.#topics.values()].find((topic) => topic.topicId === topicId);
   }

@@ -94,6 +94,7 @@ class Coordinator {
 
   #newShard(): TransactionShard {
     return new TransactionShard(SETTINGS, {
+      nameOf: (name) => name,
       topicOf: (id) => (id === 'orders' ? id : undefined),
       newOrderId: () => ++this.#lastNumber,
     });

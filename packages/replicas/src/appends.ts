@@ -50,6 +50,7 @@ import type { PartitionTable } from './partition-table.ts';
 import { ReturningProducers } from './returning-producers.ts';
 import { refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
+import { checkAfterRestore } from './restored-producers.ts';
 
 /**
  * The shortest timeout without `acks=all`, as long as clients usually wait. The timeout of a request is about the other
@@ -170,7 +171,7 @@ export class Appends {
     const options: AppendOptions = { ...IN_TRANSACTION, origin: 'service', timeoutMs };
     try {
       this.#deps.prioritize(at.topicId, at.partition);
-      const partition = this.#led(at, options);
+      const partition = this.#led(at, options, true);
       const wallMs = clock.wallMs();
       const batch = encodeMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
@@ -233,6 +234,7 @@ export class Appends {
   #led(
     at: PartitionAddress,
     { leaderEpoch, acks }: Pick<AppendOptions, 'leaderEpoch' | 'acks'>,
+    isMarker = false,
   ): Partition {
     if (this.#stopping) {
       throw new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another broker');
@@ -240,7 +242,9 @@ export class Appends {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const { lease, image } = this.#deps;
     const hasLease = lease.isValid() || (acks === -1 && this.#hasExtendedLease(partition));
-    const refusal = hasLease ? refusalOf(image(), at, leaderEpoch, partition) : leaseRefusal(lease);
+    const refusal = hasLease
+      ? refusalOf(image(), at, leaderEpoch, partition, isMarker)
+      : leaseRefusal(lease);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     return defined(partition, 'a partition that is not refused exists');
   }
@@ -346,10 +350,13 @@ export class Appends {
 
   /** Throws if the producer must begin again, or send earlier batches first. See `returning-producers.ts`. */
   #checkReturning(
-    { name, log, leader }: Partition,
+    partition: Partition,
     { goesOn, keepsEpoch }: AppendOptions,
     header: BatchHeader,
   ): void {
+    const { name, log, leader } = partition;
+    if (partition.restoredAfterEpoch !== undefined)
+      checkAfterRestore(partition, header, this.#returning, this.#deps.clock);
     const { producerId, baseSequence } = header;
     if (goesOn !== true || baseSequence <= 0 || leader === undefined) return;
     const isForgotten =

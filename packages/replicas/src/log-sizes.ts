@@ -32,7 +32,7 @@ export function logSizes(
   const byTopic = new Map<string, LogSize[]>();
   for (const partition of table.values()) {
     const { topic, number, failure, isOpen } = partition;
-    if (names.size > 0 && !names.has(topic)) continue;
+    if (partition.isHidden || (names.size > 0 && !names.has(topic))) continue;
     const sizes = byTopic.get(topic) ?? [];
     byTopic.set(topic, sizes);
     const unavailable = failure ?? (isOpen ? '' : 'the log is being opened');

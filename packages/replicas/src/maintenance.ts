@@ -13,7 +13,7 @@ import { replicationFactorOf } from '@relevo/controller/moves';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { Appends } from './appends.ts';
 import { reviewDisks } from './full-disks.ts';
 import type { FullDisksDeps } from './full-disks.ts';
@@ -189,7 +189,7 @@ export class Maintenance {
 
   /** New replicas that are still being filled do not make it so. */
   #isUnderReplicated({ topicId, number }: Partition, isr: readonly BrokerId[]): boolean {
-    const known = partitionImage(this.#deps.image(), topicId, number);
+    const known = storedPartition(this.#deps.image(), topicId, number);
     return known !== undefined && isr.length < replicationFactorOf(known);
   }
 
@@ -199,7 +199,7 @@ export class Maintenance {
    */
   #resign(partition: Partition, why: string): void {
     const { image, localId, proposals, logger } = this.#deps;
-    const known = partitionImage(image(), partition.topicId, partition.number);
+    const known = storedPartition(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
     // Its successor commits without it, so it cannot know the end of the log any more (P7).
@@ -217,7 +217,7 @@ export class Maintenance {
   #handleFailed(partition: Partition, nowMs: number): void {
     const { image, localId, reports } = this.#deps;
     reports.review(partition);
-    const known = partitionImage(image(), partition.topicId, partition.number);
+    const known = storedPartition(image(), partition.topicId, partition.number);
     if (known === undefined || partition.state.failure?.cause === 'other') return;
     const { leader, isr, elr, offline } = known;
     const isOut = offline.includes(localId) && !isr.includes(localId) && !elr.includes(localId);

@@ -24,6 +24,8 @@ export interface HeldPartition {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly number: number;
+  /** Its topic is deleted, but can be restored. */
+  readonly isHidden: boolean;
   /** `orders-3`. */
   readonly name: string;
   /** For metrics: must be told which batches are sent to consumers. */
@@ -322,6 +324,9 @@ export interface PartitionIo {
 
   /** Undefined: this broker does not lead the partition. */
   led(at: PartitionAddress): LedPartition | undefined;
+
+  /** Like `led`, but also for a hidden topic, whose open transactions must still end. */
+  ledForMarkers(at: PartitionAddress): LedPartition | undefined;
 
   /**
    * Appends one record batch. The broker owns `batch` from now on and writes offset and epoch into

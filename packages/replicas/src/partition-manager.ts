@@ -72,7 +72,7 @@ import { RecordDeletions } from './cleanup/record-deletions.ts';
 import { ReceiptChecks } from './integrity/receipt-checks.ts';
 import { Reconciler } from './reconciler.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import { repairRoute } from './integrity/repair-calls.ts';
 import { Repairs } from './integrity/repairs.ts';
 import { ReplicaReports } from './integrity/replica-reports.ts';
@@ -258,7 +258,7 @@ export class PartitionManager implements PartitionIo {
         isRecovering,
         isAllowed: () => levelOf(image().features, METADATA_VERSION) >= COMPACTION_LEVEL,
         isComplete: ({ topicId, number }) => {
-          const known = partitionImage(image(), topicId, number);
+          const known = storedPartition(image(), topicId, number);
           return known !== undefined && known.isr.length === known.replicas.length;
         },
       },
@@ -288,6 +288,7 @@ export class PartitionManager implements PartitionIo {
   applyImage(delta: MetadataDelta, image: ClusterImage): void {
     if (this.#closed) return;
     this.#reconciler.applyImage(delta);
+    for (const { id } of delta.removedTopics) this.#hide(image.hiddenTopics.get(id));
     this.#strays.imageChanged(image);
     this.#topics.imageChanged(delta);
     if (delta.brokers.length + delta.removedBrokers.length === 0) return;
@@ -302,6 +303,16 @@ export class PartitionManager implements PartitionIo {
         this.#reviewIsr(partition);
       }
     }
+  }
+
+  /** Clients lose a hidden topic at once. A restored one comes back with its next leader epoch. */
+  #hide(topic: TopicImage | undefined): void {
+    topic?.partitions.forEach((_, number) => {
+      const partition = this.#table.find(topic.id, number);
+      if (partition === undefined) return;
+      partition.topicChanged(topic);
+      this.#watchers.roleChanged(partition);
+    });
   }
 
   hasLease(): boolean {
@@ -319,6 +330,11 @@ export class PartitionManager implements PartitionIo {
   }
 
   led(at: PartitionAddress): LedPartition | undefined {
+    const led = this.#reads.led(at);
+    return led?.held.isHidden === true ? undefined : led;
+  }
+
+  ledForMarkers(at: PartitionAddress): LedPartition | undefined {
     return this.#reads.led(at);
   }
 
@@ -497,7 +513,7 @@ export class PartitionManager implements PartitionIo {
 
   #awaitsHandOver({ topicId, number }: Partition): boolean {
     const image = this.#deps.image();
-    const topic = image.topicsById.get(topicId);
+    const topic = image.storedTopics.get(topicId);
     const known = topic?.partitions[number];
     if (topic === undefined || known === undefined) return false;
     // This runs for each report of a follower, so the usual case comes first.

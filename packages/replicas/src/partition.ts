@@ -75,17 +75,15 @@ export interface FollowerRole {
   readonly isNew: boolean;
 }
 
-export interface PartitionIdentity {
-  readonly topicId: Uuid;
-  readonly topic: string;
-  readonly number: number;
-}
-
 const ZERO = 0 as Offset;
 
 export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly topicId: Uuid;
-  readonly topic: string;
+  /** These three follow the image; see `TopicImage`. */
+  topic = '';
+  isHidden = false;
+  restoredAfterEpoch: number | undefined;
+  readonly storageName: string;
   readonly number: number;
   /** `orders-3`. */
   readonly name: string;
@@ -100,15 +98,22 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly #notCopied = new Set<BrokerId>();
   #highWatermark: Offset = ZERO;
 
-  constructor(identity: PartitionIdentity, deps: PartitionDeps) {
-    this.topicId = identity.topicId;
-    this.topic = identity.topic;
-    this.number = identity.number;
-    this.name = partitionName(identity.topic, identity.number);
+  constructor(topic: TopicImage, number: number, deps: PartitionDeps) {
+    this.topicId = topic.id;
+    this.storageName = topic.storageName;
+    this.number = number;
+    this.name = partitionName(topic.storageName, number);
+    this.topicChanged(topic);
     this.#deps = deps;
-    this.traffic = deps.trafficOf(identity.topicId, identity.topic);
+    this.traffic = deps.trafficOf(topic.id, topic.name);
     this.state = new ReplicaState(deps.leaderOptions.localId);
     this.groupCommit = new GroupCommit(this, deps);
+  }
+
+  topicChanged({ name, deletion, restoredAfterEpochs }: TopicImage): void {
+    this.topic = name;
+    this.isHidden = deletion !== undefined;
+    this.restoredAfterEpoch = restoredAfterEpochs?.[this.number];
   }
 
   get leader(): LeaderRole | undefined {
@@ -472,7 +477,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   /** Undefined: the image does not have the partition any more. */
   #situation(): Situation | undefined {
     const image = this.#deps.image();
-    const topic = image.topicsById.get(this.topicId);
+    const topic = image.storedTopics.get(this.topicId);
     const placement = topic?.partitions[this.number];
     if (topic === undefined || placement === undefined) return undefined;
     const settings = this.#deps.settingsOf(topic);

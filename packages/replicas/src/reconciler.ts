@@ -162,9 +162,9 @@ export class Reconciler {
     }
     if (!this.#registered) return;
     // Removals first: a new topic may have the same name.
-    for (const topic of delta.removedTopics) this.#addAll(topic);
+    for (const topic of delta.purgedTopics) this.#addAll(topic);
     for (const { topic, partition } of delta.partitions) this.#add(topic.id, partition);
-    const reconfigured = areDefaultsNew ? image().topicsById.values() : delta.reconfiguredTopics;
+    const reconfigured = areDefaultsNew ? image().storedTopics.values() : delta.reconfiguredTopics;
     for (const topic of reconfigured) this.#addAll(topic);
   }
 
@@ -224,7 +224,7 @@ export class Reconciler {
     }
     this.#registered = true;
     this.#unplaced.start();
-    for (const topic of image().topicsById.values()) this.#addAll(topic);
+    for (const topic of image().storedTopics.values()) this.#addAll(topic);
   };
 
   #addAll(topic: TopicImage): void {
@@ -233,7 +233,7 @@ export class Reconciler {
 
   #add(topicId: Uuid, partition: number): void {
     const { image, table, localId } = this.#deps;
-    const known = image().topicsById.get(topicId)?.partitions[partition];
+    const known = image().storedTopics.get(topicId)?.partitions[partition];
     if (known !== undefined && isNeverLed(known)) return;
     const isHere =
       table.find(topicId, partition) !== undefined || this.#unplaced.has(topicId, partition);
@@ -277,7 +277,7 @@ export class Reconciler {
 
   #reconcile(key: Key): void {
     const { image, table, localId } = this.#deps;
-    const topic = image().topicsById.get(key.topicId);
+    const topic = image().storedTopics.get(key.topicId);
     const wanted = topic?.partitions[key.partition];
     const partition = table.find(key.topicId, key.partition);
     const deleted = this.#unplaced.reconcile(key.topicId, key.partition);
@@ -290,6 +290,7 @@ export class Reconciler {
     // Undefined: a deleted log of the same name is still being removed. `#host` adds the partition
     // again after that.
     if (replica === undefined || replica.failure !== undefined) return;
+    replica.topicChanged(topic);
     const settings = this.settingsOf(topic);
     if (this.#recoveries.has(replica)) return;
     if (replica.isOpen) configure(replica, logConfigOf(replica, settings, this.#deps));
@@ -301,8 +302,7 @@ export class Reconciler {
   }
 
   #host(topic: TopicImage, number: number): Partition | undefined {
-    const identity = { topicId: topic.id, topic: topic.name, number };
-    const partition = new Partition(identity, this.#deps.partition);
+    const partition = new Partition(topic, number, this.#deps.partition);
     // A replica of a deleted topic with the same name that is still in the queue.
     const other = this.#byName.get(partition.name);
     if (other !== undefined) this.#delete(other);
@@ -318,7 +318,7 @@ export class Reconciler {
 
   #open(partition: Partition, wanted: PartitionImage, settings: TopicSettings): void {
     const { directory, clock } = this.#deps;
-    const { topic, number, topicId, name } = partition;
+    const { storageName: topic, number, topicId, name } = partition;
     const options = {
       topic,
       partition: number,
@@ -400,7 +400,7 @@ export class Reconciler {
     // This log did belong to the partition, so its topic id file is damaged. Opening the log will
     // report that.
     if (directory.heldRecords(partition.name, partition.topicId)) return;
-    if (image().topicsById.has(foreignId)) return;
+    if (image().storedTopics.has(foreignId)) return;
     const why = `it belongs to topic id ${foreignId}, which was deleted`;
     this.setAside(partition.name, foreignId, why);
   }
@@ -516,7 +516,7 @@ const logConfigOf = (
   deps: ReconcilerDeps,
 ): Required<LogConfig> => ({
   // Every internal topic but the audit log is a coordinator's.
-  usesReserve: deps.image().topicsById.get(topicId)?.internal === true && topic !== AUDIT_TOPIC,
+  usesReserve: deps.image().storedTopics.get(topicId)?.internal === true && topic !== AUDIT_TOPIC,
   producerIdExpirationMs: deps.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,
   segmentMs: isCompacted(settings)

@@ -8,15 +8,16 @@ import type { Partition } from './partition.ts';
 
 /**
  * Why this broker cannot serve a request for the partition. Undefined: it can, because it leads the
- * partition under `askedEpoch` (-1: any epoch).
+ * partition under `askedEpoch` (-1: any epoch). A hidden topic accepts only markers.
  */
 export function refusalOf(
   image: ClusterImage,
   at: PartitionAddress,
   askedEpoch: number,
   replica: Partition | undefined,
+  isMarker = false,
 ): Refusal | undefined {
-  const leader = replica?.leader;
+  const leader = replica?.isHidden === true && !isMarker ? undefined : replica?.leader;
   if (replica === undefined || leader === undefined) return notLeaderRefusal(image, at, replica);
   const { leaderEpoch } = leader.replica;
   if (askedEpoch < 0 || askedEpoch === leaderEpoch) return undefined;

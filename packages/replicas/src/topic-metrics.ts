@@ -79,8 +79,9 @@ export class TopicMetrics {
   }
 
   /** Must be called after each change of the image. */
-  imageChanged({ createdTopics, removedTopics }: MetadataDelta): void {
-    if (createdTopics.length + removedTopics.length > 0) this.#shown = undefined;
+  imageChanged({ createdTopics, removedTopics, purgedTopics }: MetadataDelta): void {
+    if (createdTopics.length + removedTopics.length + purgedTopics.length > 0)
+      this.#shown = undefined;
   }
 
   #counter(name: string, help: string, pick: (traffic: Traffic) => number): void {
@@ -119,12 +120,18 @@ export class TopicMetrics {
   /** The names of the topics with series of their own. */
   #choose(): ReadonlySet<string> {
     if (this.#shown !== undefined) return this.#shown;
-    const { topicsById, topicsByName } = this.#deps.image();
+    const { storedTopics, topicsByName } = this.#deps.image();
     const names = [...topicsByName.keys()];
     const shown = new Set(this.#hasOthers ? names.sort().slice(0, this.#topicsMax) : names);
-    for (const [id, { name, traffic }] of this.#topics) {
-      if (!topicsById.has(id)) this.#topics.delete(id);
-      else if (shown.has(name)) this.#showAlone(traffic);
+    for (const [id, { traffic }] of this.#topics) {
+      // A topic may have been hidden, or restored under another name.
+      const name = storedTopics.get(id)?.name;
+      if (name === undefined) {
+        this.#topics.delete(id);
+        continue;
+      }
+      this.#topics.set(id, { name, traffic });
+      if (shown.has(name)) this.#showAlone(traffic);
       else this.#showWithOthers(traffic);
     }
     this.#shown = shown;

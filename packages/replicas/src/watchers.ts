@@ -24,7 +24,7 @@ export class Watchers {
   /** Must be called when the role of a replica changes. */
   roleChanged(partition: Partition): void {
     const before = this.#led.get(partition);
-    const epoch = partition.leader?.replica.leaderEpoch;
+    const epoch = partition.isHidden ? undefined : partition.leader?.replica.leaderEpoch;
     if (epoch === before) return;
     if (before !== undefined) {
       this.#led.delete(partition);

@@ -28,6 +28,7 @@ import { limitedLogger } from '@relevo/base/limited-logger';
 import type { Access } from './services/core/access.ts';
 import type { Admin } from './services/core/admin.ts';
 import type { Balancing } from './services/core/balancing.ts';
+import type { TopicUndo } from './services/core/topic-undo.ts';
 import type { BrokerSettings } from './services/core/broker-settings.ts';
 import { callerFor } from './services/core/caller.ts';
 import { createGroupServices } from './services/groups/create-group-services.ts';
@@ -70,6 +71,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly admin: Admin;
   readonly moves: Moves;
   readonly balancing: Balancing;
+  readonly undo: TopicUndo;
   readonly settings: NodeSettings;
   readonly brokerSettings: BrokerSettings;
   readonly topics: Topics;
@@ -97,7 +99,7 @@ export function clientServices(
 ): Component[] {
   const { partitions, brokerCalls, lifecycle, standing, client, controller, publisher } = node;
   const { access, fetchBudget, topics, admin, settings, brokerSettings, topicDefaults } = node;
-  const { moves, balancing, logs, logins, passwords, sessions, quotas, securityAdmin } = node;
+  const { moves, balancing, undo, logs, logins, passwords, sessions, quotas, securityAdmin } = node;
   const nodeId = brokerId(config['node.id']);
   const env = environmentOf(node);
   const withLimitedLog = (): Environment => ({ ...env, logger: limitedLogger(env) });
@@ -190,7 +192,7 @@ export function clientServices(
   const http = overHttp({
     ...{ ...withLimitedLog(), ...security, ...cluster, ...groupServices },
     ...{ ...stateless, ...inspection },
-    ...{ config, balancing, relay, fetchBudget, queues, transactionAdmin, mqttClients },
+    ...{ config, balancing, undo, relay, fetchBudget, queues, transactionAdmin, mqttClients },
   });
   const kafka = overKafka(config, {
     ...{ ...withLimitedLog(), ...security, ...cluster, ...records, ...groupServices },

@@ -21,7 +21,7 @@ import { OverlayDisk } from '@relevo/log/tools/overlay-disk';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
 import type { Finding } from '@relevo/log/tools/verify-log';
 import { imageOf } from './metadata/metadata-publisher.ts';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import { VoterDirectory } from '@relevo/quorum/voter-directory';
 
 export interface RehearsalDeps {
@@ -127,7 +127,7 @@ class Rehearsal {
     if (topicId === undefined) return;
     const nowMs = this.#deps.clock.wallMs();
     const log = directory.openLog({ topic, partition, topicId, config: DEFAULT_LOG_CONFIG, nowMs });
-    const current = image && partitionImage(image, topicId, partition)?.leaderEpoch;
+    const current = image && storedPartition(image, topicId, partition)?.leaderEpoch;
     const later = log.epochEntries.find(({ epoch }) => epoch > (current ?? Infinity));
     await directory.drop(name);
     if (later === undefined) return;

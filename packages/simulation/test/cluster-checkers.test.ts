@@ -42,12 +42,20 @@ function imageWith(state = {}, index = 100) {
   const partitions = [{ ...orders.partitions[0], replicas: IDS, isr: IDS, leader: 0, ...state }];
   const topic = {
     ...orders,
+    storageName: 'orders',
     id: TOPIC_ID,
     partitions,
     config: new Map([['min.insync.replicas', '2']]),
   };
   const [topicsById, topicsByName] = [TOPIC_ID, 'orders'].map((key) => new Map([[key, topic]]));
-  return { ...image, index, topicsById, topicsByName };
+  return {
+    ...image,
+    index,
+    topicsById,
+    topicsByName,
+    storedTopics: topicsById,
+    topicsByStorageName: topicsByName,
+  };
 }
 
 describe('the quorum checker', () => {
@@ -105,7 +113,7 @@ describe('the partition checker', () => {
     let committed;
     const leader = {
       watch: (watcher) => ({ committed } = watcher),
-      led: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),
+      led: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),ledForMarkers: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),
       offsetsFor: async () => [{ kind: 'found', offset: latest }],
       read: async () => ({ kind: 'records', batches: served }),
     };

@@ -81,6 +81,8 @@ export function brokerConfigs(
         'default.replication.factor': Math.min(count, 3),
         'min.insync.replicas': count >= 3 ? 2 : 1,
         'log.disk.reserve.bytes': 0,
+        // Suites create and delete many topics.
+        'deleted.topic.retention.ms': 0,
         'group.initial.rebalance.delay.ms': 0,
         'http.api': true,
         ...PATIENT,

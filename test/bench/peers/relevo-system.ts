@@ -94,7 +94,7 @@ export class RelevoSystem implements System {
   }
 
   deleteTopic(topic: string): Promise<void> {
-    return this.#change(({ admin }) => admin.deleteTopic(topic));
+    return this.#change(({ admin }) => admin.deleteTopic(topic, { purge: true }));
   }
 
   async #change(change: (relevo: Relevo) => Promise<unknown>): Promise<void> {

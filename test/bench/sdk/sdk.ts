@@ -79,7 +79,7 @@ async function produceRows(cluster: TestCluster): Promise<Row[]> {
           records,
           warmUp: records / 2,
         });
-        await admin.deleteTopic(topic);
+        await admin.deleteTopic(topic, { purge: true });
         await output('sync', []);
         return figures;
       };

@@ -371,10 +371,14 @@ test('the audit log has all of that, cannot be changed, and nothing shows a secr
   await expect(
     admin.admin.alterTopicConfig({ topic, set: { 'cleanup.policy': 'compact' } }),
   ).rejects.toThrow('internal topic');
+  const { topicId } = await admin.admin.createTopic({ topic: 'lost' });
+  await admin.admin.deleteTopic('lost');
+  await admin.admin.restoreTopic('lost', { as: 'found' });
   await expect(admin.admin.deleteTopic(topic)).rejects.toThrow('internal topic');
   const events = [];
   for await (const { value } of admin.consumer({ topics: [topic], from: 'earliest' })) {
-    if (events[events.push(JSON.parse(String(value))) - 1].operation === 'deleteTopic') break;
+    const { operation, details } = events[events.push(JSON.parse(String(value))) - 1];
+    if (operation === 'deleteTopic' && details?.name === topic) break;
   }
   for (const event of [
     { kind: 'login', user: 'anna', host: '2001:db8::7', protocol: 'kafka' },
@@ -383,6 +387,7 @@ test('the audit log has all of that, cannot be changed, and nothing shows a secr
     { kind: 'loginFailed', protocol: 'kafka', error: expect.stringContaining('65536') },
     { kind: 'denied', user: 'anna', right: { action: 'describe', type: 'topic', name: 'orders' } },
     { kind: 'change', user: 'admin', operation: 'alterSecurity' },
+    { operation: 'restoreTopic', details: { name: 'lost', newName: 'found', topicId } },
     {
       kind: 'change',
       operation: 'deleteTopic',

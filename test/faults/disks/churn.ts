@@ -73,7 +73,7 @@ export class Churn {
     const [end] = await until(`the end of ${topic}`, () => admin.listOffsets({ topic }));
     if (end?.offset !== 1) throw new Error(`${topic} has ${end?.offset} records instead of 1`);
     await until(`${topic} to be deleted`, () =>
-      admin.deleteTopic(topic).then(
+      admin.deleteTopic(topic, { purge: true }).then(
         () => true,
         // A power cut may have taken the answer to an earlier attempt.
         (error: unknown) =>

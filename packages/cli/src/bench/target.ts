@@ -32,6 +32,6 @@ export async function withTarget<Result>(
     return await work(relevo, topic);
   } finally {
     if (options.keep === true) context.out.note(`kept topic ${topic}`);
-    else await relevo.admin.deleteTopic(topic);
+    else await relevo.admin.deleteTopic(topic, { purge: true });
   }
 }

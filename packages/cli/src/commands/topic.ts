@@ -1,4 +1,4 @@
-/** `relevo topic`: create, list, describe, offsets, alter, delete-records, delete. */
+/** `relevo topic`: create, list, describe, offsets, alter, delete-records, delete, restore, purge. */
 import { Command } from 'commander';
 import type { Admin, DescribedTopic } from '@relevo/client';
 import {
@@ -21,6 +21,7 @@ import {
   type TopicOffsets,
 } from '../topic-view.ts';
 import { plural } from '../units.ts';
+import { deleteTopics, listDeletedTopics, purgeTopic, restoreTopic } from './topic-deletion.ts';
 
 const PARTITIONS_MAX = 10_000;
 const REPLICATION_FACTOR_MAX = 32_767;
@@ -31,7 +32,7 @@ const setting = settingParser('retention.ms=7d');
 
 export function topicCommand(host: Host): Command {
   const topic = new Command('topic').description(
-    'Create, list, describe, alter and delete topics.',
+    'Create, list, describe, alter, delete and restore topics.',
   );
   withClusterOptions(
     topic
@@ -48,7 +49,11 @@ export function topicCommand(host: Host): Command {
       .action(action(host, createTopic)),
   );
   withClusterOptions(
-    topic.command('list').description('list the topics').action(action(host, listTopics)),
+    topic
+      .command('list')
+      .description('list the topics')
+      .option('--deleted', 'list the deleted topics that can be restored')
+      .action(action(host, listTopics)),
   );
   withClusterOptions(
     topic
@@ -94,7 +99,23 @@ export function topicCommand(host: Host): Command {
     topic
       .command('delete <topic...>')
       .description('delete topics and all their records')
+      .option('--purge', 'erase them now, so that they cannot be restored')
       .action(action(host, deleteTopics)),
+  );
+  withClusterOptions(
+    topic
+      .command('restore <topic>')
+      .description('bring a deleted topic back, with its records, settings, group offsets and jobs')
+      .option('--as <name>', 'restore it under another name')
+      .option('--id <id>', 'which one, if several deleted topics had the name')
+      .action(action(host, restoreTopic)),
+  );
+  withClusterOptions(
+    topic
+      .command('purge <topic>')
+      .description('erase the deleted topics of this name for good')
+      .option('--id <id>', 'only this one')
+      .action(action(host, purgeTopic)),
   );
   return topic;
 }
@@ -150,7 +171,11 @@ const warner =
 const isCode = (thrown: unknown, code: string): boolean =>
   thrown instanceof Error && 'code' in thrown && thrown.code === code;
 
-async function listTopics(context: CommandContext): Promise<void> {
+async function listTopics(
+  context: CommandContext,
+  { deleted }: { readonly deleted?: boolean },
+): Promise<void> {
+  if (deleted === true) return listDeletedTopics(context);
   const { admin } = await context.connect();
   const topics = await admin.listTopics();
   context.out.result(topics, () =>
@@ -284,12 +309,4 @@ async function deleteRecords(
       .map((each) => `${topic}-${each.partition} now starts at offset ${each.earliest}`)
       .join('\n'),
   );
-}
-
-async function deleteTopics(context: CommandContext, topics: readonly string[]): Promise<void> {
-  const { admin } = await context.connect();
-  for (const topic of topics) {
-    await admin.deleteTopic(topic);
-    context.out.result({ topic, deleted: true }, () => `deleted topic ${topic}`);
-  }
 }

@@ -97,6 +97,9 @@ class Examination {
       if ((cluster.answer?.underMinIsr ?? 0) > 0) await this.#askMinInSync(channel, metadata);
       const isControlled = (cluster.answer?.controllerId ?? -1) >= 0;
       const activity = isControlled ? await this.#askActivity(channel) : undefined;
+      const deleted = isControlled
+        ? await this.#ask(channel, AdminService.listDeletedTopics, {})
+        : {};
       const hasRules = service.kind === 'relevo' && service.node.aclMode !== 'off';
       const rights =
         isControlled && hasRules
@@ -110,6 +113,7 @@ class Examination {
         cluster: cluster.answer,
         clusterRefusal: cluster.error?.message,
         activity,
+        deletedTopics: deleted.answer?.topics,
         deadLetterRights: rights.answer?.queues,
       };
     });

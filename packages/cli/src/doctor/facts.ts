@@ -1,6 +1,6 @@
 /** The facts that the doctor has collected: plain data, so that the judging code is easy to test. */
 import type { DeadLetterRight } from '@relevo/base/rights';
-import type { DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
+import type { DeletedTopic, DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import type { MoveActivity } from '../moves/activity.ts';
 
@@ -98,6 +98,8 @@ export interface GivenFacts {
   readonly clusterRefusal: string | undefined;
   /** Missing without an active controller. */
   readonly activity?: MoveActivity | undefined;
+  /** Missing without an active controller, and from older brokers. */
+  readonly deletedTopics?: readonly DeletedTopic[] | undefined;
   /** Missing where no rules apply, and from older brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
 }

@@ -20,6 +20,7 @@ export type Check =
   | 'controller'
   | 'partitions'
   | 'moves'
+  | 'deleted-topics'
   | 'listeners'
   | 'certificates'
   | 'rights'

@@ -2,6 +2,7 @@
 import type { Facts } from './facts.ts';
 import type { Finding } from './findings.ts';
 import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from './judge-cluster.ts';
+import { judgeDeletedTopics } from './judge-deleted-topics.ts';
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
@@ -20,6 +21,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeController(facts),
   ...judgePartitions(facts),
   ...judgeMoves(facts),
+  ...judgeDeletedTopics(facts),
   ...judgeListeners(facts),
   ...judgeSecret(facts),
   ...judgeCertificates(facts),

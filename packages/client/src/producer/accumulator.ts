@@ -356,6 +356,8 @@ export class Accumulator {
     const state = this.#topics.get(topic.name);
     if (state?.view.topicId !== topic.topicId) return;
     this.#topics.delete(topic.name);
+    // The topic may come back, with the sequence numbers that its writers have used.
+    this.#identity?.renew();
     const message = `topic "${topic.name}" was deleted before the record was acknowledged, or this user has lost its rights on it`;
     this.#closeWriters(
       state.writers,

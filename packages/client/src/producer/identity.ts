@@ -43,6 +43,11 @@ export class IdentitySource {
     return undefined;
   }
 
+  /** Partitions that start from now on get a new id. */
+  renew(): void {
+    this.#current = undefined;
+  }
+
   close(): void {
     this.#abort.abort();
   }

@@ -51,6 +51,8 @@ export const ROUTES = {
   alterTopicSettings: ['PATCH', '/v1/topics/{topic}/settings'],
   addPartitions: ['POST', '/v1/topics/{topic}/partitions'],
   deleteTopic: ['DELETE', '/v1/topics/{topic}'],
+  listDeletedTopics: ['GET', '/v1/deleted-topics'],
+  restoreTopic: ['POST', '/v1/deleted-topics/{topic}/restore'],
 } as const satisfies {
   [Route in RouteName]?: readonly [Routes[Route]['method'], Routes[Route]['path']];
 };

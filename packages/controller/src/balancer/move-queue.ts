@@ -36,7 +36,7 @@ export class MoveQueue {
       if (after.move === undefined || !isBalancers(after.move)) this.running.delete(key);
       else this.running.set(key, { topicId: topic.id, topic: topic.name, partition, state: after });
     }
-    for (const { id, partitions } of delta.removedTopics) {
+    for (const { id, partitions } of delta.purgedTopics) {
       partitions.forEach((_, partition) => this.running.delete(`${id} ${partition}`));
     }
   }
@@ -62,7 +62,7 @@ export class MoveQueue {
     const taken: PlannedMove[] = [];
     this.waiting = this.waiting.filter((move) => {
       if (taken.length === ROUND_MAX) return true;
-      const state = image.topicsById.get(move.topicId)?.partitions[move.partition];
+      const state = image.storedTopics.get(move.topicId)?.partitions[move.partition];
       if (state === undefined) return false;
       const targets = move.to.filter((id) => !state.replicas.includes(id));
       const involved = targets.length === 0 ? [] : [state.leader, ...targets];

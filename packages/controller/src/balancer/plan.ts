@@ -152,7 +152,7 @@ function* layoutOf(
   const leaving = new Map<Broker, Replica[]>(
     [...decommissioning, ...lost].map((id) => [brokerOf(id), []]),
   );
-  for (const topic of image.topicsById.values()) {
+  for (const topic of image.storedTopics.values()) {
     for (const [number, state] of topic.partitions.entries()) {
       const { move, placedByHand = false } = state;
       const bytes = load.partition(topic.id, number)?.bytes ?? 0;
@@ -189,7 +189,11 @@ function* emptyBrokers(
       const first = hit[0]?.partition;
       if (first === undefined) return;
       const others = hit.length > 1 ? ` (and ${hit.length - 1} more)` : '';
-      const text = `${partitionName(first.topic.name, first.number)}${others} ${why(first)}`;
+      const { deletion } = first.topic;
+      const purge = deletion
+        ? `; or erase the deleted topic with "relevo topic purge ${deletion.name}"`
+        : '';
+      const text = `${partitionName(first.topic.name, first.number)}${others} ${why(first)}${purge}`;
       obstacles.push({ brokerId, kind, text });
     };
     const led = replicas.filter(({ partition }) => canCopy(stateOf(partition)));

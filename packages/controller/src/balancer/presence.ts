@@ -47,7 +47,7 @@ export class Presence {
       this.#count(before?.replicas ?? [], -1);
       this.#count(after.replicas, 1);
     }
-    for (const { partitions } of delta.removedTopics) {
+    for (const { partitions } of delta.purgedTopics) {
       for (const { replicas } of partitions) this.#count(replicas, -1);
     }
   }

@@ -13,9 +13,17 @@ export interface ClusterState {
   readonly clusterId: string | undefined;
   /** The finalized feature levels; see `features.ts`. */
   readonly features: FeatureLevels;
+  /** The cluster was created with undo, so it keeps deleted topics unless a setting says otherwise. */
+  readonly hasUndoByDefault: boolean;
 }
 
-export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord;
+export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord | UndoDefaultRecord;
+
+/** See `ClusterState.hasUndoByDefault`. */
+export interface UndoDefaultRecord {
+  readonly kind: 'undoDefault';
+  readonly isOn: boolean;
+}
 
 /** The first record of the log, from the first active controller. */
 export interface ClusterIdentityRecord {
@@ -42,6 +50,10 @@ export const CLUSTER_FIELDS: FieldDefinitions<ClusterState, ClusterRecord> = {
     snapshot: ({ features }) =>
       sortedByKey(features).map(([name, level]) => ({ kind: 'featureLevel', name, level })),
   },
+  hasUndoByDefault: {
+    empty: false,
+    snapshot: ({ hasUndoByDefault: isOn }) => (isOn ? [{ kind: 'undoDefault', isOn }] : []),
+  },
 };
 
 export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterState>> = {
@@ -55,6 +67,14 @@ export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterStat
         record: clusterId,
       });
       state.clusterId = clusterId;
+    },
+  },
+
+  undoDefault: {
+    parse: (fields) => ({ kind: 'undoDefault', ...fields }),
+    flaw: () => undefined,
+    replay({ isOn }, { state }) {
+      state.hasUndoByDefault = isOn;
     },
   },
 

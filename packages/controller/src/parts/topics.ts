@@ -1,11 +1,19 @@
-/** The topics with their settings, and the ids of deleted topics. */
+/**
+ * The topics with their settings, and the ids of deleted topics.
+ *
+ *     topicCreation ──> live ──topicHiding──> hidden ──topicRemoval──> gone
+ *                        ↑ └───────────────────│──────topicRemoval──────↑
+ *                        └──topicRestoration───┘
+ *
+ * A hidden topic is deleted for clients, but its replicas still elect leaders, replicate and move.
+ */
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
-import { checkTopicName } from '../topic-names.ts';
+import { checkTopicName, hiddenLabel } from '../topic-names.ts';
 import { flawOfText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { FieldDefinitions, RecordDefinitions } from './part.ts';
@@ -13,15 +21,30 @@ import { partitionRecords } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
 
 export interface TopicsState {
+  /** The live topics, which are all that clients may see. */
   readonly topicsById: ReadonlyMap<Uuid, TopicImage>;
   readonly topicsByName: ReadonlyMap<string, TopicImage>;
+  readonly hiddenTopics: ReadonlyMap<Uuid, HiddenTopic>;
+  /** The live and the hidden topics, for code that manages replicas. */
+  readonly storedTopics: ReadonlyMap<Uuid, TopicImage>;
+  readonly topicsByStorageName: ReadonlyMap<string, TopicImage>;
   /** Ids of deleted topics. They are never used again. */
   readonly deletedTopics: DeletedTopics;
 }
 
 export interface TopicImage {
   readonly id: Uuid;
+  /** A hidden topic has a label here that is not a valid name: `orders (deleted, id …)`. */
   readonly name: string;
+  /**
+   * Names the topic in directories, committed offsets and transactions. It never changes, so hiding and restoring move no
+   * data. It is the topic's first name, with a suffix if another stored topic was using that.
+   */
+  readonly storageName: string;
+  /** Present while the topic is hidden. */
+  readonly deletion?: TopicDeletion | undefined;
+  /** The leader epoch of each partition just before the last restoration. Absent: there was none. */
+  readonly restoredAfterEpochs?: readonly number[] | undefined;
   /** Written by services of the brokers. Clients can only read it. */
   readonly internal: boolean;
   /** Settings of the topic itself, without defaults; see `topic-config.ts`. */
@@ -29,8 +52,24 @@ export interface TopicImage {
   readonly partitions: readonly PartitionImage[];
 }
 
+export interface TopicDeletion {
+  /** The name that the topic had. */
+  readonly name: string;
+  /** The wall time of the controller. No two hidden topics have the same. */
+  readonly deletedMs: number;
+}
+
+export interface HiddenTopic extends TopicImage {
+  readonly deletion: TopicDeletion;
+}
+
 export type TopicRecord =
-  TopicCreationRecord | TopicRemovalRecord | DeletedTopicsRecord | TopicSettingRecord;
+  | TopicHidingRecord
+  | TopicRestorationRecord
+  | TopicCreationRecord
+  | TopicRemovalRecord
+  | DeletedTopicsRecord
+  | TopicSettingRecord;
 
 export interface TopicCreationRecord {
   readonly kind: 'topicCreation';
@@ -38,6 +77,24 @@ export interface TopicCreationRecord {
   readonly name: string;
   /** See `TopicImage`. */
   readonly internal: boolean;
+  /** Default: `name`. */
+  readonly storageName?: string | undefined;
+}
+
+/** Hides a live topic, and frees its name. */
+export interface TopicHidingRecord {
+  readonly kind: 'topicHiding';
+  readonly topicId: Uuid;
+  readonly deletedMs: number;
+}
+
+/** Makes a topic live under this name. */
+export interface TopicRestorationRecord {
+  readonly kind: 'topicRestoration';
+  readonly topicId: Uuid;
+  readonly name: string;
+  /** See `TopicImage.restoredAfterEpochs`. */
+  readonly afterEpochs: readonly number[];
 }
 
 /** Removes a topic with all its partitions and settings. */
@@ -61,12 +118,20 @@ export interface TopicSettingRecord {
 }
 
 export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | PartitionRecord> = {
+  // These come first, because each needs its name for a moment, and a live topic may have it now.
+  hiddenTopics: {
+    empty: new Map(),
+    snapshot: ({ hiddenTopics }) =>
+      sortedByKey(hiddenTopics).flatMap(([, topic]) => topicRecords(topic)),
+  },
   topicsById: {
     empty: new Map(),
     snapshot: ({ topicsById }) =>
       sortedByKey(topicsById).flatMap(([, topic]) => topicRecords(topic)),
   },
-  // The records of `topicsById` rebuild it.
+  // The records above rebuild these.
+  storedTopics: { empty: new Map(), snapshot: () => [] },
+  topicsByStorageName: { empty: new Map(), snapshot: () => [] },
   topicsByName: { empty: new Map(), snapshot: () => [] },
   deletedTopics: {
     empty: DeletedTopics.of([]),
@@ -77,9 +142,27 @@ export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | Partition
 
 export const TOPIC_RECORDS: RecordDefinitions<TopicRecord, { readonly topics: TopicsDraft }> = {
   topicCreation: {
-    parse: (fields) => ({ kind: 'topicCreation', ...fields, topicId: uuid(fields.topicId) }),
-    flaw: (record) => flawOfTopicName(record.name),
+    parse: ({ storageName, ...fields }) => ({
+      kind: 'topicCreation',
+      ...fields,
+      topicId: uuid(fields.topicId),
+      ...(storageName !== undefined && { storageName }),
+    }),
+    flaw: ({ name, storageName = name }) => flawOfTopicName(name) ?? flawOfTopicName(storageName),
     replay: (record, { topics }) => topics.create(record),
+  },
+
+  topicHiding: {
+    parse: (fields) => ({ kind: 'topicHiding', ...fields, topicId: uuid(fields.topicId) }),
+    flaw: ({ deletedMs }) =>
+      Number.isSafeInteger(deletedMs) && deletedMs >= 0 ? undefined : `${deletedMs} is not a time`,
+    replay: (record, { topics }) => topics.hide(record),
+  },
+
+  topicRestoration: {
+    parse: (fields) => ({ kind: 'topicRestoration', ...fields, topicId: uuid(fields.topicId) }),
+    flaw: (record) => flawOfTopicName(record.name),
+    replay: (record, { topics }) => topics.restore(record),
   },
 
   topicRemoval: {
@@ -115,11 +198,15 @@ export const TOPIC_RECORDS: RecordDefinitions<TopicRecord, { readonly topics: To
 
 /** Topics are as after the change; removed topics as before it. */
 export interface TopicChanges {
+  /** Topics that have become live. One with another name than before is also among the removed ones. */
   readonly createdTopics: readonly TopicImage[];
+  /** Topics that are no longer live. */
   readonly removedTopics: readonly TopicImage[];
+  /** Topics that are no longer stored. */
+  readonly purgedTopics: readonly TopicImage[];
   /** Existing topics with changed settings. */
   readonly reconfiguredTopics: readonly TopicImage[];
-  /** Changed partitions of all remaining topics, including new partitions. */
+  /** Changed partitions of all stored topics, including new partitions. */
   readonly partitions: readonly PartitionDelta[];
 }
 
@@ -133,6 +220,10 @@ export interface PartitionDelta {
 
 interface TopicDraft extends EditedPartitions {
   readonly id: Uuid;
+  name: string;
+  readonly storageName: string;
+  deletion?: TopicDeletion | undefined;
+  restoredAfterEpochs?: readonly number[] | undefined;
   readonly internal: boolean;
   /** From the base image; undefined if the topic is new. */
   readonly before: TopicImage | undefined;
@@ -148,7 +239,9 @@ export class TopicsDraft {
   readonly #base: TopicsState;
   readonly #drafts = new Map<Uuid, TopicDraft>();
   readonly #removed = new Map<Uuid, TopicImage>();
-  readonly #createdNames = new Set<string>();
+  /** Whether a name is taken, where the records have changed that. */
+  readonly #names = new Map<string, boolean>();
+  readonly #storageNames = new Map<string, boolean>();
   readonly #deleted: Uuid[] = [];
 
   constructor(base: TopicsState) {
@@ -159,14 +252,11 @@ export class TopicsDraft {
   edit(id: Uuid): TopicDraft {
     const known = this.#drafts.get(id);
     if (known !== undefined) return known;
-    const before = this.#removed.has(id) ? undefined : this.#base.topicsById.get(id);
+    const before = this.#removed.has(id) ? undefined : this.#base.storedTopics.get(id);
     assert(before !== undefined, 'the topic of a record exists', { topicId: id });
     const draft: TopicDraft = {
-      id,
-      name: before.name,
-      internal: before.internal,
+      ...before,
       before,
-      config: before.config,
       configChanged: false,
       partitions: [...before.partitions],
       touched: new Set(),
@@ -176,20 +266,18 @@ export class TopicsDraft {
   }
 
   create(record: TopicCreationRecord): void {
-    const { topicId: id, name, internal } = record;
-    const { topicsById, topicsByName, deletedTopics } = this.#base;
-    const isUsed = this.#drafts.has(id) || topicsById.has(id) || deletedTopics.has(id);
+    const { topicId: id, name, internal, storageName = name } = record;
+    const { storedTopics, topicsByStorageName, deletedTopics } = this.#base;
+    const isUsed = this.#drafts.has(id) || storedTopics.has(id) || deletedTopics.has(id);
     assert(!isUsed, 'topic ids are never reused', { id });
-    const namesake = topicsByName.get(name);
-    assert(
-      (namesake === undefined || this.#removed.has(namesake.id)) && !this.#createdNames.has(name),
-      'topic names are unique',
-      { name },
-    );
-    this.#createdNames.add(name);
+    this.#takeName(name);
+    const isTaken = this.#storageNames.get(storageName) ?? topicsByStorageName.has(storageName);
+    assert(!isTaken, 'storage names are unique', { storageName });
+    this.#storageNames.set(storageName, true);
     this.#drafts.set(id, {
       id,
       name,
+      storageName,
       internal,
       before: undefined,
       config: new Map(),
@@ -199,12 +287,37 @@ export class TopicsDraft {
     });
   }
 
+  hide({ topicId, deletedMs }: TopicHidingRecord): void {
+    const topic = this.edit(topicId);
+    assert(topic.deletion === undefined, 'only a live topic is hidden', { topicId });
+    this.#names.set(topic.name, false);
+    topic.deletion = { name: topic.name, deletedMs };
+    topic.name = hiddenLabel(topic.name, topicId);
+  }
+
+  /** In a snapshot, the topic is live already. */
+  restore({ topicId, name, afterEpochs }: TopicRestorationRecord): void {
+    const topic = this.edit(topicId);
+    this.#names.set(topic.name, false);
+    this.#takeName(name);
+    topic.name = name;
+    topic.deletion = undefined;
+    topic.restoredAfterEpochs = afterEpochs;
+  }
+
+  #takeName(name: string): void {
+    const isTaken = this.#names.get(name) ?? this.#base.topicsByName.has(name);
+    assert(!isTaken, 'topic names are unique', { name });
+    this.#names.set(name, true);
+  }
+
   remove(id: Uuid): void {
-    const { before, name } = this.edit(id);
+    const { before, name, storageName } = this.edit(id);
     this.#drafts.delete(id);
     this.#deleted.push(id);
-    if (before === undefined) this.#createdNames.delete(name);
-    else this.#removed.set(id, before);
+    this.#names.set(name, false);
+    this.#storageNames.set(storageName, false);
+    if (before !== undefined) this.#removed.set(id, before);
   }
 
   markDeleted(ids: readonly Uuid[]): void {
@@ -212,7 +325,7 @@ export class TopicsDraft {
   }
 
   hasReplicas(id: BrokerId): boolean {
-    const others = [...this.#base.topicsById.values()].filter(
+    const others = [...this.#base.storedTopics.values()].filter(
       (topic) => !this.#drafts.has(topic.id) && !this.#removed.has(topic.id),
     );
     return [...others, ...this.#drafts.values()].some(({ partitions }) =>
@@ -221,51 +334,100 @@ export class TopicsDraft {
   }
 
   finish(): { state: TopicsState; changes: TopicChanges } {
-    const createdTopics: TopicImage[] = [];
     const reconfiguredTopics: TopicImage[] = [];
     const partitions: PartitionDelta[] = [];
-    const removedTopics = [...this.#removed.values()];
-    const changes = { createdTopics, removedTopics, reconfiguredTopics, partitions };
-    const deletedTopics = this.#base.deletedTopics.with(this.#deleted);
-    if (this.#drafts.size === 0 && removedTopics.length === 0) {
-      const { topicsById, topicsByName } = this.#base;
-      return { state: { topicsById, topicsByName, deletedTopics }, changes };
-    }
-    const byId = new Map(this.#base.topicsById);
-    const byName = new Map(this.#base.topicsByName);
-    for (const topic of removedTopics) {
-      byId.delete(topic.id);
-      byName.delete(topic.name);
-    }
-    for (const draft of this.#drafts.values()) {
-      const { id, name, internal, config, before } = draft;
-      const topic: TopicImage = { id, name, internal, config, partitions: draft.partitions };
-      byId.set(id, topic);
-      byName.set(name, topic);
-      if (before === undefined) createdTopics.push(topic);
-      else if (draft.configChanged) reconfiguredTopics.push(topic);
-      for (const partition of draft.touched) {
+    const purgedTopics = [...this.#removed.values()];
+    const replaced = [...purgedTopics];
+    const edited: TopicImage[] = [];
+    for (const { before, configChanged, touched, ...topic } of this.#drafts.values()) {
+      edited.push(topic);
+      if (before !== undefined) replaced.push(before);
+      if (before !== undefined && configChanged) reconfiguredTopics.push(topic);
+      for (const partition of touched) {
         const after = topic.partitions[partition];
         assert(after !== undefined, 'a touched partition exists');
         partitions.push({ topic, partition, before: before?.partitions[partition], after });
       }
     }
-    return { state: { topicsById: byId, topicsByName: byName, deletedTopics }, changes };
+    const deletedTopics = this.#base.deletedTopics.with(this.#deleted);
+    const state = { ...reindexed(this.#base, replaced, edited), deletedTopics };
+    const createdTopics = missingIn(this.#base, edited);
+    const removedTopics = missingIn(state, replaced);
+    return {
+      state,
+      changes: { createdTopics, removedTopics, purgedTopics, reconfiguredTopics, partitions },
+    };
   }
 }
 
+const isHidden = (topic: TopicImage): topic is HiddenTopic => topic.deletion !== undefined;
+const isLive = (topic: TopicImage): boolean => !isHidden(topic);
+
+/** The live ones of `topics` that are not live under the same name in `other`. */
+export const missingIn = (other: TopicsState, topics: Iterable<TopicImage>): TopicImage[] =>
+  [...topics].filter(
+    (topic) => isLive(topic) && other.topicsById.get(topic.id)?.name !== topic.name,
+  );
+
+/** The maps of `base`, with the topics `added` in place of the `dropped` ones. */
+function reindexed(
+  base: TopicsState,
+  dropped: readonly TopicImage[],
+  added: readonly TopicImage[],
+): Omit<TopicsState, 'deletedTopics'> {
+  const update = <Key extends 'id' | 'name' | 'storageName', Topic extends TopicImage>(
+    map: ReadonlyMap<TopicImage[Key], Topic>,
+    key: Key,
+    topics: readonly Topic[],
+  ): ReadonlyMap<TopicImage[Key], Topic> => {
+    if (topics.length === 0 && !dropped.some((topic) => map.has(topic[key]))) return map;
+    const copy = new Map(map);
+    // A topic that stays keeps its place in the order.
+    for (const topic of topics) copy.set(topic[key], topic);
+    for (const topic of dropped) if (copy.get(topic[key]) === topic) copy.delete(topic[key]);
+    return copy;
+  };
+  const topicsById = update(base.topicsById, 'id', added.filter(isLive));
+  const topicsByName = update(base.topicsByName, 'name', added.filter(isLive));
+  const hiddenTopics = update(base.hiddenTopics, 'id', added.filter(isHidden));
+  // Equal maps are shared, so that a cluster without hidden topics copies only two.
+  const areNamesSame =
+    (base.topicsByStorageName === base.topicsByName || base.storedTopics.size === 0) &&
+    added.every(({ name, storageName }) => name === storageName);
+  return {
+    topicsById,
+    topicsByName,
+    hiddenTopics,
+    storedTopics: hiddenTopics.size === 0 ? topicsById : update(base.storedTopics, 'id', added),
+    topicsByStorageName: areNamesSame
+      ? topicsByName
+      : update(base.topicsByStorageName, 'storageName', added),
+  };
+}
+
 function topicRecords(topic: TopicImage): (TopicRecord | PartitionRecord)[] {
-  const { id: topicId, internal, config, partitions } = topic;
-  return [
-    { kind: 'topicCreation', topicId, name: topic.name, internal },
-    ...sortedByKey(config).map(([name, value]): TopicRecord => ({
-      kind: 'topicSetting',
+  const { id: topicId, internal, config, partitions, storageName, deletion } = topic;
+  const { name } = deletion ?? topic;
+  const records: (TopicRecord | PartitionRecord)[] = [
+    {
+      kind: 'topicCreation',
       topicId,
       name,
+      internal,
+      ...(storageName !== name && { storageName }),
+    },
+    ...sortedByKey(config).map(([setting, value]): TopicRecord => ({
+      kind: 'topicSetting',
+      topicId,
+      name: setting,
       value,
     })),
     ...partitionRecords(topicId, partitions),
   ];
+  const afterEpochs = topic.restoredAfterEpochs;
+  if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  if (deletion) records.push({ kind: 'topicHiding', topicId, deletedMs: deletion.deletedMs });
+  return records;
 }
 
 function flawOfTopicName(name: string): string | undefined {

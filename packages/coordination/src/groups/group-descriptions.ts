@@ -13,6 +13,7 @@ import { addPartition, eachPartition, inOrder, listPartitions } from './partitio
 import type { Partitions } from './partitions.ts';
 import { KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
 import { preferredAssignor } from './rebalance.ts';
+import { liveNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 interface DescriptionDeps {
@@ -110,7 +111,9 @@ function describePartitions(
     }
   }
   const offsets = committed.topics(groupId);
-  for (const [name, topic] of offsets) {
+  for (const [storageName, topic] of offsets) {
+    const name = liveNameOf(topics, storageName);
+    if (name === undefined) continue;
     for (const partition of topic.partitions()) addPartition(byTopic, name, partition);
   }
   const names = [...byTopic.keys()].toSorted();
@@ -119,7 +122,7 @@ function describePartitions(
     const topicId = topics.find(topic)?.topicId ?? '';
     return inOrder(byTopic.get(topic) ?? []).map((partition) => {
       const move = group?.history.lastMove(topicId, partition);
-      const committed = offsets.get(topic)?.get(partition);
+      const committed = offsets.get(storageNameOf(topics, topic))?.get(partition);
       const memberId = group?.ownerOf(topicId, partition);
       const isKept = memberId !== undefined && move === undefined;
       return {

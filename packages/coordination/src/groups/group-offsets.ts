@@ -1,4 +1,4 @@
-/** Commits, fetches, deletes and expires the offsets of groups. */
+/** Commits, fetches, deletes and expires the offsets of groups. Records and state have the storage names of topics. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -33,6 +33,7 @@ import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-che
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
+import { liveNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Records of one commit: they go into one batch. */
@@ -93,16 +94,21 @@ export class GroupOffsets {
         refusals.push({ topic, partition, ...refusal });
         continue;
       }
+      const found = this.#topics.find(topic);
       const value = {
         offset: offset.offset,
         leaderEpoch: offset.leaderEpoch,
         metadata: offset.metadata,
         commitTimestamp: now.wallMs,
         expireTimestamp,
-        topicId: this.#topics.find(topic)?.topicId ?? ZERO_UUID,
+        topicId: found?.topicId ?? ZERO_UUID,
       };
       const record = {
-        key: encodeRecordKey(offsetCommitRecord, { group: request.group, topic, partition }),
+        key: encodeRecordKey(offsetCommitRecord, {
+          group: request.group,
+          topic: found?.storageName ?? topic,
+          partition,
+        }),
         value: encodeRecordValue(offsetCommitRecord, value, version),
       };
       bytes += RECORD_OVERHEAD + record.key.length + record.value.length;
@@ -155,10 +161,13 @@ export class GroupOffsets {
     this.#deps.rulesOf(request.group).checkFetch(request);
     const topics = this.committed.topics(request.group);
     const wanted =
-      request.topics ?? [...topics.keys()].map((topic) => ({ topic, partitions: [] as number[] }));
+      request.topics ??
+      [...topics.keys()]
+        .flatMap((stored) => liveNameOf(this.#topics, stored) ?? [])
+        .map((topic) => ({ topic, partitions: [] as number[] }));
     const found: CommittedOffset[] = [];
     for (const { topic, partitions } of wanted) {
-      const offsets = topics.get(topic);
+      const offsets = topics.get(storageNameOf(this.#topics, topic));
       if (offsets === undefined || this.#isOfOldTopic(topic, offsets)) continue;
       for (const partition of partitions.length === 0 ? offsets.partitions() : partitions) {
         const stored = offsets.get(partition);
@@ -174,22 +183,27 @@ export class GroupOffsets {
     found: readonly CommittedOffset[],
     { group, topics }: FetchOffsets,
   ): readonly FetchedOffset[] {
-    const pending = this.#pending.keysOf(group);
+    const pending = this.#pending.keysOf(group).flatMap((key) => {
+      const topic = liveNameOf(this.#topics, key.topic);
+      return topic === undefined ? [] : [{ ...key, topic }];
+    });
     if (pending.length === 0 || isMutated('pending-offsets-ignored')) return found;
     const asked = topics?.flatMap(({ topic, partitions }) =>
       partitions.length === 0
         ? pending.filter((key) => key.topic === topic)
         : partitions.map((partition) => ({ group, topic, partition })),
     );
-    const unstable = asked?.filter((key) => this.#pending.has(key)) ?? pending;
+    const isPending = ({ topic, partition }: Omit<OffsetCommitKey, 'group'>): boolean =>
+      this.#pending.has({ group, topic: storageNameOf(this.#topics, topic), partition });
+    const unstable = asked?.filter(isPending) ?? pending;
     return [
-      ...found.filter(({ topic, partition }) => !this.#pending.has({ group, topic, partition })),
+      ...found.filter((offset) => !isPending(offset)),
       ...unstable.map(({ topic, partition }) => ({ topic, partition, ...UNSTABLE })),
     ];
   }
 
   has(group: string, topic: string, partition: number): boolean {
-    const offsets = this.committed.topics(group).get(topic);
+    const offsets = this.committed.topics(group).get(storageNameOf(this.#topics, topic));
     if (offsets === undefined || this.#isOfOldTopic(topic, offsets)) return false;
     return offsets.has(partition);
   }
@@ -208,7 +222,8 @@ export class GroupOffsets {
     const refusals: OffsetRefusal[] = [];
     const records: CoordinatorRecord[] = [];
     for (const { topic, partitions } of topics) {
-      const offsets = this.committed.topics(group).get(topic);
+      const stored = storageNameOf(this.#topics, topic);
+      const offsets = this.committed.topics(group).get(stored);
       const listed = partitions.length > 0 ? partitions : [...(offsets?.partitions() ?? [])];
       for (const partition of listed) {
         if (rules.reads(topic)) {
@@ -216,9 +231,9 @@ export class GroupOffsets {
           refusals.push({ topic, partition, code: 'GROUP_SUBSCRIBED_TO_TOPIC', message });
         } else if (
           offsets?.has(partition) === true ||
-          this.#pending.has({ group, topic, partition })
+          this.#pending.has({ group, topic: stored, partition })
         ) {
-          records.push(tombstone(group, topic, partition));
+          records.push(tombstone(group, stored, partition));
         }
       }
     }
@@ -299,8 +314,17 @@ export class GroupOffsets {
     yield records;
   }
 
-  #expiredOf(topic: string, offsets: TopicOffsets, rules: OffsetRules, nowMs: number): number[] {
-    const isGone = this.#topics.find(topic) === undefined || this.#isOfOldTopic(topic, offsets);
+  #expiredOf(
+    storageName: string,
+    offsets: TopicOffsets,
+    rules: OffsetRules,
+    nowMs: number,
+  ): number[] {
+    const owner = this.#topics.storedAs(storageName);
+    if (owner && this.#topics.isHidden(owner.topicId) && !isMutated('hidden-offsets-expire'))
+      return [];
+    const topic = liveNameOf(this.#topics, storageName);
+    const isGone = topic === undefined || this.#isOfOldTopic(topic, offsets);
     if (isGone) return [...offsets.partitions()];
     if (rules.reads(topic)) return [];
     return [...offsets.partitions()].filter((partition) =>

@@ -29,8 +29,8 @@ export function lowestOffsets(
   for (const group of new Set([...committed.groupIds(), ...subscriptions.keys()])) {
     const subscribed = subscriptions.get(group);
     const ofGroup = committed.topics(group);
-    for (const [at, { name, topicId, partitionCount }] of topics.entries()) {
-      const offsets = unlessOutdated(ofGroup.get(name), topicId);
+    for (const [at, { name, storageName = name, topicId, partitionCount }] of topics.entries()) {
+      const offsets = unlessOutdated(ofGroup.get(storageName), topicId);
       const uncommitted = subscribed?.has(name) === true ? 0 : undefined;
       const known = lowest[at];
       if (known === undefined || (offsets === undefined && uncommitted === undefined)) continue;

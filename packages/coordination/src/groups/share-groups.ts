@@ -169,7 +169,9 @@ export class ShareGroups {
       const topic = this.#deps.topics.byId(topicId);
       if (topic !== undefined) return [allPartitions(topic)];
       // An operator's broker may know a new topic before this one does.
-      return added.has(topicId) ? [{ topicId, topic: '', partitions: [] }] : [];
+      return added.has(topicId) || this.#deps.topics.isHidden(topicId)
+        ? [{ topicId, topic: '', partitions: [] }]
+        : [];
     });
     return [shareTopicsRecord(group.id, topics)];
   }
@@ -289,7 +291,10 @@ export class ShareGroups {
       ({ members, changedMs, topicIds }) =>
         members.size === 0 &&
         now.wallMs - changedMs >= offsetsRetentionMs &&
-        [...topicIds].every((topicId) => this.#deps.topics.byId(topicId) === undefined),
+        [...topicIds].every(
+          (topicId) =>
+            this.#deps.topics.byId(topicId) === undefined && !this.#deps.topics.isHidden(topicId),
+        ),
     );
     if (expired.length <= DELETIONS_MAX) {
       this.#expiryCheckMs = now.monotonicMs + offsetsRetentionCheckIntervalMs;

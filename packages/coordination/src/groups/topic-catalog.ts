@@ -2,6 +2,8 @@
 export interface CatalogTopic {
   readonly topicId: string;
   readonly name: string;
+  /** The name in the keys of its committed offsets. Default: `name`. */
+  readonly storageName?: string;
   readonly partitionCount: number;
   /** Racks of the partition's replicas, without repeats; empty: unknown. */
   racks(partition: number): readonly string[];
@@ -11,6 +13,22 @@ export interface TopicCatalog {
   find(name: string): CatalogTopic | undefined;
   byId(topicId: string): CatalogTopic | undefined;
   names(): Iterable<string>;
+  /** The live or hidden topic with this storage name. The other lookups find only live topics. */
+  storedAs(storageName: string): CatalogTopic | undefined;
+  /** Whether the topic is deleted, but can be restored. Its state must be kept, and not shown. */
+  isHidden(topicId: string): boolean;
+}
+
+/** The name under which the offsets of a topic are stored. Empty, which no offset has, if it does not exist. */
+export function storageNameOf(topics: TopicCatalog, name: string): string {
+  const live = topics.find(name);
+  return live === undefined ? '' : (live.storageName ?? name);
+}
+
+/** The name under which clients see these offsets. Undefined: their topic is deleted. */
+export function liveNameOf(topics: TopicCatalog, storageName: string): string | undefined {
+  const topic = topics.storedAs(storageName);
+  return topic === undefined || topics.isHidden(topic.topicId) ? undefined : topic.name;
 }
 
 export interface TopicPartitions {

@@ -292,7 +292,9 @@ export class ShareShard implements Shard<
   *#garbage({ wallMs }: Now): Generator<readonly CoordinatorRecord[]> {
     const used = new Set<string>();
     for (const state of this.#states.all()) {
-      if (this.#hasTopic(state)) used.add(state.writer.storeId);
+      const isHidden =
+        this.#deps.topics.isHidden(state.key.topicId) && !isMutated('hidden-jobs-forgotten');
+      if (this.#hasTopic(state) || isHidden) used.add(state.writer.storeId);
       else yield tombstonesOf(state);
     }
     for (const record of this.#states.unusedPages(used)) yield [record];

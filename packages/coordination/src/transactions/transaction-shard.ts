@@ -16,6 +16,7 @@ import type {
   AddPartitions,
   InitProducer,
   MarkerOrder,
+  TransactionDescription,
   TransactionRequest,
   TransactionResponse,
 } from './transaction-calls.ts';
@@ -43,8 +44,10 @@ export interface TransactionSettings {
 }
 
 export interface TransactionShardDeps {
-  /** The name of the topic; undefined: this broker does not know the partition. */
+  /** The storage name of the topic; undefined: this broker does not know the partition. */
   readonly topicOf: (topicId: string, partition: number) => string | undefined;
+  /** The name under which tools see a topic. */
+  readonly nameOf: (storageName: string) => string;
   /** A number that no shard of this process has got before. */
   readonly newOrderId: () => number;
 }
@@ -123,7 +126,10 @@ export class TransactionShard implements Shard<
     const draft = new Draft();
     try {
       if (asked.kind === 'listTransactions') {
-        draft.reply(call, list(this.#table, asked.request, now.wallMs));
+        draft.reply(
+          call,
+          list(this.#table, asked.request, now.wallMs).map((found) => this.#shown(found)),
+        );
       } else if (asked.kind === 'countTransactions') {
         draft.reply(call, count(this.#table, now.wallMs));
       } else if (asked.kind === 'markersWritten') {
@@ -143,7 +149,7 @@ export class TransactionShard implements Shard<
     this.#waiting.delete(call);
   }
 
-  /** A deleted topic stays in its transactions. The broker skips its markers. */
+  /** A deleted topic stays in its transactions. The broker skips its markers once it is purged. */
   topicsChanged(): Decided {
     return NOTHING;
   }
@@ -238,14 +244,19 @@ export class TransactionShard implements Shard<
       return addPartitions(known, request, this.#named(request), wallMs);
     if (kind === 'endTransaction') return endTransaction(known, request, wallMs);
     if (kind === 'describeTransaction' || known.state === 'PrepareAbort') {
-      return { next: known, answer: describe(id, known) };
+      return { next: known, answer: this.#shown(describe(id, known)) };
     }
     if (known.state !== 'Ongoing') {
       const message = `"${id}" is in state ${known.state}: only a transaction that is Ongoing can be aborted`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
     const next = abort(known, 'operator', wallMs);
-    return { next, answer: describe(id, next) };
+    return { next, answer: this.#shown(describe(id, next)) };
+  }
+
+  #shown(found: TransactionDescription): TransactionDescription {
+    const topics = found.topics.map((each) => ({ ...each, topic: this.#deps.nameOf(each.topic) }));
+    return { ...found, topics };
   }
 
   #checkInit({ transactionalId, timeoutMs, current }: InitProducer, isNew: boolean): void {

@@ -152,7 +152,13 @@ export class ShareRig {
       this.partitionCount === 0
         ? undefined
         : { ...ID, name: 'jobs', partitionCount: this.partitionCount, racks: () => [] };
-    const topics = { find, byId: find, names: () => ['jobs'] };
+    const topics = {
+      find,
+      byId: find,
+      storedAs: find,
+      isHidden: () => false,
+      names: () => ['jobs'],
+    };
     return new ShareShard(
       { noteBytesMax: 64 * 1024 },
       { topics, newUuid: () => uuidOf(++this.#ids) },

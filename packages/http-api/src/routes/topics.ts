@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import {
   boolean,
+  flag,
   ids,
   name,
   nothing,
@@ -41,6 +42,8 @@ const partition = z.object({
       'Offsets behind the leader, in the order of `replicas`; -1: unknown. Only if one is out of sync.',
     ),
 });
+
+const keptTopic = { topic: string, topicId: string, partitions: number };
 
 export const TOPIC_ROUTES = {
   listTopics: {
@@ -133,7 +136,44 @@ export const TOPIC_ROUTES = {
     method: 'DELETE',
     path: '/v1/topics/{topic}',
     summary: 'Delete a topic with all its records',
-    input: z.strictObject({ topic: name }),
+    input: z.strictObject({
+      topic: name,
+      purge: flag.describe('Erase it now, so that it cannot be restored.'),
+    }),
+    output: nothing,
+  },
+  listDeletedTopics: {
+    method: 'GET',
+    path: '/v1/deleted-topics',
+    summary: 'List the deleted topics that can be restored, oldest first',
+    input: z.strictObject({}),
+    output: z.object({
+      topics: z.array(
+        z.object({
+          ...keptTopic,
+          deletedMs: number,
+          expiresMs: number.describe('When it is purged, unless space is needed earlier.'),
+          offlinePartitions: number,
+        }),
+      ),
+    }),
+  },
+  restoreTopic: {
+    method: 'POST',
+    path: '/v1/deleted-topics/{topic}/restore',
+    summary: 'Bring a deleted topic back',
+    input: z.strictObject({
+      topic: name,
+      topicId: name.optional().describe('Needed if several deleted topics had the name.'),
+      as: name.optional().describe('Its new name. Default: the one that it had.'),
+    }),
+    output: z.object(keptTopic),
+  },
+  purgeTopic: {
+    method: 'DELETE',
+    path: '/v1/deleted-topics/{topic}',
+    summary: 'Erase the deleted topics of this name for good',
+    input: z.strictObject({ topic: name, topicId: name.optional().describe('Only this one.') }),
     output: nothing,
   },
 } as const satisfies Record<string, Route>;

@@ -102,6 +102,8 @@ export class Retention {
     let keptBytes = keptBefore;
     for (const partition of partitions.slice(from, end)) {
       if (!partition.isOpen || partition.failure !== undefined) continue;
+      // Nobody reports what groups and queues still need of a hidden topic.
+      if (partition.isHidden) continue;
       try {
         keptBytes += this.#apply(partition);
       } catch (error) {

@@ -73,8 +73,8 @@ export class StrayDirectories {
   /** Whether the metadata says that the topic with this id was deleted. */
   isOfDeletedTopic(topicId: Uuid | undefined): boolean {
     if (topicId === undefined || isMutated('deleted-directories-stay')) return false;
-    const { topicsById, deletedTopics } = this.#deps.image();
-    if (topicsById.has(topicId)) return false;
+    const { storedTopics, deletedTopics } = this.#deps.image();
+    if (storedTopics.has(topicId)) return false;
     return deletedTopics.has(topicId) || isMutated('absent-is-deleted');
   }
 

@@ -23,7 +23,7 @@ import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { StrayDirectories } from './stray-directories.ts';
 
@@ -110,7 +110,7 @@ export class UnplacedLogs {
     const key = keyOf(topicId, partition);
     const name = this.#waiting.get(key);
     if (name === undefined) return undefined;
-    const topic = image().topicsById.get(topicId);
+    const topic = image().storedTopics.get(topicId);
     const known = topic?.partitions[partition];
     if (topic === undefined || known === undefined || known.replicas.includes(localId)) {
       this.#waiting.delete(key);
@@ -127,7 +127,7 @@ export class UnplacedLogs {
   end(partition: Partition): void {
     const { image, directory } = this.#deps;
     const { name, topicId, number, leader, follower } = partition;
-    const known = partitionImage(image(), topicId, number);
+    const known = storedPartition(image(), topicId, number);
     partition.forget();
     if (known === undefined || !mayLackChanges(known, (leader ?? follower)?.replica.leaderEpoch)) {
       this.#delete(name, topicId, number);
@@ -174,8 +174,9 @@ export class UnplacedLogs {
 
   /** Goes by the name if the topic id is unreadable. */
   #placementOf({ topic, topicId, partition }: PartitionDirectory): PartitionImage | undefined {
-    const { topicsById, topicsByName } = this.#deps.image();
-    const known = topicId === undefined ? topicsByName.get(topic) : topicsById.get(topicId);
+    const { storedTopics, topicsByStorageName } = this.#deps.image();
+    const known =
+      topicId === undefined ? topicsByStorageName.get(topic) : storedTopics.get(topicId);
     return known?.partitions[partition];
   }
 }

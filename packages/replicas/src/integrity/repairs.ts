@@ -15,7 +15,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { LogError } from '@relevo/log/files/log-error';
 import { rangesText } from '@relevo/log/repair/offset-ranges';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import { RemoteReplica } from './repair-calls.ts';
@@ -235,7 +235,7 @@ export class Repairs {
   /** The in-sync replicas come first. */
   #peersOf(partition: Partition): RemoteReplica[] {
     const { image, localId, transport } = this.#deps;
-    const known = partitionImage(image(), partition.topicId, partition.number);
+    const known = storedPartition(image(), partition.topicId, partition.number);
     if (known === undefined) return [];
     return [...new Set([...known.isr, ...known.replicas])]
       .filter((id) => id !== localId)

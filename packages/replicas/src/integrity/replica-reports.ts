@@ -17,7 +17,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
@@ -68,7 +68,7 @@ export class ReplicaReports {
     const { topicId, number, failure, isOpen } = partition;
     const epoch = brokerEpoch();
     if (epoch === undefined || image().brokers.get(localId)?.epoch !== epoch) return undefined;
-    const known = partitionImage(image(), topicId, number);
+    const known = storedPartition(image(), topicId, number);
     if (known?.replicas.includes(localId) !== true) return undefined;
     const report = isOpen || failure !== undefined ? partition.report() : undefined;
     if (report === undefined) return undefined;

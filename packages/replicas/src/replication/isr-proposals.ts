@@ -23,7 +23,7 @@ import type {
   PartitionOutcome,
   PartitionProposal,
 } from '@relevo/rpc/gen/cluster/controller';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
@@ -148,7 +148,7 @@ export class IsrProposals {
 
   #encodeResignation(topicId: Uuid, partition: number): PartitionProposal | undefined {
     const image = this.#deps.image();
-    const known = partitionImage(image, topicId, partition);
+    const known = storedPartition(image, topicId, partition);
     if (known === undefined || known.leader !== this.#deps.localId) return undefined;
     const isr = known.isr.flatMap((brokerId) => {
       const broker = image.brokers.get(brokerId);

@@ -25,7 +25,7 @@ import type {
   LeaderMessage,
 } from '@relevo/rpc/gen/cluster/replication';
 import { checkSpeaksFor } from '@relevo/base/node-caller';
-import { partitionImage } from '@relevo/controller/partition-image';
+import { storedPartition } from '@relevo/controller/partition-image';
 import type { DamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
@@ -302,7 +302,7 @@ export class ReplicationServer {
     const { topicId, partition: number } = subscribe;
     const partition = this.#deps.table.find(topicId, number);
     const role = partition?.leader;
-    const known = partitionImage(this.#deps.image(), topicId, number);
+    const known = storedPartition(this.#deps.image(), topicId, number);
     const current = role?.replica.leaderEpoch ?? known?.leaderEpoch ?? -1;
     if (partition?.failure !== undefined) {
       session.refuse(handle, leaderEpoch, 'STORAGE_ERROR');

@@ -42,6 +42,10 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['offset.metadata.max.bytes', 'cluster'],
   ['offsets.retention.minutes', 'cluster'],
 
+  // Deleted topics
+  ['deleted.topic.retention.ms', 'cluster'],
+  ['deleted.topic.partitions.max', 'cluster'],
+
   // The balancer
   ['balancer.mode', 'cluster'],
   ['balancer.lost.broker.delay.ms', 'cluster'],

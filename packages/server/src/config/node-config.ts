@@ -155,6 +155,9 @@ const fields = {
   'log.cleaner.io.max.bytes.per.second': integer(64 * KIB, Number.MAX_SAFE_INTEGER).default(
     64 * MIB,
   ),
+  'delete.topic.enable': boolean.default(true),
+  'deleted.topic.retention.ms': integer(0, 3650 * 24 * 3600 * 1000).optional(),
+  'deleted.topic.partitions.max': integer(1, 1_000_000).default(5000),
   'deleted.topic.directory.retention.ms': milliseconds(0).default(3_600_000),
   'log.message.timestamp.type': oneOf('CreateTime', 'LogAppendTime').default('CreateTime'),
   'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
@@ -363,6 +366,15 @@ export interface NodeConfig
   readonly 'log.cleaner.dedupe.buffer.size': number;
   /** How much compaction reads and writes, for all logs of the node together. Default: 64 MiB. */
   readonly 'log.cleaner.io.max.bytes.per.second': number;
+  /** Whether clients may delete and purge topics. Default: true. */
+  readonly 'delete.topic.enable': boolean;
+  /**
+   * How long a deleted topic can be restored. 0: it is erased at once. Default: 24 h; 0 in a cluster that was created below
+   * metadata.version 13.
+   */
+  readonly 'deleted.topic.retention.ms'?: number | undefined;
+  /** If the deleted topics have more partitions together, the oldest are purged, but never the latest. Default: 5,000. */
+  readonly 'deleted.topic.partitions.max': number;
   /**
    * How long the leftover directory of a deleted topic is kept. A directory is left over if the
    * broker was down when the topic was deleted, or if its log was set aside. The time starts when

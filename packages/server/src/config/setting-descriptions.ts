@@ -6,6 +6,8 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
+import type { ClusterState } from '@relevo/controller/parts/cluster';
+import { undoPeriodMs } from '@relevo/controller/purge-policy';
 import { CHANGEABLE } from './changeable.ts';
 import type { Scope } from './changeable.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
@@ -44,19 +46,22 @@ const REQUIRED = {
 /** Sorted by name. `id`: that of the node with this configuration, or `ALL_BROKERS`. */
 export function describeSettings(
   configured: NodeConfig,
-  image: BrokerSettingsState & BalancerState,
+  image: BrokerSettingsState & BalancerState & ClusterState,
   id: BrokerId,
 ): readonly DescribedBrokerSetting[] {
   const { stored, ignored } = settingsAt(configured, image, id);
   const mode = defaultModeOf(image.balancer);
+  const undoMs = undoPeriodMs(image, undefined);
   const inFile = textsOf({
     ...configured,
     'balancer.mode': configured['balancer.mode'] ?? mode,
+    'deleted.topic.retention.ms': configured['deleted.topic.retention.ms'] ?? undoMs,
     'acl.mode': aclModeOf(configured),
   });
   const defaults = textsOf({
     ...resolveConfig({ file: REQUIRED }),
     'balancer.mode': mode,
+    'deleted.topic.retention.ms': undoMs,
     'acl.mode': 'off',
   });
   const others = sortedByKey(image.brokerSettings).filter(([owner]) => owner !== ALL_BROKERS);

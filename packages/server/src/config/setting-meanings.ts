@@ -83,6 +83,11 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'The most memory that compaction uses to find the latest record of each key: 30 bytes per key. A log with more new keys needs several passes.',
   'log.cleaner.io.max.bytes.per.second':
     'How much compaction reads and writes, for all logs of the node together.',
+  'delete.topic.enable': 'Whether clients may delete and purge topics.',
+  'deleted.topic.retention.ms':
+    'How long a deleted topic can be restored. 0: it is erased at once.',
+  'deleted.topic.partitions.max':
+    'If the deleted topics have more partitions together, the oldest are purged, but never the latest.',
   'deleted.topic.directory.retention.ms':
     'How long the leftover directory of a deleted topic is kept. A directory is left over if the broker was down when the topic was deleted, or if its log was set aside. The time starts when the restarted broker learns of the deletion.',
   'log.message.timestamp.type':

@@ -11,7 +11,6 @@ import {
   createPartitionsResponse,
   createTopicRequest,
   createTopicResponse,
-  deleteTopicResponse,
   describeClusterResponse,
   electPreferredLeadersResponse,
   removeVoterResponse,
@@ -22,8 +21,6 @@ import {
   type CreatePartitionsRequest,
   type CreatePartitionsResponse,
   type CreateTopicResponse,
-  type DeleteTopicRequest,
-  type DeleteTopicResponse,
   type DescribeClusterResponse,
   type ElectPreferredLeadersRequest,
   type ElectPreferredLeadersResponse,
@@ -47,9 +44,11 @@ import type { ControllerService } from './controller-service.ts';
 import { moveRoutes } from './admin-moves.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
 import { orderedChangeRoute } from './ordered-changes.ts';
+import type { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
   readonly removeBroker: ControllerService['removeBroker'];
+  readonly deletions: TopicDeletions;
   readonly voterChanges: VoterChanges;
   readonly quorum: () => QuorumView;
   readonly features: () => readonly FeatureDescription[];
@@ -69,7 +68,7 @@ export class ControllerAdmin {
   routes(): Route[] {
     const routes = [
       route(methods.createTopic, (request) => this.#createTopic(request)),
-      route(methods.deleteTopic, (request) => this.#deleteTopic(request)),
+      ...this.#deps.deletions.routes(),
       route(methods.createPartitions, (request) => this.#createPartitions(request)),
       route(methods.alterTopicConfig, (request) => this.#alterTopicConfig(request)),
       route(methods.alterGroupConfig, async ({ groupId, ...change }) => {
@@ -125,11 +124,6 @@ export class ControllerAdmin {
         internal,
       }),
     );
-  }
-
-  async #deleteTopic({ name, topicId }: DeleteTopicRequest): Promise<DeleteTopicResponse> {
-    const which = { name, ...(topicId !== '' && { topicId: checkedUuid(topicId) }) };
-    return deleteTopicResponse(await this.#deps.execute({ kind: 'deleteTopic', ...which }));
   }
 
   async #createPartitions(request: CreatePartitionsRequest): Promise<CreatePartitionsResponse> {

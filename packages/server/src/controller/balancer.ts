@@ -95,7 +95,7 @@ export class Balancer {
     const isChanged = delta.partitions.some(
       ({ before, after }) => before?.replicas !== after.replicas,
     );
-    if (!isChanged && delta.removedTopics.length === 0) return;
+    if (!isChanged && delta.purgedTopics.length === 0) return;
     this.#planAtMs = Math.min(this.#planAtMs, nowMs + QUIET_MS);
     if (this.queue.waiting.length === 0 || this.#gapMs === REFILL_MS) return;
     this.#gapMs = REFILL_MS;
@@ -269,12 +269,12 @@ export class Balancer {
     const image = this.#deps.image();
     const taken = this.queue.take(image, load, settings.current['balancer.moves.per.broker']);
     const started = taken.map(async ({ topicId, topic, partition, to, reason }) => {
-      const move = image.topicsById.get(topicId)?.partitions[partition]?.move;
+      const move = image.storedTopics.get(topicId)?.partitions[partition]?.move;
       // A user's move that gets another target stays the user's, and keeps its limit.
       const users = move !== undefined && !isBalancers(move) ? move : undefined;
       await execute({
         kind: 'alterMoves',
-        partitions: [{ topic, partition, replicas: to, reason: users?.reason ?? reason }],
+        partitions: [{ topicId, topic, partition, replicas: to, reason: users?.reason ?? reason }],
         limit: users
           ? { id: users.limitId, bytesPerSecond: users.bytesPerSecond }
           : this.limitFor(reason),

@@ -26,6 +26,7 @@ import { BalancerCalls } from './admin-balancer.ts';
 import { exposeMoves } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
 import { loadRoute } from './load-route.ts';
+import { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerDeps extends LocalHealthDeps, Ports {
   readonly publisher: MetadataPublisher;
@@ -41,6 +42,7 @@ export interface ControllerParts {
   readonly quorum: RaftDriver;
   readonly controller: ControllerService;
   readonly admin: ControllerAdmin;
+  readonly deletions: TopicDeletions;
   readonly loadReports: Route;
 }
 
@@ -128,8 +130,16 @@ export function createController(
     quorum,
     image: () => publisher.image(),
   });
+  const deletions = new TopicDeletions({
+    ...deps,
+    controller,
+    load,
+    image: () => publisher.image(),
+  });
+  publisher.subscribe(() => deletions.schedule());
   const admin = new ControllerAdmin({
     ...deps,
+    deletions,
     execute: controller.execute.bind(controller),
     removeBroker: (id) => controller.removeBroker(id),
     voterChanges,
@@ -149,7 +159,13 @@ export function createController(
       ? { ...balancer.status(), ...progressOfMoves(publisher.image(), load) }
       : undefined,
   );
-  return { quorum, controller, admin, loadReports: loadRoute(load, controller, publisher) };
+  return {
+    quorum,
+    controller,
+    admin,
+    deletions,
+    loadReports: loadRoute(load, controller, publisher),
+  };
 }
 
 /** The members of the quorum, its leader, and the configured voters that were not removed. */
@@ -169,12 +185,14 @@ export const controllerComponent = ({
   quorum,
   controller,
   admin,
+  deletions,
   loadReports,
 }: ControllerParts): Component => ({
   name: 'controller',
   routes: () => [...controller.routes(), ...admin.routes(), ...quorum.routes(), loadReports],
   start: () => quorum.start(),
   stop: async () => {
+    deletions.stop();
     controller.close();
     await quorum.stop();
   },

@@ -89,10 +89,18 @@ export class EventLog {
     }
     this.#topics(
       'topic created',
-      delta.createdTopics.map(({ name, partitions }) => ({
-        topic: name,
-        partitions: partitions.length,
-      })),
+      delta.createdTopics
+        .filter((topic) => !topic.restoredAfterEpochs)
+        .map(({ name, partitions }) => ({
+          topic: name,
+          partitions: partitions.length,
+        })),
+    );
+    this.#topics(
+      'topic restored',
+      delta.createdTopics
+        .filter((topic) => topic.restoredAfterEpochs)
+        .map(({ name }) => ({ topic: name })),
     );
     this.#topics(
       'topic deleted',

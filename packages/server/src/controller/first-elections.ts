@@ -34,7 +34,7 @@ export class FirstElections {
   /** This node has become the active controller: finish the elections that its predecessor left. */
   takeOver(image: ClusterImage): void {
     if (!isResumed()) return;
-    for (const { partitions } of image.topicsById.values()) {
+    for (const { partitions } of image.storedTopics.values()) {
       if (partitions.some(isNeverLed)) return this.#schedule(0);
     }
   }

@@ -28,7 +28,7 @@ export interface CreateGroupsDeps extends Ports {
   readonly internalTopics: InternalTopics;
   readonly brokerCalls: BrokerCalls;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'> | undefined;
-  readonly standing: Pick<Standing, 'isCurrent'>;
+  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
   readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;
 }

@@ -159,7 +159,9 @@ export class FloorSender {
       ),
     };
     this.#told = lowestOf(offsets);
-    const byLeader = floorsByLeader(topics, this.#told);
+    // The coordinators have left out a topic that was hidden meanwhile.
+    const live = topics.filter(({ id, name }) => image().topicsById.get(id)?.name === name);
+    const byLeader = floorsByLeader(live, this.#told);
     await Promise.all(
       [...byLeader].map(async ([leader, floors]) => {
         for (const part of inParts(floors)) {

@@ -1,12 +1,13 @@
 /** The coordinators of groups, with their state in `__consumer_offsets`. */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
-import { GROUPS_LEVEL } from '@relevo/controller/features';
+import { GROUPS_LEVEL, METADATA_VERSION, UNDO_LEVEL, levelOf } from '@relevo/controller/features';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
   CommittedOffset,
+  FetchOffsets,
   GroupCalls,
   GroupNotice,
   GroupSummary,
@@ -18,6 +19,7 @@ import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/h
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
+import type { Standing } from '../lifecycle/standing.ts';
 import type { BrokerCall } from '../peers/broker-calls.ts';
 import { CALL_GROUP, GROUP_SHARDS, LIST_GROUPS } from '../peers/calls/groups.ts';
 import type { PassedOnCall, PassedOnRequest, PassedOnResponse } from '../peers/calls/groups.ts';
@@ -39,6 +41,7 @@ const APPEND_ROUND_MS = 10;
 const LIST_DEADLINE_MS = 3_000;
 
 export interface GroupsDeps extends ShareLevelDeps, CoordinatorsDeps {
+  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
   readonly newShard: () => Shard<GroupRequest, GroupResponse, GroupNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
 }
@@ -137,7 +140,13 @@ export class Groups implements GroupHost {
   ): Promise<GroupCalls[Kind][1]> {
     if (isShareCall(kind)) checkShareLevel(this.#deps);
     // `GroupCalls` pairs each kind with its request.
-    const offsets = offsetsIn({ kind, request } as GroupRequest);
+    const call = { kind, request } as GroupRequest;
+    if (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) {
+      await this.#deps.standing.untilCurrent().catch((error: unknown) => {
+        throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', messageOf(error), { cause: error });
+      });
+    }
+    const offsets = offsetsIn(call);
     try {
       const response = await this.#coordinators.callHere(request.group, kind, request, options);
       if (offsets.length > 0) this.#deps.committed(offsets);
@@ -147,6 +156,13 @@ export class Groups implements GroupHost {
       if (!isTooLarge || offsets.length === 0) throw error;
       throw new ApiError('INVALID_COMMIT_OFFSET_SIZE', error.message);
     }
+  }
+
+  /** A consumer may know of a restored topic before this broker does. It must not be told that it has no offsets. */
+  #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
+    const { features, hiddenTopics, topicsByName } = this.#deps.image();
+    if (levelOf(features, METADATA_VERSION) < UNDO_LEVEL) return false;
+    return hiddenTopics.size > 0 || topics.some(({ topic }) => !topicsByName.has(topic));
   }
 
   async call<Kind extends PassedOnCall>(

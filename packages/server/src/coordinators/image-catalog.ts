@@ -22,6 +22,14 @@ export class ImageCatalog implements TopicCatalog {
     return this.#of(this.#image().topicsById.get(topicId as Uuid));
   }
 
+  storedAs(storageName: string): CatalogTopic | undefined {
+    return this.#of(this.#image().topicsByStorageName.get(storageName));
+  }
+
+  isHidden(topicId: string): boolean {
+    return this.#image().hiddenTopics.has(topicId as Uuid);
+  }
+
   *names(): Iterable<string> {
     for (const { name, internal } of this.#image().topicsById.values()) if (!internal) yield name;
   }
@@ -30,13 +38,13 @@ export class ImageCatalog implements TopicCatalog {
     if (topic === undefined || topic.internal) return undefined;
     const known = this.#known.get(topic);
     if (known !== undefined) return known;
-    const { id: topicId, name, partitions } = topic;
+    const { id: topicId, name, storageName, partitions } = topic;
     const racks = (partition: number): readonly string[] => {
       const { brokers } = this.#image();
       const all = (partitions[partition]?.replicas ?? []).map((id) => brokers.get(id)?.rack ?? '');
       return [...new Set(all)].filter((rack) => rack !== '');
     };
-    const found = { topicId, name, partitionCount: partitions.length, racks };
+    const found = { topicId, name, storageName, partitionCount: partitions.length, racks };
     this.#known.set(topic, found);
     return found;
   }
@@ -50,6 +58,7 @@ export function changedTopics(delta: MetadataDelta): ReadonlySet<string> {
   };
   delta.createdTopics.forEach(note);
   delta.removedTopics.forEach(note);
+  delta.purgedTopics.forEach(note);
   for (const { topic, before } of delta.partitions) if (before === undefined) note(topic);
   return names;
 }

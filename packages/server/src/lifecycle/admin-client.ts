@@ -23,6 +23,7 @@ import type {
   CreatePartitionsAnswer,
   CreateTopic,
   CreateTopicAnswer,
+  DeletionRef,
   ElectPreferredAnswer,
   MoveOutcome,
 } from '@relevo/controller/commands';
@@ -128,14 +129,32 @@ export class ControllerAdminClient {
   }
 
   /** `topicId`: the id that the topic must have; undefined: any. */
-  async deleteTopic(name: string, topicId?: Uuid): Promise<Uuid> {
-    const request = deleteTopicRequest({ name, topicId: topicId ?? '' });
+  async deleteTopic(name: string, topicId?: Uuid, purge = false): Promise<Uuid> {
+    const request = deleteTopicRequest({ name, topicId: topicId ?? '', purge });
     const about = ['topics', 'partitions', 'replicas', 'settings/topic'].map((part) => [
       part,
       name,
     ]);
     const claim = { about, intent: 'delete' };
     return uuid((await this.#call(methods.deleteTopic, request, claim)).topicId);
+  }
+
+  async restoreTopic(deletion: DeletionRef, name: string): Promise<void> {
+    const claim = {
+      about: [
+        ['topics', name],
+        ['deleted', deletion.topicId],
+      ],
+    };
+    await this.#call(methods.restoreTopic, { ...deletion, name }, claim);
+  }
+
+  async purgeTopic(deletion: DeletionRef): Promise<void> {
+    await this.#call(
+      methods.purgeTopic,
+      { ...deletion, name: '' },
+      { about: [['deleted', deletion.topicId]] },
+    );
   }
 
   createPartitions({ assignment, ...what }: MorePartitions): Promise<CreatePartitionsAnswer> {

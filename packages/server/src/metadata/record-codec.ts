@@ -103,6 +103,8 @@ export function toWire(record: LogRecord): WireRecord {
 
 function bodyOf(record: LogRecord): WireBody {
   switch (record.kind) {
+    case 'topicCreation':
+      return { case: 'topicCreation', value: { storageName: undefined, ...record } };
     case 'partitionsCreation': {
       const { topicId, first, replicas, placedByHand } = record;
       const replicationFactor = replicas[0]?.length ?? 0;

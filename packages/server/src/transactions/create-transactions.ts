@@ -87,6 +87,7 @@ function createCoordinators(
     newShard: () =>
       new TransactionShard(settings, {
         topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
+        nameOf: (stored) => deps.image().topicsByStorageName.get(stored)?.name ?? stored,
         newOrderId: () => ++lastOrderId,
       }),
     notify,
@@ -100,5 +101,5 @@ function topicOf(image: ClusterImage, topicId: string, partition: number): strin
   // An invalid id is just not found.
   const topic = image.topicsById.get(topicId as Uuid);
   if (topic?.partitions[partition] === undefined) return undefined;
-  return topic.internal && topic.name !== GROUPS_TOPIC ? undefined : topic.name;
+  return topic.internal && topic.name !== GROUPS_TOPIC ? undefined : topic.storageName;
 }

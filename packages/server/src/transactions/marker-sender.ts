@@ -1,10 +1,11 @@
 /**
  * Carries out the marker orders of this broker's coordinators. All partitions of a transaction get their marker at the same
- * time. Each is repeated until it is committed, its topic is deleted, or this broker has lost the coordinator's partition.
+ * time. Each is repeated until it is committed, its topic is purged, or this broker has lost the coordinator's partition.
  * The next coordinator then orders them again. There is at most one order for each transactional id.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -91,13 +92,14 @@ export class MarkerSender {
   }
 
   async #write({ order, coordinatorEpoch }: Job, name: string, partition: number): Promise<void> {
-    const topic = this.#deps.image().topicsByName.get(name);
+    const topic = this.#deps.image().topicsByStorageName.get(name);
     const known = topic?.partitions[partition];
-    // Deleted. A new topic with the same name gets the marker, because the producer may have written to it.
+    // Purged. A new topic with the same storage name gets the marker, because the producer may have written to it.
     if (topic === undefined || known === undefined) return;
+    if (topic.deletion !== undefined && isMutated('hidden-topics-get-no-markers')) return;
     const { leader, leaderEpoch } = known;
     if (leader === NO_BROKER) {
-      const message = `${partitionName(name, partition)} has no leader: ${whyNoLeader(known)}`;
+      const message = `${partitionName(topic.name, partition)} has no leader: ${whyNoLeader(known)}`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message);
     }
     const { orderId, producerId, producerEpoch, result, version: transactionVersion } = order;

@@ -15,7 +15,7 @@ export const MARKER_TIMEOUT_MS = 3_000;
 const REMEMBERED_MAX = 100_000;
 
 export interface MarkerWriterDeps {
-  readonly partitions: Pick<PartitionIo, 'led' | 'appendMarker'>;
+  readonly partitions: Pick<PartitionIo, 'ledForMarkers' | 'appendMarker'>;
   /** Only its coordinator may write to a partition of `__consumer_offsets`. */
   readonly groups: { writeMarker(partition: number, marker: TransactionMarker): Promise<void> };
 }
@@ -63,7 +63,7 @@ export class MarkerWriter {
   }
 
   #led(at: PartitionAddress): LedPartition {
-    const led = this.#deps.partitions.led(at);
+    const led = this.#deps.partitions.ledForMarkers(at);
     if (led === undefined) throw notLeader(at);
     return led;
   }

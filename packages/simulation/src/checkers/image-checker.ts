@@ -40,7 +40,7 @@ export class ImageChecker {
       if (was?.epoch === epoch && was.incarnationId !== incarnationId)
         yield `K8: broker ${id} has registered again with the same epoch`;
     }
-    for (const { name, partitions, config } of image.topicsById.values()) {
+    for (const { name, partitions, config } of image.storedTopics.values()) {
       if (topicSettings(config).uncleanLeaderElectionEnable) continue;
       const number = partitions.findIndex(({ uncleanEpoch }) => uncleanEpoch >= 0);
       if (number >= 0)

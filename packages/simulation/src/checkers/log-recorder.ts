@@ -19,7 +19,7 @@ import { storedBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
 /** The first segment may have been opened in a directory with a temporary suffix. */
-const SEGMENT = /\/(?!__cluster_metadata)(\w+(?:-\d+)+)[^/]*\/\d+\.log$/;
+const SEGMENT = /\/(?!__cluster_metadata)([\w.-]+-\d+)[^/]*\/\d+\.log$/;
 const JOURNAL = /\/(journal|young-logs)\.\d+$/;
 const STATES = [
   'Empty',

@@ -11,8 +11,8 @@ export function* checkMoves(
   after: ClusterImage,
   count: (what: string) => void,
 ): Generator<string> {
-  for (const { id, name, partitions } of after.topicsById.values()) {
-    const earlier = before.topicsById.get(id)?.partitions;
+  for (const { id, name, partitions } of after.storedTopics.values()) {
+    const earlier = before.storedTopics.get(id)?.partitions;
     if (earlier === undefined || earlier === partitions) continue;
     for (const [number, state] of partitions.entries()) {
       const was = earlier[number];
@@ -42,7 +42,7 @@ function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boole
 /** The logs on this disk whose partitions are on other brokers. */
 export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: ReplicaOnDisk): string[] {
   const view = withJournal(disk.port(), dataDir).disk;
-  return [...image.topicsById.values()].flatMap(({ name: topic, partitions }) =>
+  return [...image.storedTopics.values()].flatMap(({ storageName: topic, partitions }) =>
     partitions.flatMap(({ replicas }, number) => {
       if (replicas.some((replica) => replica === broker)) return [];
       const name = partitionName(topic, number);

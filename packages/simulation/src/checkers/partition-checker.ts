@@ -137,8 +137,8 @@ export class PartitionChecker {
   }
 
   /** For each image of each node. */
-  noteFactors({ topicsById }: ClusterImage): void {
-    for (const { id: topicId, name: topic, partitions } of topicsById.values()) {
+  noteFactors({ storedTopics }: ClusterImage): void {
+    for (const { id: topicId, storageName: topic, partitions } of storedTopics.values()) {
       for (const [number, state] of partitions.entries()) {
         const { factors } = this.#ledgerOf({ topicId, topic, number });
         const lowest = factors.get(state.leaderEpoch) ?? Infinity;
@@ -149,9 +149,9 @@ export class PartitionChecker {
 
   /** For each new image. */
   imageChanged(): void {
-    for (const topic of this.#deps.image().topicsById.values()) {
+    for (const topic of this.#deps.image().storedTopics.values()) {
       for (const [number, state] of topic.partitions.entries()) {
-        const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.name, number });
+        const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
       }
     }
@@ -160,7 +160,7 @@ export class PartitionChecker {
   /** Takes back the batches that an uncleanly elected replica has on its disk, but not in the log that it leads. */
   afterEvent(broker: number): void {
     for (const ledger of this.#awaitingLeader) {
-      const led = this.#brokers.get(broker)?.led(ledger);
+      const led = this.#brokers.get(broker)?.ledForMarkers(ledger);
       if (led === undefined || led.leaderEpoch < uncleanEpochOf(ledger)) continue;
       this.#awaitingLeader.delete(ledger);
       const kept = ledger.headers.findIndex((header) => {
@@ -242,11 +242,11 @@ export class PartitionChecker {
     highWatermark: number,
   ): Generator<string> {
     const { name, leaders } = ledger;
-    const topic = this.#deps.image().topicsById.get(ledger.topicId);
+    const topic = this.#deps.image().storedTopics.get(ledger.topicId);
     const state = topic?.partitions[ledger.partition];
     if (topic === undefined || state === undefined || highWatermark <= ledger.end) return;
     // Undefined: the log has failed in this same event.
-    const led = io.led(ledger);
+    const led = io.ledForMarkers(ledger);
     // A leader that does not know of an unclean election commits records that are already lost.
     if ((led?.leaderEpoch ?? -1) < uncleanEpochOf(ledger)) return;
     if (led !== undefined) {
@@ -292,8 +292,8 @@ export class PartitionChecker {
     rule: string,
   ): Generator<string> {
     const { replicas, damage } = this.#deps;
-    const { topicsById, brokers } = this.#deps.image();
-    const state = topicsById.get(topicId)?.partitions[partition];
+    const { storedTopics, brokers } = this.#deps.image();
+    const state = storedTopics.get(topicId)?.partitions[partition];
     const lastHeader = headers.at(-1);
     if (state === undefined || lastHeader === undefined) return;
     for (const id of [...state.isr, ...state.elr]) {

@@ -115,7 +115,7 @@ export class CheckedCluster extends SimulatedCluster {
     for (const id of decommissioning)
       found.push(`M4: the decommission of broker ${id} does not end`);
     if (balancer.rebalance !== 'none') found.push('M4: the rebalance does not end');
-    for (const { name, partitions } of this.image.topicsById.values()) {
+    for (const { name, partitions } of this.image.storedTopics.values()) {
       for (const [number, state] of partitions.entries()) {
         const { leader, isr, replicas } = state;
         if (state.move !== undefined)

@@ -74,9 +74,9 @@ export class Monitor {
     this.partitions.noteFactors(image);
     if (this.images.newest === before) return;
     this.#report(checkMoves(before, image, (what) => this.#world.count(what)));
-    for (const topic of image.topicsById.values()) {
+    for (const topic of image.storedTopics.values()) {
       topic.partitions.forEach(({ leader, leaderEpoch, partitionEpoch, isr, replicas }, number) => {
-        const was = before.topicsById.get(topic.id)?.partitions[number];
+        const was = before.storedTopics.get(topic.id)?.partitions[number];
         if (was?.partitionEpoch === partitionEpoch) return;
         if (leader >= 0 && leader !== was?.leader) this.#world.tally.elections++;
         this.#world.note(

@@ -90,6 +90,11 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const isSettled = prng.split('settled').chance(profile.settled ?? 0);
   // A smaller journal is full most of the time, and the logs then sync their own files.
   const journal = isSettled && { 'log.young.bytes.max': String(prng.pick([128, 32_768]) * KIB) };
+  const undo = {
+    'deleted.topic.retention.ms': String(
+      workloads.includes('undo') ? DAY_MS : prng.split('deletions').pick([0, 1_000, DAY_MS]),
+    ),
+  };
   const isWild = prng.chance(0.3);
   return {
     ...layout,
@@ -110,7 +115,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     clockDrift: isTimed ? 1e-4 : prng.pick([0, 1e-4, 5e-3]),
     clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
     snapshotEntries: prng.pick([3, 3, 15, 10_000]),
-    settings: { ...drawSettings(prng.split('settings')), ...balancer, ...journal },
+    settings: { ...drawSettings(prng.split('settings')), ...balancer, ...journal, ...undo },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
@@ -144,14 +149,14 @@ export function drawReplicatedTopic(
 function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
   // A workload with a stream of its own leaves the rest of each plan as it is.
   const drawn = WORKLOADS.filter((each) =>
-    (['receipts', 'lossy', 'security', 'mqtt', 'http'].includes(each)
+    (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo'].includes(each)
       ? prng.split(each)
       : prng
     ).chance(profile.workloads[each] ?? 0),
   );
   // These take the most time, so most runs have at most one of them.
   const large: WorkloadName[] = drawn.filter((each) =>
-    ['transactions', 'queues', 'mqtt'].includes(each),
+    ['transactions', 'queues', 'mqtt', 'undo'].includes(each),
   );
   const kept: WorkloadName[] = drawn.includes('http')
     ? ['transactions', 'queues']

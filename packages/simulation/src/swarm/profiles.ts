@@ -30,6 +30,7 @@ export type ProfileName =
   | 'lossy'
   | 'security'
   | 'mqtt'
+  | 'undo'
   | 'hostile'
   | 'idle';
 
@@ -77,6 +78,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       lossy: 0.2,
       mqtt: 0.08,
       http: 0.05,
+      undo: 0.05,
     },
     settled: 0.2,
     voterChanges: 0.05,
@@ -200,6 +202,12 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     kinds: [...ALL, ...OUTAGES],
     workloads: { mqtt: 1 },
     moves: 0.15,
+  },
+  undo: {
+    description: 'topics are deleted, restored and purged, under all faults',
+    kinds: ALL,
+    workloads: { undo: 1 },
+    moves: 0.25,
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

@@ -68,7 +68,20 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
     const isLogged = (id: number, directory: string): boolean =>
       cluster.damage.injured.has(id) &&
       cluster.monitor.lines.kept.has(`${hostOf(id)} ${directory}`);
-    await checkTidy(world, { topics, client, replicas, isLogged });
+    for (const { id: topicId, deletion } of cluster.image.hiddenTopics.values()) {
+      if (!topics.deletedIds.has(topicId)) continue;
+      await client.admin.purgeTopic(deletion.name, { topicId }).catch((error: unknown) => {
+        // Its time may just have run out.
+        if (!cluster.image.deletedTopics.has(topicId)) throw error;
+      });
+    }
+    await checkTidy(world, {
+      topics,
+      client,
+      replicas,
+      isLogged,
+      stored: () => cluster.image.storedTopics.values(),
+    });
   };
 }
 

@@ -95,6 +95,7 @@ export const WORKLOADS = [
   'security',
   'mqtt',
   'http',
+  'undo',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];

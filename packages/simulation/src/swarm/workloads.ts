@@ -10,6 +10,7 @@ import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { repeat } from '../workloads/rig.ts';
 import { INPUT } from '../workloads/transactions/stage.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
+import { UndoWorkload } from '../workloads/undo.ts';
 import { startLossy } from './lossy.ts';
 import { Receipts, verify, verifyAtEnd } from './receipts.ts';
 import { startSecurity } from './security.ts';
@@ -43,6 +44,13 @@ export const STARTERS: Readonly<
   security: startSecurity,
 
   mqtt: startMqtt,
+
+  undo: async (swarm) => {
+    const mayFill = swarm.plan.steps.some(({ kind }) => kind === 'fullDisk');
+    const workload = await UndoWorkload.start(swarm, { mayFill });
+    const stop = repeat(() => workload.step());
+    return () => stop().then(() => workload.finish());
+  },
 
   http: (swarm) =>
     startHttp(swarm, {

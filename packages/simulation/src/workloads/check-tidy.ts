@@ -1,5 +1,6 @@
 /** Checks which directories are on disk at the end of a run. */
 import type { Relevo } from '@relevo/client';
+import type { TopicImage } from '@relevo/controller/image';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { digestDirectory, partitionDirectory } from '@relevo/log/files/partition-directory';
 import { readTopicId } from '@relevo/log/files/partition-metadata';
@@ -15,6 +16,8 @@ export interface TidyOptions {
   readonly topics: Topics;
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
+  /** The hidden and the live topics now. Default: each listed topic has directories with its name. */
+  readonly stored?: () => Iterable<TopicImage>;
   /** Whether the broker logged that it keeps the directory with this name. */
   readonly isLogged: (broker: number, directory: string) => boolean;
 }
@@ -25,7 +28,7 @@ export interface TidyOptions {
  */
 export async function checkTidy(
   world: World,
-  { topics, client, replicas, isLogged }: TidyOptions,
+  { topics, client, replicas, isLogged, stored }: TidyOptions,
 ): Promise<void> {
   const listing = client.admin.listTopics();
   const listed = await world.within('topics are listed', LIST_WITHIN_MS, listing);
@@ -35,12 +38,23 @@ export async function checkTidy(
   }
   const revived = listed.find(({ topicId }) => topics.deletedIds.has(topicId));
   if (revived !== undefined) throw new Error(`${revived.topic} was deleted, but still exists`);
-  const known = new Set<string>([QUORUM_DIRECTORY]);
-  for (const { topic, partitions } of listed) {
-    for (let at = 0; at < partitions; at++)
-      known.add(partitionDirectory(topic, at)).add(digestDirectory(topic, at));
-  }
-  const strange = (): string[] =>
+  const needed = (): ReadonlySet<string> => {
+    const kept =
+      stored &&
+      [...stored()]
+        .filter(({ id }) => !topics.deletedIds.has(id))
+        .map(({ storageName, partitions }) => ({
+          topic: storageName,
+          partitions: partitions.length,
+        }));
+    const known = new Set<string>([QUORUM_DIRECTORY]);
+    for (const { topic, partitions } of kept ?? listed) {
+      for (let at = 0; at < partitions; at++)
+        known.add(partitionDirectory(topic, at)).add(digestDirectory(topic, at));
+    }
+    return known;
+  };
+  const strange = (known = needed()): string[] =>
     replicas.flatMap(({ broker, disk, dataDir }) =>
       disk
         .list(dataDir)

@@ -140,7 +140,10 @@ function DeleteTopic({ topic }: { topic: string }): VNode {
   };
   return (
     <Dialog title="Delete the topic" verb="Delete" confirm={topic} run={run}>
-      <p>All its records are deleted on every broker. This cannot be undone.</p>
+      <p>
+        Clients lose it with all its records at once. It can be restored only if the cluster keeps
+        deleted topics (deleted.topic.retention.ms).
+      </p>
     </Dialog>
   );
 }

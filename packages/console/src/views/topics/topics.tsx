@@ -10,6 +10,7 @@ import { Empty, Loaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { bytes, count, UNKNOWN } from '../../lib/format.ts';
 import { navigate, pathTo, useParams } from '../../lib/router.ts';
+import { DeletedTopics } from './deleted-topics.tsx';
 
 export function Topics(): VNode {
   const query = useQuery('listTopics', {});
@@ -48,6 +49,7 @@ export function Topics(): VNode {
           />
         )}
       </Loaded>
+      <DeletedTopics />
     </Page>
   );
 }

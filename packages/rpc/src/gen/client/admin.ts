@@ -290,12 +290,15 @@ export interface DeleteTopicRequest {
   readonly name: string;
   /** The topic must have this id; empty: any. */
   readonly topicId: string;
+  /** Erases the topic now, so that it cannot be restored. */
+  readonly purge: boolean;
 }
 
 /** Creates a DeleteTopicRequest. Missing fields get proto3's default. */
 export const deleteTopicRequest = (init: Partial<DeleteTopicRequest> = {}): DeleteTopicRequest => ({
   name: init.name ?? '',
   topicId: init.topicId ?? '',
+  purge: init.purge ?? false,
 });
 
 export const DeleteTopicRequestCodec: MessageCodec<DeleteTopicRequest> = messageCodec(
@@ -308,6 +311,7 @@ function sizeDeleteTopicRequest(message: DeleteTopicRequest, encoder: Encoder): 
   let size = 0;
   if (message.name !== '') size += 1 + encoder.stringSize(message.name);
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.purge) size += 1 + 1;
   return size;
 }
 
@@ -320,11 +324,16 @@ function writeDeleteTopicRequest(message: DeleteTopicRequest, encoder: Encoder):
     encoder.byte(18);
     encoder.string(message.topicId);
   }
+  if (message.purge) {
+    encoder.byte(24);
+    encoder.bool(message.purge);
+  }
 }
 
 function readDeleteTopicRequest(decoder: Decoder, end: number): DeleteTopicRequest {
   let name: string = '';
   let topicId: string = '';
+  let purge: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -334,12 +343,15 @@ function readDeleteTopicRequest(decoder: Decoder, end: number): DeleteTopicReque
       case 18:
         topicId = decoder.string();
         break;
+      case 24:
+        purge = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, topicId };
+  return { name, topicId, purge };
 }
 
 export interface DeleteTopicResponse {
@@ -386,6 +398,421 @@ function readDeleteTopicResponse(decoder: Decoder, end: number): DeleteTopicResp
   }
   decoder.close(end);
   return { topicId };
+}
+
+export interface ListDeletedTopicsRequest {}
+
+/** Creates a ListDeletedTopicsRequest. Missing fields get proto3's default. */
+export const listDeletedTopicsRequest = (): ListDeletedTopicsRequest => ({});
+
+export const ListDeletedTopicsRequestCodec: MessageCodec<ListDeletedTopicsRequest> = messageCodec(
+  sizeListDeletedTopicsRequest,
+  writeListDeletedTopicsRequest,
+  readListDeletedTopicsRequest,
+);
+
+function sizeListDeletedTopicsRequest(
+  _message: ListDeletedTopicsRequest,
+  _encoder: Encoder,
+): number {
+  return 0;
+}
+
+function writeListDeletedTopicsRequest(
+  _message: ListDeletedTopicsRequest,
+  _encoder: Encoder,
+): void {}
+
+function readListDeletedTopicsRequest(decoder: Decoder, end: number): ListDeletedTopicsRequest {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
+export interface ListDeletedTopicsResponse {
+  readonly topics: readonly DeletedTopic[];
+}
+
+/** Creates a ListDeletedTopicsResponse. Missing fields get proto3's default. */
+export const listDeletedTopicsResponse = (
+  init: Partial<ListDeletedTopicsResponse> = {},
+): ListDeletedTopicsResponse => ({
+  topics: init.topics ?? [],
+});
+
+export const ListDeletedTopicsResponseCodec: MessageCodec<ListDeletedTopicsResponse> = messageCodec(
+  sizeListDeletedTopicsResponse,
+  writeListDeletedTopicsResponse,
+  readListDeletedTopicsResponse,
+);
+
+function sizeListDeletedTopicsResponse(
+  message: ListDeletedTopicsResponse,
+  encoder: Encoder,
+): number {
+  let size = 0;
+  for (const item of message.topics)
+    size += 1 + encoder.close(encoder.open(), sizeDeletedTopic(item, encoder));
+  return size;
+}
+
+function writeListDeletedTopicsResponse(
+  message: ListDeletedTopicsResponse,
+  encoder: Encoder,
+): void {
+  for (const item of message.topics) {
+    encoder.byte(10);
+    encoder.nested();
+    writeDeletedTopic(item, encoder);
+  }
+}
+
+function readListDeletedTopicsResponse(decoder: Decoder, end: number): ListDeletedTopicsResponse {
+  const topics: DeletedTopic[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topics.push(readDeletedTopic(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topics };
+}
+
+export interface DeletedTopic {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partitions: number;
+  readonly deletedMs: number;
+  /** When it is purged, unless space is needed earlier. */
+  readonly expiresMs: number;
+  /** Partitions without a leader. A transaction that has written to one cannot end. */
+  readonly offlinePartitions: number;
+}
+
+/** Creates a DeletedTopic. Missing fields get proto3's default. */
+export const deletedTopic = (init: Partial<DeletedTopic> = {}): DeletedTopic => ({
+  topic: init.topic ?? '',
+  topicId: init.topicId ?? '',
+  partitions: init.partitions ?? 0,
+  deletedMs: init.deletedMs ?? 0,
+  expiresMs: init.expiresMs ?? 0,
+  offlinePartitions: init.offlinePartitions ?? 0,
+});
+
+export const DeletedTopicCodec: MessageCodec<DeletedTopic> = messageCodec(
+  sizeDeletedTopic,
+  writeDeletedTopic,
+  readDeletedTopic,
+);
+
+function sizeDeletedTopic(message: DeletedTopic, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
+  if (message.deletedMs !== 0) size += 1 + int64Size(message.deletedMs);
+  if (message.expiresMs !== 0) size += 1 + int64Size(message.expiresMs);
+  if (message.offlinePartitions !== 0) size += 1 + int32Size(message.offlinePartitions);
+  return size;
+}
+
+function writeDeletedTopic(message: DeletedTopic, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.topicId !== '') {
+    encoder.byte(18);
+    encoder.string(message.topicId);
+  }
+  if (message.partitions !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.partitions);
+  }
+  if (message.deletedMs !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.deletedMs);
+  }
+  if (message.expiresMs !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.expiresMs);
+  }
+  if (message.offlinePartitions !== 0) {
+    encoder.byte(48);
+    encoder.int32(message.offlinePartitions);
+  }
+}
+
+function readDeletedTopic(decoder: Decoder, end: number): DeletedTopic {
+  let topic: string = '';
+  let topicId: string = '';
+  let partitions: number = 0;
+  let deletedMs: number = 0;
+  let expiresMs: number = 0;
+  let offlinePartitions: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 18:
+        topicId = decoder.string();
+        break;
+      case 24:
+        partitions = decoder.int32();
+        break;
+      case 32:
+        deletedMs = decoder.int64();
+        break;
+      case 40:
+        expiresMs = decoder.int64();
+        break;
+      case 48:
+        offlinePartitions = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, topicId, partitions, deletedMs, expiresMs, offlinePartitions };
+}
+
+export interface RestoreTopicRequest {
+  /** The name that the topic had. */
+  readonly topic: string;
+  /** Needed if several deleted topics had that name. With it, the call can be repeated. */
+  readonly topicId: string;
+  /** Empty: the name that it had. */
+  readonly newName: string;
+}
+
+/** Creates a RestoreTopicRequest. Missing fields get proto3's default. */
+export const restoreTopicRequest = (
+  init: Partial<RestoreTopicRequest> = {},
+): RestoreTopicRequest => ({
+  topic: init.topic ?? '',
+  topicId: init.topicId ?? '',
+  newName: init.newName ?? '',
+});
+
+export const RestoreTopicRequestCodec: MessageCodec<RestoreTopicRequest> = messageCodec(
+  sizeRestoreTopicRequest,
+  writeRestoreTopicRequest,
+  readRestoreTopicRequest,
+);
+
+function sizeRestoreTopicRequest(message: RestoreTopicRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.newName !== '') size += 1 + encoder.stringSize(message.newName);
+  return size;
+}
+
+function writeRestoreTopicRequest(message: RestoreTopicRequest, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.topicId !== '') {
+    encoder.byte(18);
+    encoder.string(message.topicId);
+  }
+  if (message.newName !== '') {
+    encoder.byte(26);
+    encoder.string(message.newName);
+  }
+}
+
+function readRestoreTopicRequest(decoder: Decoder, end: number): RestoreTopicRequest {
+  let topic: string = '';
+  let topicId: string = '';
+  let newName: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 18:
+        topicId = decoder.string();
+        break;
+      case 26:
+        newName = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, topicId, newName };
+}
+
+export interface RestoreTopicResponse {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partitions: number;
+}
+
+/** Creates a RestoreTopicResponse. Missing fields get proto3's default. */
+export const restoreTopicResponse = (
+  init: Partial<RestoreTopicResponse> = {},
+): RestoreTopicResponse => ({
+  topic: init.topic ?? '',
+  topicId: init.topicId ?? '',
+  partitions: init.partitions ?? 0,
+});
+
+export const RestoreTopicResponseCodec: MessageCodec<RestoreTopicResponse> = messageCodec(
+  sizeRestoreTopicResponse,
+  writeRestoreTopicResponse,
+  readRestoreTopicResponse,
+);
+
+function sizeRestoreTopicResponse(message: RestoreTopicResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
+  return size;
+}
+
+function writeRestoreTopicResponse(message: RestoreTopicResponse, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.topicId !== '') {
+    encoder.byte(18);
+    encoder.string(message.topicId);
+  }
+  if (message.partitions !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.partitions);
+  }
+}
+
+function readRestoreTopicResponse(decoder: Decoder, end: number): RestoreTopicResponse {
+  let topic: string = '';
+  let topicId: string = '';
+  let partitions: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 18:
+        topicId = decoder.string();
+        break;
+      case 24:
+        partitions = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, topicId, partitions };
+}
+
+export interface PurgeTopicRequest {
+  /** The name that the topic had. */
+  readonly topic: string;
+  /** Empty: all deleted topics that had the name. */
+  readonly topicId: string;
+}
+
+/** Creates a PurgeTopicRequest. Missing fields get proto3's default. */
+export const purgeTopicRequest = (init: Partial<PurgeTopicRequest> = {}): PurgeTopicRequest => ({
+  topic: init.topic ?? '',
+  topicId: init.topicId ?? '',
+});
+
+export const PurgeTopicRequestCodec: MessageCodec<PurgeTopicRequest> = messageCodec(
+  sizePurgeTopicRequest,
+  writePurgeTopicRequest,
+  readPurgeTopicRequest,
+);
+
+function sizePurgeTopicRequest(message: PurgeTopicRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  return size;
+}
+
+function writePurgeTopicRequest(message: PurgeTopicRequest, encoder: Encoder): void {
+  if (message.topic !== '') {
+    encoder.byte(10);
+    encoder.string(message.topic);
+  }
+  if (message.topicId !== '') {
+    encoder.byte(18);
+    encoder.string(message.topicId);
+  }
+}
+
+function readPurgeTopicRequest(decoder: Decoder, end: number): PurgeTopicRequest {
+  let topic: string = '';
+  let topicId: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topic = decoder.string();
+        break;
+      case 18:
+        topicId = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topic, topicId };
+}
+
+export interface PurgeTopicResponse {}
+
+/** Creates a PurgeTopicResponse. Missing fields get proto3's default. */
+export const purgeTopicResponse = (): PurgeTopicResponse => ({});
+
+export const PurgeTopicResponseCodec: MessageCodec<PurgeTopicResponse> = messageCodec(
+  sizePurgeTopicResponse,
+  writePurgeTopicResponse,
+  readPurgeTopicResponse,
+);
+
+function sizePurgeTopicResponse(_message: PurgeTopicResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writePurgeTopicResponse(_message: PurgeTopicResponse, _encoder: Encoder): void {}
+
+function readPurgeTopicResponse(decoder: Decoder, end: number): PurgeTopicResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
 }
 
 export interface CreatePartitionsRequest {
@@ -3103,6 +3530,17 @@ function readReceiptFinding(decoder: Decoder, end: number): ReceiptFinding {
 export interface AdminService {
   readonly createTopic: Method<CreateTopicRequest, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
+  /**
+   * The deleted topics that can be restored, oldest first, as far as the caller may describe them.
+   */
+  readonly listDeletedTopics: Method<ListDeletedTopicsRequest, ListDeletedTopicsResponse, 'unary'>;
+  /**
+   * Brings a deleted topic back. Needs the rights to read its old name and to create the new one. Fails with
+   * TOPIC_ALREADY_EXISTS if the name is taken, and with UNKNOWN_TOPIC_OR_PARTITION if no such topic is kept.
+   */
+  readonly restoreTopic: Method<RestoreTopicRequest, RestoreTopicResponse, 'unary'>;
+  /** Erases deleted topics for good. It never touches a live topic. */
+  readonly purgeTopic: Method<PurgeTopicRequest, PurgeTopicResponse, 'unary'>;
   readonly createPartitions: Method<CreatePartitionsRequest, CreatePartitionsResponse, 'unary'>;
   readonly alterTopicConfig: Method<AlterTopicConfigRequest, AlterTopicConfigResponse, 'unary'>;
   /** The settings of the node that is called, or those of the cluster as that node sees them. */
@@ -3167,6 +3605,27 @@ export const AdminService: AdminService = {
     audience: 'client',
     request: fromClients(DeleteTopicRequestCodec),
     response: DeleteTopicResponseCodec,
+  },
+  listDeletedTopics: {
+    path: '/relevo.client.v1.Admin/ListDeletedTopics',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(ListDeletedTopicsRequestCodec),
+    response: ListDeletedTopicsResponseCodec,
+  },
+  restoreTopic: {
+    path: '/relevo.client.v1.Admin/RestoreTopic',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(RestoreTopicRequestCodec),
+    response: RestoreTopicResponseCodec,
+  },
+  purgeTopic: {
+    path: '/relevo.client.v1.Admin/PurgeTopic',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(PurgeTopicRequestCodec),
+    response: PurgeTopicResponseCodec,
   },
   createPartitions: {
     path: '/relevo.client.v1.Admin/CreatePartitions',

@@ -613,6 +613,74 @@ function readAlterGroupConfigResponse(decoder: Decoder, end: number): AlterGroup
   return { index };
 }
 
+export interface HiddenTopicChange {
+  readonly topicId: string;
+  /** The change is refused unless the topic was last deleted at this time. */
+  readonly deletedMs: number;
+  /** The name that a restored topic gets. */
+  readonly name: string;
+}
+
+/** Creates a HiddenTopicChange. Missing fields get proto3's default. */
+export const hiddenTopicChange = (init: Partial<HiddenTopicChange> = {}): HiddenTopicChange => ({
+  topicId: init.topicId ?? '',
+  deletedMs: init.deletedMs ?? 0,
+  name: init.name ?? '',
+});
+
+export const HiddenTopicChangeCodec: MessageCodec<HiddenTopicChange> = messageCodec(
+  sizeHiddenTopicChange,
+  writeHiddenTopicChange,
+  readHiddenTopicChange,
+);
+
+function sizeHiddenTopicChange(message: HiddenTopicChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.deletedMs !== 0) size += 1 + int64Size(message.deletedMs);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  return size;
+}
+
+function writeHiddenTopicChange(message: HiddenTopicChange, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.deletedMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.deletedMs);
+  }
+  if (message.name !== '') {
+    encoder.byte(26);
+    encoder.string(message.name);
+  }
+}
+
+function readHiddenTopicChange(decoder: Decoder, end: number): HiddenTopicChange {
+  let topicId: string = '';
+  let deletedMs: number = 0;
+  let name: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        deletedMs = decoder.int64();
+        break;
+      case 26:
+        name = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, deletedMs, name };
+}
+
 export interface ControllerAdminService {
   /**
    * Carries out one of the other calls, unless a later change has overtaken it. Needs metadata.version 12.
@@ -620,6 +688,9 @@ export interface ControllerAdminService {
   readonly changeInOrder: Method<OrderedChange, OrderedChangeResponse, 'unary'>;
   readonly createTopic: Method<NamedTopicCreation, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
+  /** These two need metadata.version 13. */
+  readonly restoreTopic: Method<HiddenTopicChange, GetCommittedIndexResponse, 'unary'>;
+  readonly purgeTopic: Method<HiddenTopicChange, GetCommittedIndexResponse, 'unary'>;
   readonly createPartitions: Method<CreatePartitionsRequest, CreatePartitionsResponse, 'unary'>;
   readonly alterTopicConfig: Method<AlterTopicConfigRequest, AlterTopicConfigResponse, 'unary'>;
   /** Needs metadata.version 5. */
@@ -676,6 +747,20 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: DeleteTopicRequestCodec,
     response: DeleteTopicResponseCodec,
+  },
+  restoreTopic: {
+    path: '/relevo.cluster.v1.ControllerAdmin/RestoreTopic',
+    kind: 'unary',
+    audience: 'cluster',
+    request: HiddenTopicChangeCodec,
+    response: GetCommittedIndexResponseCodec,
+  },
+  purgeTopic: {
+    path: '/relevo.cluster.v1.ControllerAdmin/PurgeTopic',
+    kind: 'unary',
+    audience: 'cluster',
+    request: HiddenTopicChangeCodec,
+    response: GetCommittedIndexResponseCodec,
   },
   createPartitions: {
     path: '/relevo.cluster.v1.ControllerAdmin/CreatePartitions',

@@ -176,6 +176,9 @@ export type MetadataRecordRecord =
   | { readonly case: 'userDeletion'; readonly value: UserDeletion }
   | { readonly case: 'deadLetterOwner'; readonly value: DeadLetterOwner }
   | { readonly case: 'changeClaim'; readonly value: ChangeClaim }
+  | { readonly case: 'topicHiding'; readonly value: TopicHiding }
+  | { readonly case: 'topicRestoration'; readonly value: TopicRestoration }
+  | { readonly case: 'undoDefault'; readonly value: UndoDefault }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -274,6 +277,16 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'changeClaim':
       size += 2 + encoder.close(encoder.open(), sizeChangeClaim(message.record.value, encoder));
+      break;
+    case 'topicHiding':
+      size += 2 + encoder.close(encoder.open(), sizeTopicHiding(message.record.value, encoder));
+      break;
+    case 'topicRestoration':
+      size +=
+        2 + encoder.close(encoder.open(), sizeTopicRestoration(message.record.value, encoder));
+      break;
+    case 'undoDefault':
+      size += 2 + encoder.close(encoder.open(), sizeUndoDefault(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -413,6 +426,21 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeChangeClaim(message.record.value, encoder);
       break;
+    case 'topicHiding':
+      encoder.varint(258);
+      encoder.nested();
+      writeTopicHiding(message.record.value, encoder);
+      break;
+    case 'topicRestoration':
+      encoder.varint(266);
+      encoder.nested();
+      writeTopicRestoration(message.record.value, encoder);
+      break;
+    case 'undoDefault':
+      encoder.varint(274);
+      encoder.nested();
+      writeUndoDefault(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -515,6 +543,15 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 218:
         record = { case: 'changeClaim', value: readChangeClaim(decoder, decoder.end()) };
+        break;
+      case 258:
+        record = { case: 'topicHiding', value: readTopicHiding(decoder, decoder.end()) };
+        break;
+      case 266:
+        record = { case: 'topicRestoration', value: readTopicRestoration(decoder, decoder.end()) };
+        break;
+      case 274:
+        record = { case: 'undoDefault', value: readUndoDefault(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -1263,6 +1300,10 @@ export interface TopicCreation {
   readonly name: string;
   /** Clients can only read it. Needs metadata.version 1. */
   readonly internal: boolean;
+  /**
+   * Names the topic in directories, committed offsets and transactions. Absent: its name. Needs metadata.version 13.
+   */
+  readonly storageName: string | undefined;
 }
 
 /** Creates a TopicCreation. Missing fields get proto3's default. */
@@ -1270,6 +1311,7 @@ export const topicCreation = (init: Partial<TopicCreation> = {}): TopicCreation 
   topicId: init.topicId ?? '',
   name: init.name ?? '',
   internal: init.internal ?? false,
+  storageName: init.storageName,
 });
 
 export const TopicCreationCodec: MessageCodec<TopicCreation> = messageCodec(
@@ -1283,6 +1325,7 @@ function sizeTopicCreation(message: TopicCreation, encoder: Encoder): number {
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
   if (message.name !== '') size += 1 + encoder.stringSize(message.name);
   if (message.internal) size += 1 + 1;
+  if (message.storageName !== undefined) size += 1 + encoder.stringSize(message.storageName);
   return size;
 }
 
@@ -1299,12 +1342,17 @@ function writeTopicCreation(message: TopicCreation, encoder: Encoder): void {
     encoder.byte(24);
     encoder.bool(message.internal);
   }
+  if (message.storageName !== undefined) {
+    encoder.byte(34);
+    encoder.string(message.storageName);
+  }
 }
 
 function readTopicCreation(decoder: Decoder, end: number): TopicCreation {
   let topicId: string = '';
   let name: string = '';
   let internal: boolean = false;
+  let storageName: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1317,12 +1365,197 @@ function readTopicCreation(decoder: Decoder, end: number): TopicCreation {
       case 24:
         internal = decoder.bool();
         break;
+      case 34:
+        storageName = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, name, internal };
+  return { topicId, name, internal, storageName };
+}
+
+/**
+ * Deletes a topic for clients and frees its name, but keeps its replicas. Needs metadata.version 13.
+ */
+export interface TopicHiding {
+  readonly topicId: string;
+  readonly deletedMs: number;
+}
+
+/** Creates a TopicHiding. Missing fields get proto3's default. */
+export const topicHiding = (init: Partial<TopicHiding> = {}): TopicHiding => ({
+  topicId: init.topicId ?? '',
+  deletedMs: init.deletedMs ?? 0,
+});
+
+export const TopicHidingCodec: MessageCodec<TopicHiding> = messageCodec(
+  sizeTopicHiding,
+  writeTopicHiding,
+  readTopicHiding,
+);
+
+function sizeTopicHiding(message: TopicHiding, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.deletedMs !== 0) size += 1 + int64Size(message.deletedMs);
+  return size;
+}
+
+function writeTopicHiding(message: TopicHiding, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.deletedMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.deletedMs);
+  }
+}
+
+function readTopicHiding(decoder: Decoder, end: number): TopicHiding {
+  let topicId: string = '';
+  let deletedMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        deletedMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, deletedMs };
+}
+
+/** Makes a hidden topic live under this name. Needs metadata.version 13. */
+export interface TopicRestoration {
+  readonly topicId: string;
+  readonly name: string;
+  /** The leader epoch of each partition just before. */
+  readonly afterEpochs: readonly number[];
+}
+
+/** Creates a TopicRestoration. Missing fields get proto3's default. */
+export const topicRestoration = (init: Partial<TopicRestoration> = {}): TopicRestoration => ({
+  topicId: init.topicId ?? '',
+  name: init.name ?? '',
+  afterEpochs: init.afterEpochs ?? [],
+});
+
+export const TopicRestorationCodec: MessageCodec<TopicRestoration> = messageCodec(
+  sizeTopicRestoration,
+  writeTopicRestoration,
+  readTopicRestoration,
+);
+
+function sizeTopicRestoration(message: TopicRestoration, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.afterEpochs.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.afterEpochs) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeTopicRestoration(message: TopicRestoration, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.name !== '') {
+    encoder.byte(18);
+    encoder.string(message.name);
+  }
+  if (message.afterEpochs.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.afterEpochs) encoder.int32(item);
+  }
+}
+
+function readTopicRestoration(decoder: Decoder, end: number): TopicRestoration {
+  let topicId: string = '';
+  let name: string = '';
+  const afterEpochs: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 18:
+        name = decoder.string();
+        break;
+      case 24:
+        afterEpochs.push(decoder.int32());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) afterEpochs.push(decoder.int32());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, name, afterEpochs };
+}
+
+/**
+ * Whether deleted topics are kept while deleted.topic.retention.ms is not set. Needs metadata.version 13.
+ */
+export interface UndoDefault {
+  readonly isOn: boolean;
+}
+
+/** Creates a UndoDefault. Missing fields get proto3's default. */
+export const undoDefault = (init: Partial<UndoDefault> = {}): UndoDefault => ({
+  isOn: init.isOn ?? false,
+});
+
+export const UndoDefaultCodec: MessageCodec<UndoDefault> = messageCodec(
+  sizeUndoDefault,
+  writeUndoDefault,
+  readUndoDefault,
+);
+
+function sizeUndoDefault(message: UndoDefault, _encoder: Encoder): number {
+  let size = 0;
+  if (message.isOn) size += 1 + 1;
+  return size;
+}
+
+function writeUndoDefault(message: UndoDefault, encoder: Encoder): void {
+  if (message.isOn) {
+    encoder.byte(8);
+    encoder.bool(message.isOn);
+  }
+}
+
+function readUndoDefault(decoder: Decoder, end: number): UndoDefault {
+  let isOn: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        isOn = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { isOn };
 }
 
 export interface TopicRemoval {

@@ -13,25 +13,35 @@ import {
 import type { Admin } from '../../services/core/admin.ts';
 import type { BrokerSettings } from '../../services/core/broker-settings.ts';
 import type { LogDirs } from '../../services/core/log-dirs.ts';
+import type { TopicUndo } from '../../services/core/topic-undo.ts';
 import { grpcCaller } from './grpc-caller.ts';
 import { viewTopic } from './metadata-door.ts';
 
 export interface AdminDoorDeps {
   readonly admin: Admin;
   readonly brokerSettings: BrokerSettings;
+  readonly undo: TopicUndo;
   readonly logs: LogDirs;
 }
 
-export const adminRoutes = ({ admin, brokerSettings, logs }: AdminDoorDeps): Route[] => [
+export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps): Route[] => [
   route(methods.createTopic, ({ assignment, ...topic }, context) =>
     admin.createTopic(grpcCaller(context), {
       ...topic,
       assignment: assignment.map(({ replicas }) => replicas),
     }),
   ),
-  route(methods.deleteTopic, async ({ name, topicId }, context) => {
+  route(methods.deleteTopic, async ({ name, topicId, purge }, context) => {
     const id = topicId === '' ? undefined : checkedUuid(topicId);
-    return { topicId: await admin.deleteTopic(grpcCaller(context), name, id) };
+    return { topicId: await admin.deleteTopic(grpcCaller(context), name, id, purge) };
+  }),
+  route(methods.listDeletedTopics, async (_, context) => ({
+    topics: await undo.list(grpcCaller(context)),
+  })),
+  route(methods.restoreTopic, (wanted, context) => undo.restore(grpcCaller(context), wanted)),
+  route(methods.purgeTopic, async (wanted, context) => {
+    await undo.purge(grpcCaller(context), wanted);
+    return {};
   }),
   route(methods.createPartitions, ({ topic, partitions, assignment }, context) =>
     admin.createPartitions(grpcCaller(context), {

@@ -19,7 +19,6 @@ const ALWAYS: readonly (readonly [name: string, value: string | boolean, why: st
   ['auto.leader.rebalance.enable', true, 'Preferred leaders lead again soon after they return.'],
   ['compression.type', 'producer', 'Batches keep the compression of their producers.'],
   ['controlled.shutdown.enable', true, 'A broker hands over its partitions before it stops.'],
-  ['delete.topic.enable', true, 'Topics can be deleted.'],
   ['group.coordinator.rebalance.protocols', 'classic,consumer', 'The protocols of groups.'],
   ['log.cleaner.enable', true, 'Topics with `cleanup.policy=compact` are compacted.'],
   ['log.cleanup.policy', 'delete', 'The `cleanup.policy` of topics that do not set it.'],

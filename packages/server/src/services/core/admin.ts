@@ -27,6 +27,7 @@ import {
 import { checkNameLength, checkTopicName } from '@relevo/controller/topic-names';
 import { describeTopicSettings } from '@relevo/controller/topic-config';
 import type { DescribedSetting } from '@relevo/controller/topic-config';
+import { checkDeletionEnabled } from '../../config/deletion-switch.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { KnownVoters } from '../../metadata/known-voters.ts';
 import { checkAddsVoters, hasObservers } from '../../controller/voter-changes.ts';
@@ -164,7 +165,7 @@ export class Admin {
   }
 
   /** Returns the id of the deleted topic. `id`: refused if the topic has another one. */
-  async deleteTopic(caller: Caller, name: string, id?: Uuid): Promise<Uuid> {
+  async deleteTopic(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
     const { access } = this.#deps;
     checkNameLength(name);
     if (!access.holdsOnCluster(caller, 'deleteTopic')) {
@@ -174,18 +175,19 @@ export class Admin {
       access.check(caller, 'deleteTopic', 'topic', name);
       access.check(caller, 'describeTopic', 'topic', name);
     }
-    return this.#delete(caller, name, id);
+    return this.#delete(caller, name, id, purge);
   }
 
-  async #delete(caller: Caller, name: string, id?: Uuid): Promise<Uuid> {
+  async #delete(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
     const { access, controller, image: current } = this.#deps;
+    checkDeletionEnabled(this.#deps.config);
     const count = access.beginMutation(caller);
     const partitions = current().topicsByName.get(name)?.partitions.length ?? 0;
     const deleted = await access.audited(
       caller,
       'deleteTopic',
-      { name },
-      controller.for(caller).deleteTopic(name, id),
+      { name, ...(purge && { purge }) },
+      controller.for(caller).deleteTopic(name, id, purge),
     );
     count(partitions);
     await this.untilImage((image) => !image.topicsById.has(deleted));

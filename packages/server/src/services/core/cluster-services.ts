@@ -17,6 +17,7 @@ import { MetadataWatches } from './metadata-watches.ts';
 import { Moves } from './moves.ts';
 import type { NodeState } from './node-description.ts';
 import { Topics } from './topics.ts';
+import { TopicUndo } from './topic-undo.ts';
 
 export interface ClusterServicesDeps
   extends
@@ -37,6 +38,7 @@ export interface ClusterServicesDeps
 
 export interface ClusterServices {
   readonly admin: Admin;
+  readonly undo: TopicUndo;
   readonly moves: Moves;
   readonly brokerSettings: BrokerSettings;
   readonly balancing: Balancing;
@@ -94,6 +96,7 @@ export function createClusterServices(
   const balancing = new Balancing(deps);
   return {
     admin,
+    undo: new TopicUndo({ ...deps, admin }),
     moves,
     balancing,
     brokerSettings,

@@ -91,7 +91,7 @@ export class MetadataWatches {
     const createdIds = new Set(createdTopics.map(({ id }) => id));
     const changed = new Map<Topic, number[]>();
     for (const { topic, partition } of partitions) {
-      if (createdIds.has(topic.id)) continue;
+      if (createdIds.has(topic.id) || topic.deletion !== undefined) continue;
       const numbers = changed.get(topic);
       if (numbers === undefined) changed.set(topic, [partition]);
       else numbers.push(partition);
@@ -107,6 +107,9 @@ export class MetadataWatches {
         changed: new Map([...changed].filter(([topic]) => isWatched(topic))),
         deletedTopicIds: removedTopics.filter(isWatched).map(({ id }) => id),
       };
+      // Clients apply deletions last, so the old name of a restored topic must go in an update of its own.
+      if (change.deletedTopicIds.some((id) => createdIds.has(id)))
+        this.#send(watch, { deletedTopicIds: change.deletedTopicIds.splice(0) });
       const count = change.brokers.length + change.topics.length + change.deletedTopicIds.length;
       if (count + change.changed.size > 0) this.#send(watch, change);
     }

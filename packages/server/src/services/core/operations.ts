@@ -26,6 +26,8 @@ export const OPERATIONS = {
   // The right on the cluster, or that on the topic.
   createTopic: { cluster: 'create', topic: 'create' },
   deleteTopic: { cluster: 'delete', topic: 'delete' },
+  // On the old name. The new name needs `createTopic`.
+  restoreTopic: { topic: 'read' },
   createPartitions: { topic: 'alter' },
 
   // Settings

@@ -94,7 +94,8 @@ export class Timeline {
     for (const { name, internal } of delta.createdTopics)
       if (!internal) this.#count('created', NO_BROKER, name);
     for (const { name } of delta.removedTopics) this.#count('deleted', NO_BROKER, name);
-    for (const partition of delta.partitions) this.#partitionChanged(partition, image);
+    for (const partition of delta.partitions)
+      if (partition.topic.deletion === undefined) this.#partitionChanged(partition, image);
   }
 
   #brokerChanged({ before, after: { id, fenced, shuttingDown } }: BrokerDelta): void {

@@ -79,7 +79,7 @@ export class RetainedMessages {
       logger.debug('retained messages were not stored', { reason: messageOf(error) });
     for (const topicId of topicIds) {
       const topic = image().topicsById.get(topicId as Uuid);
-      if (topic === undefined) this.#unfollow(topicId as Uuid).catch(failed);
+      if (!image().storedTopics.has(topicId as Uuid)) this.#unfollow(topicId as Uuid).catch(failed);
       for (const partition of partitionsOf(topic)) {
         if (this.#readers.get(partition.key)?.signal.aborted === false) continue;
         const reader = new AbortController();
@@ -152,6 +152,6 @@ export class RetainedMessages {
   async #unfollow(topicId: Uuid): Promise<void> {
     const { standing, image, retained } = this.#deps;
     await standing.untilCurrent();
-    if (!image().topicsById.has(topicId)) await retained.callShard(0, 'unfollow', { topicId });
+    if (!image().storedTopics.has(topicId)) await retained.callShard(0, 'unfollow', { topicId });
   }
 }

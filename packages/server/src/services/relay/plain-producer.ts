@@ -227,7 +227,8 @@ export class PlainProducer {
   }
 
   #lane(topic: TopicImage, partition: number): Lane {
-    const key = `${topic.id}/${partition}`;
+    // Receipts have the name, and a restored topic may have another.
+    const key = `${topic.id}/${topic.name}/${partition}`;
     let lane = this.#lanes.get(key);
     if (lane === undefined) {
       const { id: topicId, name } = topic;

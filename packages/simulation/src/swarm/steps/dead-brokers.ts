@@ -24,8 +24,8 @@ export function watchDecommissions(
   const { brokers: admin } = client.admin;
   let ledMs = world.nowMs;
   return repeat(async () => {
-    const { brokers, decommissioning, topicsById } = cluster.image;
-    const partitions = [...topicsById.values()].flatMap((topic) => topic.partitions);
+    const { brokers, decommissioning, storedTopics } = cluster.image;
+    const partitions = [...storedTopics.values()].flatMap((topic) => topic.partitions);
     if (partitions.every(({ leader }) => leader !== NO_BROKER)) ledMs = world.nowMs;
     // Another step has raised a replication factor meanwhile.
     const lacksBrokers = partitions.some(
@@ -49,7 +49,7 @@ export function watchDecommissions(
 }
 
 async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promise<void> {
-  const waiting = [...cluster.image.topicsById.values()].filter(
+  const waiting = [...cluster.image.storedTopics.values()].filter(
     ({ config, partitions }) =>
       config.get(UNCLEAN) !== 'true' &&
       partitions.some(({ isr, elr }) => [...isr, ...elr].includes(dead)),
@@ -65,7 +65,8 @@ async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promis
       );
     }),
   );
-  if (!losesNothing) {
+  // The settings of a hidden topic cannot change, and a workload may want it back.
+  if (!losesNothing || waiting.some(({ deletion }) => deletion !== undefined)) {
     world.count('dead broker: repaired');
     return cluster.revive(dead);
   }

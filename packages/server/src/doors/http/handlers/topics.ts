@@ -14,6 +14,7 @@ export function topicHandlers({
   admin,
   topics,
   overview,
+  undo,
 }: HttpDoorDeps): Handlers<typeof TOPIC_ROUTES> {
   const visible = (caller: Caller): Topic[] =>
     topics
@@ -79,7 +80,13 @@ export function topicHandlers({
       warningsField(await admin.alterTopicConfig(caller, topic, { set: settingsIn(set), unset })),
     addPartitions: (input, { caller }) =>
       admin.createPartitions(caller, { ...input, assignment: [], validateOnly: false }),
-    deleteTopic: async ({ topic }, { caller }) => void (await admin.deleteTopic(caller, topic)),
+    deleteTopic: async ({ topic, purge }, { caller }) =>
+      void (await admin.deleteTopic(caller, topic, undefined, purge)),
+    listDeletedTopics: async (_, { caller }) => ({ topics: await undo.list(caller) }),
+    restoreTopic: ({ topic, topicId = '', as = '' }, { caller }) =>
+      undo.restore(caller, { topic, topicId, newName: as }),
+    purgeTopic: async ({ topic, topicId = '' }, { caller }) =>
+      void (await undo.purge(caller, { topic, topicId })),
   };
 }
 

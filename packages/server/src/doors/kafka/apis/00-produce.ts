@@ -179,6 +179,9 @@ class Produced {
       const recordErrors = records.map((batchIndex) => ({ batchIndex, batchIndexErrorMessage }));
       return partitionProduceResponse({ ...failed, recordErrors });
     }
+    // Without a log start, Java's producer repeats the batch unchanged, and never starts a new epoch.
+    if (code === 'UNKNOWN_PRODUCER_ID')
+      return partitionProduceResponse({ ...failed, logStartOffset: 0 });
     if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {
       return partitionProduceResponse(failed);
     }

@@ -1,0 +1,49 @@
+import type { VNode } from 'preact';
+import { call } from '../../api/call.ts';
+import { onTopic } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Action, Dialog } from '../../components/dialog.tsx';
+import { Field, type Fields } from '../../components/fields.tsx';
+import { Card } from '../../components/layout.tsx';
+import { Table } from '../../components/table.tsx';
+import { time } from '../../lib/format.ts';
+import { navigate, pathTo } from '../../lib/router.ts';
+
+export function DeletedTopics(): VNode | null {
+  const topics = useQuery('listDeletedTopics', {}).data?.topics ?? [];
+  if (topics.length === 0) return null;
+  return (
+    <Card title="Recently deleted">
+      <Table
+        label="Recently deleted"
+        rows={topics}
+
+        columns={(column) => [
+          column.text('Name', (row) => row.topic),
+          column.figure('Partitions', (row) => row.partitions),
+          column.figure('Deleted', (row) => row.deletedMs, time),
+          column.figure('Kept until', (row) => row.expiresMs, time),
+          column.buttons(({ topic, topicId }) => (
+            <Action key={topicId} label="Restore" rights={[onTopic('read', topic)]}>
+              <RestoreTopic topic={topic} topicId={topicId} />
+            </Action>
+          )),
+        ]}
+      />
+    </Card>
+  );
+}
+
+function RestoreTopic({ topic, topicId }: { topic: string; topicId: string }): VNode {
+  const run = async (fields: Fields): Promise<string> => {
+    const restored = await call('restoreTopic', { topic, topicId, as: fields('name') || topic });
+    navigate(pathTo('topics', restored.topic));
+    return `Restored ${restored.topic}.`;
+  };
+  return (
+    <Dialog title="Restore the topic" verb="Restore" run={run}>
+      <p>It comes back with its records, settings, group offsets and jobs.</p>
+      <Field label="Name" name="name" placeholder={topic} hint="Optional. It must be free." />
+    </Dialog>
+  );
+}

@@ -1,0 +1,84 @@
+/** Decides when hidden topics are purged: the oldest first, when their time is up, they are too many, or a disk fills. */
+import type { BrokerId } from '@relevo/base/ids';
+import type { ClusterLoad } from './cluster-load.ts';
+import { METADATA_VERSION, UNDO_LEVEL, levelOf } from './features.ts';
+import type { ClusterImage } from './image.ts';
+import type { ClusterState } from './parts/cluster.ts';
+import type { HiddenTopic } from './parts/topics.ts';
+
+const RETENTION_DEFAULT_MS = 24 * 3_600_000;
+/** A disk is filling below this many reserves of free space. Below two, retention stops waiting for groups. */
+const RESERVES_FREE_MIN = 3;
+/** The limit for a disk with little or no reserve. */
+const FREE_BYTES_MIN = 2 * 2 ** 20;
+/** A purge shows in a broker's reports within this time. */
+const SETTLE_MS = 10_000;
+
+/** How long deleted topics are kept, given `deleted.topic.retention.ms`. */
+export function undoPeriodMs(image: ClusterState, setting: number | undefined): number {
+  if (levelOf(image.features, METADATA_VERSION) < UNDO_LEVEL) return 0;
+  return setting ?? (image.hasUndoByDefault ? RETENTION_DEFAULT_MS : 0);
+}
+
+export const oldestFirst = ({ hiddenTopics }: ClusterImage): HiddenTopic[] =>
+  [...hiddenTopics.values()].sort((a, b) => a.deletion.deletedMs - b.deletion.deletedMs);
+
+export type PurgeCause = 'time' | 'partitions' | 'disk';
+
+export class PurgePolicy {
+  readonly #load: ClusterLoad;
+  /** The free space that brokers will have after recent purges. Without it, a late report would cost further topics. */
+  readonly #expected = new Map<
+    BrokerId,
+    { readonly freeBytes: number; readonly untilMs: number }
+  >();
+
+  constructor(load: ClusterLoad) {
+    this.#load = load;
+  }
+
+  /** The topics that the caller must purge now. */
+  due(
+    image: ClusterImage,
+    { periodMs, partitionsMax }: { readonly periodMs: number; readonly partitionsMax: number },
+    now: { readonly wallMs: number; readonly monotonicMs: number },
+  ): ReadonlyMap<HiddenTopic, PurgeCause> {
+    const hidden = oldestFirst(image);
+    const due = new Map<HiddenTopic, PurgeCause>();
+    let partitions = hidden.reduce((sum, topic) => sum + topic.partitions.length, 0);
+    for (const topic of hidden) {
+      if (periodMs === 0 || now.wallMs - topic.deletion.deletedMs >= periodMs)
+        due.set(topic, 'time');
+      else if (partitions > partitionsMax && topic !== hidden.at(-1)) due.set(topic, 'partitions');
+      partitions -= topic.partitions.length;
+    }
+    // The report of a fenced broker is old, and a purge would free nothing there.
+    for (const { id, fenced } of image.brokers.values()) {
+      if (fenced) continue;
+      for (const topic of this.#forSpace(id, hidden, now.monotonicMs))
+        due.set(topic, due.get(topic) ?? 'disk');
+    }
+    return due;
+  }
+
+  #forSpace(id: BrokerId, hidden: readonly HiddenTopic[], nowMs: number): HiddenTopic[] {
+    const disk = this.#load.broker(id);
+    if (disk === undefined) return [];
+    const wantedBytes = Math.max(FREE_BYTES_MIN, RESERVES_FREE_MIN * disk.reserveBytes);
+    const expected = this.#expected.get(id);
+    let freeBytes = Math.max(
+      disk.freeBytes,
+      expected && nowMs < expected.untilMs ? expected.freeBytes : 0,
+    );
+    const chosen: HiddenTopic[] = [];
+    for (const topic of hidden) {
+      if (freeBytes >= wantedBytes) break;
+      if (!topic.partitions.some(({ replicas }) => replicas.includes(id))) continue;
+      chosen.push(topic);
+      for (const number of topic.partitions.keys())
+        freeBytes += disk.replica(topic.id, number)?.bytes ?? 0;
+      this.#expected.set(id, { freeBytes, untilMs: nowMs + SETTLE_MS });
+    }
+    return chosen;
+  }
+}

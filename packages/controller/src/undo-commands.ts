@@ -1,0 +1,49 @@
+/** Restores and purges hidden topics. Both commands can be repeated. */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import { unchanged } from './activation.ts';
+import type { Decision, DeletionRef, Nothing, PurgeTopic, RestoreTopic } from './commands.ts';
+import type { ClusterImage, TopicImage } from './image.ts';
+import type { MetadataRecord } from './records.ts';
+import { checkNotReserved } from './topic-commands.ts';
+import { checkTopicName } from './topic-names.ts';
+
+export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): Decision<Nothing> {
+  const { topicId, name } = command;
+  checkTopicName(name);
+  checkNotReserved(name);
+  const namesake = image.topicsByName.get(name);
+  if (namesake?.id === topicId) return decided([]);
+  const { partitions } = hiddenTopic(image, command);
+  if (namesake !== undefined) {
+    const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
+    throw new ApiError('TOPIC_ALREADY_EXISTS', message);
+  }
+  // New leader epochs tell the batches from before the deletion from later ones, in every replica.
+  const afterEpochs = partitions.map(({ leaderEpoch }) => leaderEpoch);
+  const elections = partitions.flatMap(({ leader }, number) =>
+    leader === NO_BROKER ? [] : [{ ...unchanged(topicId, number), leader }],
+  );
+  return decided([{ kind: 'topicRestoration', topicId, name, afterEpochs }, ...elections]);
+}
+
+export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Decision<Nothing> {
+  if (image.deletedTopics.has(command.topicId)) return decided([]);
+  return decided([{ kind: 'topicRemoval', topicId: hiddenTopic(image, command).id }]);
+}
+
+function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): TopicImage {
+  const topic = image.hiddenTopics.get(topicId);
+  if (topic?.deletion.deletedMs === deletedMs) return topic;
+  const fate = image.storedTopics.has(topicId) ? 'restored' : 'purged';
+  throw new ApiError(
+    'UNKNOWN_TOPIC_ID',
+    `the deleted topic with id ${topicId} was ${fate} meanwhile`,
+  );
+}
+
+const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
+  records,
+  atomic: true,
+  response: {},
+});

@@ -1,0 +1,147 @@
+/** Deletes, restores and purges topics on the active controller: on request, and as `PurgePolicy` says. */
+import { checkedUuid } from '@relevo/base/checked-ids';
+import { messageOf } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
+import type { ClusterLoad } from '@relevo/controller/cluster-load';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { HiddenTopic } from '@relevo/controller/parts/topics';
+import { PurgePolicy, undoPeriodMs } from '@relevo/controller/purge-policy';
+import type { PurgeCause } from '@relevo/controller/purge-policy';
+import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
+import { checkDeletionEnabled } from '../config/deletion-switch.ts';
+import type { NodeSettings } from '../config/node-settings.ts';
+import type { ControllerService } from './controller-service.ts';
+
+const REVIEW_EVERY_MS = 1000;
+
+export interface TopicDeletionsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
+  readonly controller: Pick<ControllerService, 'execute' | 'isActive'>;
+  readonly image: () => ClusterImage;
+  readonly settings: NodeSettings;
+  readonly load: ClusterLoad;
+}
+
+export class TopicDeletions {
+  readonly #deps: TopicDeletionsDeps;
+  readonly #policy: PurgePolicy;
+  readonly #purged: Readonly<Record<PurgeCause, Counter>>;
+  #timer: TimerHandle | undefined;
+  #isStopped = false;
+
+  constructor(deps: TopicDeletionsDeps) {
+    this.#deps = deps;
+    this.#policy = new PurgePolicy(deps.load);
+    const { metrics, controller, image } = deps;
+    const counter = (cause: PurgeCause): Counter =>
+      metrics.counter(
+        'relevo_controller_purged_topics_total',
+        'Deleted topics that this controller has purged by itself.',
+        { cause },
+      );
+    this.#purged = {
+      time: counter('time'),
+      partitions: counter('partitions'),
+      disk: counter('disk'),
+    };
+    metrics.measure(
+      'relevo_controller_deleted_topics',
+      'Deleted topics that can be restored; 0 except on the active controller.',
+      () => [{ value: controller.isActive() ? image().hiddenTopics.size : 0 }],
+    );
+    metrics.measure(
+      'relevo_controller_deleted_topic_bytes',
+      'The size of all replicas of deleted topics that can be restored; 0 except on the active controller.',
+      () => [{ value: controller.isActive() ? this.#hiddenBytes() : 0 }],
+    );
+  }
+
+  routes(): Route[] {
+    const { controller, clock, image, settings } = this.#deps;
+    return [
+      route(methods.deleteTopic, async ({ name, topicId, purge }) => {
+        checkDeletionEnabled(settings.current);
+        return controller.execute({
+          kind: 'deleteTopic',
+          name,
+          ...(topicId !== '' && { topicId: checkedUuid(topicId) }),
+          ...(!purge && this.#periodMs > 0 && { hideAtMs: clock.wallMs() }),
+        });
+      }),
+      route(methods.restoreTopic, async ({ topicId, deletedMs, name }) => {
+        await controller.execute({
+          kind: 'restoreTopic',
+          topicId: checkedUuid(topicId),
+          deletedMs,
+          name,
+        });
+        return { index: image().index };
+      }),
+      route(methods.purgeTopic, async ({ topicId, deletedMs }) => {
+        checkDeletionEnabled(settings.current);
+        await controller.execute({ kind: 'purgeTopic', topicId: checkedUuid(topicId), deletedMs });
+        return { index: image().index };
+      }),
+    ];
+  }
+
+  /** Must be called after each change of the image. The timer runs only while topics are hidden. */
+  schedule(): void {
+    const { timers, logger, image } = this.#deps;
+    if (this.#isStopped || image().hiddenTopics.size === 0) return;
+    this.#timer ??= timers.after(REVIEW_EVERY_MS, () => {
+      this.#review()
+        // The topic was restored, or another controller goes on.
+        .catch((error: unknown) =>
+          logger.debug('a deleted topic was not purged', { error: messageOf(error) }),
+        )
+        .finally(() => {
+          this.#timer = undefined;
+          this.schedule();
+        });
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  get #periodMs(): number {
+    const { image, settings } = this.#deps;
+    return undoPeriodMs(image(), settings.current['deleted.topic.retention.ms']);
+  }
+
+  async #review(): Promise<void> {
+    const { controller, clock, image, settings } = this.#deps;
+    if (!controller.isActive()) return;
+    const limits = {
+      periodMs: this.#periodMs,
+      partitionsMax: settings.current['deleted.topic.partitions.max'],
+    };
+    const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
+    for (const [topic, cause] of this.#policy.due(image(), limits, now))
+      await this.#purge(topic, cause);
+  }
+
+  async #purge({ id: topicId, deletion }: HiddenTopic, cause: PurgeCause): Promise<void> {
+    const { controller, logger } = this.#deps;
+    await controller.execute({ kind: 'purgeTopic', topicId, deletedMs: deletion.deletedMs });
+    this.#purged[cause].add(1);
+    logger[cause === 'disk' ? 'warn' : 'info']('deleted topic purged', {
+      topic: deletion.name,
+      topicId,
+      cause,
+    });
+  }
+
+  #hiddenBytes(): number {
+    const { image, load } = this.#deps;
+    let bytes = 0;
+    for (const { id, partitions } of image().hiddenTopics.values()) {
+      for (const [number, { replicas }] of partitions.entries())
+        bytes += replicas.length * (load.partition(id, number)?.bytes ?? 0);
+    }
+    return bytes;
+  }
+}

@@ -1,0 +1,123 @@
+/** Lists, restores and purges deleted topics. The rights are those of the name that a topic had. */
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { HiddenTopic } from '@relevo/controller/parts/topics';
+import { oldestFirst, undoPeriodMs } from '@relevo/controller/purge-policy';
+import { checkNameLength } from '@relevo/controller/topic-names';
+import { checkDeletionEnabled } from '../../config/deletion-switch.ts';
+import type { NodeSettings } from '../../config/node-settings.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { Admin, AdminDeps } from './admin.ts';
+import type { Caller } from './caller.ts';
+
+export interface TopicUndoDeps extends Pick<AdminDeps, 'access' | 'controller' | 'image'> {
+  readonly admin: Admin;
+  readonly settings: NodeSettings;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+}
+
+interface NamedTopic {
+  readonly topic: string;
+  /** Empty in a request: any. */
+  readonly topicId: string;
+}
+
+interface RestoredTopic extends NamedTopic {
+  readonly partitions: number;
+}
+
+interface DeletedTopic extends RestoredTopic {
+  readonly deletedMs: number;
+  readonly expiresMs: number;
+  readonly offlinePartitions: number;
+}
+
+const LIST_HINT = 'see "relevo topic list --deleted"';
+
+export class TopicUndo {
+  readonly #deps: TopicUndoDeps;
+
+  constructor(deps: TopicUndoDeps) {
+    this.#deps = deps;
+  }
+
+  /** The deleted topics that the caller may describe, oldest first. */
+  async list(caller: Caller): Promise<DeletedTopic[]> {
+    const { access, image, standing } = this.#deps;
+    await standing.untilCurrent();
+    return oldestFirst(image())
+      .filter(({ deletion }) => access.allows(caller, 'describeTopic', 'topic', deletion.name))
+      .map(({ id, partitions, deletion: { name, deletedMs } }) => ({
+        topic: name,
+        topicId: id,
+        partitions: partitions.length,
+        deletedMs,
+        expiresMs: deletedMs + this.#periodMs,
+        offlinePartitions: partitions.filter(({ leader }) => leader === NO_BROKER).length,
+      }));
+  }
+
+  /** An empty `newName` stands for the name that the topic had. */
+  async restore(
+    caller: Caller,
+    wanted: NamedTopic & { readonly newName: string },
+  ): Promise<RestoredTopic> {
+    const { access, admin, controller, image, standing } = this.#deps;
+    const { topic: name } = wanted;
+    const newName = wanted.newName === '' ? name : wanted.newName;
+    checkNameLength(name);
+    access.check(caller, 'restoreTopic', 'topic', name);
+    admin.checkCreates(caller, newName);
+    await standing.untilCurrent();
+    const live = image().topicsByName.get(newName);
+    // The caller did not get the first answer.
+    if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
+      return { topic: newName, topicId: live.id, partitions: live.partitions.length };
+    const [{ id: topicId, deletion, partitions }, ...others] = this.#find(wanted);
+    // The latest is often an empty topic that a client created by asking for it, so there is no good default.
+    if (others.length > 0) {
+      const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    const count = access.beginMutation(caller);
+    const restoring = controller
+      .for(caller)
+      .restoreTopic({ topicId, deletedMs: deletion.deletedMs }, newName);
+    await access.audited(caller, 'restoreTopic', { name, newName, topicId }, restoring);
+    count(partitions.length);
+    await admin.untilImage(({ topicsById }) => topicsById.has(topicId));
+    return { topic: newName, topicId, partitions: partitions.length };
+  }
+
+  async purge(caller: Caller, wanted: NamedTopic): Promise<void> {
+    const { access, controller, settings, standing } = this.#deps;
+    const { topic: name } = wanted;
+    checkNameLength(name);
+    if (!access.holdsOnCluster(caller, 'deleteTopic'))
+      access.check(caller, 'deleteTopic', 'topic', name);
+    checkDeletionEnabled(settings.current);
+    await standing.untilCurrent();
+    for (const { id: topicId, deletion } of this.#find(wanted)) {
+      const purging = controller.for(caller).purgeTopic({ topicId, deletedMs: deletion.deletedMs });
+      await access.audited(caller, 'purgeTopic', { name, topicId }, purging);
+    }
+  }
+
+  get #periodMs(): number {
+    const { image, settings } = this.#deps;
+    return undoPeriodMs(image(), settings.current['deleted.topic.retention.ms']);
+  }
+
+  #find({ topic, topicId }: NamedTopic): [HiddenTopic, ...HiddenTopic[]] {
+    const [first, ...others] = oldestFirst(this.#deps.image()).filter(
+      ({ id, deletion }) => deletion.name === topic && (topicId === '' || topicId === id),
+    );
+    if (first !== undefined) return [first, ...others];
+    const hint =
+      this.#periodMs > 0
+        ? LIST_HINT
+        : 'this cluster erases deleted topics at once (deleted.topic.retention.ms)';
+    const message = `no deleted topic "${topic}"${topicId === '' ? '' : ' with this id'} is kept: ${hint}`;
+    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+}

@@ -1,0 +1,362 @@
+/**
+ * Topics are created, used, deleted, restored and purged at random, and compared with a plain model. They compete for two
+ * names, one group and one queue. Each change is repeated until its outcome is known.
+ */
+import { utf8Encode } from '@relevo/base/bytes';
+import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
+import { RpcError } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
+import { ERRORS } from '@relevo/base/errors';
+import { RelevoError } from '@relevo/client';
+import type { Producer } from '@relevo/client';
+import { METADATA_VERSION, UNDO_LEVEL, levelOf } from '@relevo/controller/features';
+import { partitionImage } from '@relevo/controller/partition-image';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import {
+  ProduceService,
+  initProducerIdRequest,
+  produceRequest,
+} from '@relevo/rpc/gen/client/produce';
+import { check } from '../cluster/run.ts';
+import { WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import type { Prng } from '../world/prng.ts';
+import type { Rig } from './rig.ts';
+
+const NAMES = ['undo-a', 'undo-b'];
+const TOPICS_MAX = 4;
+const ATTEMPT_MS = 1_000;
+const SETTING = 'delete.retention.ms';
+
+interface ModelTopic {
+  readonly topicId: string;
+  readonly setting: string;
+  name: string;
+  isHidden: boolean;
+  /** The values in the order of their writes. False: its outcome is unknown. */
+  readonly values: Map<string, boolean>;
+  readonly group: Progress;
+  readonly queue: Progress;
+  /** The next sequence of a producer that starts again at 0 after each deletion, as older SDKs do. */
+  sequence: number;
+  epoch: number;
+}
+
+class Progress {
+  readonly seen = new Set<string>();
+  /** The values that were committed or accepted. */
+  readonly done = new Set<string>();
+}
+
+export class UndoWorkload {
+  readonly #rig: Rig;
+  readonly #ports: Ports;
+  readonly #mayFill: boolean;
+  readonly #prng: Prng;
+  readonly #producer: Producer;
+  readonly #topics = new Set<ModelTopic>();
+  #producerId: number | undefined;
+  #count = 0;
+
+  private constructor(rig: Rig, ports: Ports, mayFill: boolean) {
+    this.#rig = rig;
+    this.#ports = ports;
+    this.#mayFill = mayFill;
+    this.#prng = rig.world.prng.split('undo');
+    this.#producer = rig.client.producer();
+  }
+
+  /** `mayFill`: a disk may fill, so the cluster may purge topics by itself. */
+  static async start(rig: Rig, { mayFill }: { readonly mayFill: boolean }): Promise<UndoWorkload> {
+    const workload = new UndoWorkload(rig, await rig.world.boot('undo-producer'), mayFill);
+    await workload.step();
+    return workload;
+  }
+
+  async step(): Promise<void> {
+    const { world, cluster } = this.#rig;
+    const prng = this.#prng;
+    await world.sleep(prng.between(1, 40));
+    if (levelOf(cluster.image.features, METADATA_VERSION) < UNDO_LEVEL) return;
+    const name = prng.pick(NAMES);
+    const live = this.#live(name);
+    const hidden = [...this.#topics].filter(({ isHidden }) => isHidden);
+    if (live !== undefined) {
+      if (prng.chance(0.3)) await this.#deleteInTransaction(live);
+      else await this.#delete(live, prng.chance(0.1));
+    } else if (hidden.length > 0 && prng.chance(0.6)) await this.#restore(prng.pick(hidden), name);
+    else if (this.#topics.size < TOPICS_MAX) await this.#create(name);
+    else await this.#purge(prng.pick(hidden));
+    await this.#checkList();
+  }
+
+  /** Restores and checks all that is left. */
+  async finish(): Promise<void> {
+    for (const topic of this.#topics) {
+      if (topic.isHidden) await this.#restore(topic, `undo-${this.#count++}`);
+      else await this.#use(topic);
+    }
+  }
+
+  #live(name: string): ModelTopic | undefined {
+    return [...this.#topics].find((topic) => !topic.isHidden && topic.name === name);
+  }
+
+  async #create(name: string): Promise<void> {
+    const { client, cluster } = this.#rig;
+    const setting = String(++this.#count);
+    const config = {
+      [SETTING]: setting,
+      'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER,
+    };
+    const topicId = await this.#retry(`${name} is created`, async () => {
+      const created = await client.admin.createTopic({
+        topic: name,
+        partitions: 1,
+        config,
+        ifNotExists: true,
+      });
+      return cluster.image.topicsByName.get(name)?.id ?? created.topicId;
+    });
+    const [group, queue] = [new Progress(), new Progress()];
+    const topic: ModelTopic = {
+      topicId,
+      setting,
+      name,
+      isHidden: false,
+      values: new Map(),
+      group,
+      queue,
+      sequence: 0,
+      epoch: 0,
+    };
+    this.#topics.add(topic);
+    await this.#use(topic);
+  }
+
+  async #delete(topic: ModelTopic, purge = false): Promise<void> {
+    const { admin } = this.#rig.client;
+    await this.#retry(`${topic.name} is deleted`, () =>
+      admin.deleteTopic(topic.name, { purge }).catch(unlessMissing),
+    );
+    topic.isHidden = true;
+    topic.sequence = 0;
+    if (purge) this.#topics.delete(topic);
+  }
+
+  async #deleteInTransaction(topic: ModelTopic): Promise<void> {
+    const { client, world } = this.#rig;
+    const producer = client.producer({ transactionalId: 'undo', transactionTimeoutMs: 5_000 });
+    const value = `transactional-${this.#count++}`;
+    const abort = this.#prng.chance(0.4) ? new Error('aborted on purpose') : undefined;
+    let deleting: Promise<void> | undefined;
+    try {
+      await producer.transaction(async (tx) => {
+        await tx.send({ topic: topic.name, value });
+        await (deleting = this.#delete(topic));
+        if (abort !== undefined) throw abort;
+        topic.values.set(value, false);
+      });
+      topic.values.set(value, true);
+      world.count('undo: committed while hidden');
+    } catch (error) {
+      if (error !== abort && !(error instanceof RelevoError)) throw error;
+    }
+    await deleting;
+    await producer.close();
+  }
+
+  async #purge(topic: ModelTopic): Promise<void> {
+    const { name, topicId } = topic;
+    await this.#retry(`${name} is purged`, () =>
+      this.#rig.client.admin.purgeTopic(name, { topicId }).catch(unlessMissing),
+    );
+    this.#topics.delete(topic);
+  }
+
+  async #restore(topic: ModelTopic, as: string): Promise<void> {
+    const { client, world } = this.#rig;
+    const { name, topicId } = topic;
+    await this.#retry(`${name} is restored as ${as}`, async () => {
+      this.#forgetEvicted();
+      if (this.#topics.has(topic)) await client.admin.restoreTopic(name, { topicId, as });
+    });
+    if (!this.#topics.has(topic)) return;
+    world.count(as === name ? 'undo: restored' : 'undo: restored under another name');
+    topic.name = as;
+    topic.isHidden = false;
+    await this.#use(topic);
+  }
+
+  #forgetEvicted(): void {
+    const { deletedTopics } = this.#rig.cluster.image;
+    for (const topic of this.#mayFill ? this.#topics : [])
+      if (topic.isHidden && deletedTopics.has(uuid(topic.topicId))) this.#topics.delete(topic);
+  }
+
+  async #checkList(): Promise<void> {
+    this.#forgetEvicted();
+    const hidden = (): string[] =>
+      [...this.#topics]
+        .filter(({ isHidden }) => isHidden)
+        .map(({ name, topicId }) => `${name} ${topicId}`);
+    const before = hidden();
+    const all = await this.#retry('deleted topics are listed', () =>
+      this.#rig.client.admin.listDeletedTopics(),
+    );
+    const listed = all
+      .filter(({ topic }) => NAMES.includes(topic))
+      .map(({ topic, topicId }) => `${topic} ${topicId}`);
+    this.#forgetEvicted();
+    const isRight =
+      listed.every((one) => before.includes(one)) && hidden().every((one) => listed.includes(one));
+    check(isRight, `undo-list: ${listed.join()} are listed, not ${before.join()}`);
+  }
+
+  /** Writes to a live topic, checks all that it has, and leaves a record that nobody has read. */
+  async #use(topic: ModelTopic): Promise<void> {
+    const { client } = this.#rig;
+    const { name } = topic;
+    const { config } = await this.#retry(`${name} is described`, () =>
+      client.admin.describeTopic(name),
+    );
+    const setting = config.find((each) => each.name === SETTING)?.value;
+    check(setting === topic.setting, `undo-settings: ${name} has ${setting}, not ${topic.setting}`);
+    await this.#writeNumbered(topic);
+    const last = await this.#write(topic);
+    await this.#retry(`undo-stalled: ${name} is read`, () => this.#readAll(topic, last));
+    await Promise.all([
+      this.#retry(`the group has read ${name}`, () => this.#readInGroup(topic)),
+      this.#retry(`the queue has read ${name}`, () => this.#work(topic)),
+    ]);
+    await this.#writeNumbered(topic);
+  }
+
+  #write({ name, values }: ModelTopic): Promise<string> {
+    return this.#retry(`${name} is written`, async () => {
+      const value = `plain-${this.#count++}`;
+      values.set(value, false);
+      await this.#producer.send({ topic: name, value });
+      values.set(value, true);
+      this.#rig.world.tally.acknowledged++;
+      return value;
+    });
+  }
+
+  async #writeNumbered(topic: ModelTopic): Promise<void> {
+    const { transport, clock, timers, crc32c } = this.#ports;
+    const { topicId } = topic;
+    const value = `numbered-${this.#count++}`;
+    const timestampMs = clock.wallMs();
+    await this.#retry(`${value} is written`, async () => {
+      const { leader = 0, leaderEpoch = 0 } =
+        partitionImage(this.#rig.cluster.image, topicId, 0) ?? {};
+      const channel = transport.dial(addressOf(Math.max(leader, 0)));
+      try {
+        this.#producerId ??= (
+          await channel.call(ProduceService.initProducerId, initProducerIdRequest(), {
+            deadlineMs: ATTEMPT_MS,
+          })
+        ).producerId;
+        const builder = new BatchBuilder();
+        builder.append(null, utf8Encode(value), NO_HEADERS, timestampMs);
+        const batch = builder.build(
+          {
+            producerId: producerId(this.#producerId),
+            producerEpoch: producerEpoch(topic.epoch),
+            baseSequence: topic.sequence,
+          },
+          crc32c,
+        );
+        const code = await new Promise<number>((resolve) => {
+          const onEnd = (): void => resolve(ERRORS.REQUEST_TIMED_OUT.number);
+          timers.after(ATTEMPT_MS, onEnd);
+          const stream = channel.open(ProduceService.stream, {
+            onMessage: ({ error }) => resolve(error),
+            onEnd,
+          });
+          stream.send(
+            produceRequest({ topicId, leaderEpoch, acks: -1, timeoutMs: ATTEMPT_MS, batch }),
+          );
+        });
+        if (code === ERRORS.UNKNOWN_PRODUCER_ID.number && topic.sequence === 0) topic.epoch++;
+        if (code !== 0 && code !== ERRORS.DUPLICATE_SEQUENCE_NUMBER.number)
+          throw new RelevoError('TIMED_OUT', `error ${code}`);
+      } finally {
+        channel.close();
+      }
+    });
+    topic.sequence++;
+    topic.values.set(value, true);
+  }
+
+  async #readAll({ name, values }: ModelTopic, last: string): Promise<void> {
+    const read: string[] = [];
+    for await (const { value } of this.#rig.client.consumer({ topics: [name], from: 'earliest' })) {
+      if (values.get(String(value)) !== false) read.push(String(value));
+      if (read.at(-1) === last) break;
+    }
+    const expected = [...values.keys()].filter((value) => values.get(value));
+    check(
+      read.join() === expected.join(),
+      `undo-records: ${name} has ${read.join()}, not ${expected.join()}`,
+    );
+  }
+
+  async #readInGroup(topic: ModelTopic): Promise<void> {
+    const { name, group } = topic;
+    if (hasSeenAll(topic, group)) return;
+    const consumer = this.#rig.client.consumer({
+      group: 'undo-readers',
+      topics: [name],
+      from: 'earliest',
+    });
+    for await (const record of consumer) {
+      const value = String(record.value);
+      check(!group.done.has(value), `undo-offsets: ${value} of ${name} was committed before`);
+      group.seen.add(value);
+      if (!hasSeenAll(topic, group)) continue;
+      await consumer.commit();
+      const { partitions } = await this.#rig.client.admin.describeGroup('undo-readers');
+      if (partitions.some((each) => each.topic === name && each.offset === record.offset + 1))
+        group.done.add(value);
+      return;
+    }
+  }
+
+  async #work(topic: ModelTopic): Promise<void> {
+    const { name, queue } = topic;
+    if (hasSeenAll(topic, queue)) return;
+    for await (const job of this.#rig.client.queue({ group: 'undo-workers', topics: [name] })) {
+      const value = String(job.value);
+      check(!queue.done.has(value), `undo-jobs: ${value} of ${name} was accepted before`);
+      queue.seen.add(value);
+      await job.accept();
+      queue.done.add(value);
+      if (hasSeenAll(topic, queue)) return;
+    }
+  }
+
+  #retry<Result>(what: string, attempt: () => Promise<Result>): Promise<Result> {
+    const { world } = this.#rig;
+    const loop = async (): Promise<Result> => {
+      for (;;) {
+        try {
+          return await attempt();
+        } catch (error) {
+          if (!(error instanceof RelevoError || error instanceof RpcError)) throw error;
+          world.note('undo', 'scenario', `not yet: ${what}: ${error.message}`);
+          await world.sleep(50);
+        }
+      }
+    };
+    world.note('undo', 'scenario', what);
+    return world.within(what, WITHIN_MS, loop());
+  }
+}
+
+const hasSeenAll = ({ values }: ModelTopic, { seen }: Progress): boolean =>
+  [...values].every(([value, isCertain]) => !isCertain || seen.has(value));
+
+function unlessMissing(error: unknown): void {
+  if (!(error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION')) throw error;
+}
