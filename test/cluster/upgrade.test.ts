@@ -13,6 +13,7 @@ import { OWNERS } from '../upgrade/owners.ts';
 import { readRecorded, recordingsIn, unpackRecorded } from '../upgrade/recorded-cluster.ts';
 import type { RecordedRecord } from '../upgrade/recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from '../upgrade/security.ts';
+import { UNDO, readUndo } from '../upgrade/undo.ts';
 
 const recorded = recordingsIn(join(import.meta.dirname, '../upgrade'));
 /** The recorded records and offsets are older than the default retention. */
@@ -83,6 +84,7 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
       expect(await readMqtt(relevo, mqttPorts(cluster)[1])).toEqual(MQTT);
     if (earlier.hasOwners === true)
       expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
+    if (earlier.hasUndo === true) expect(await readUndo(relevo)).toEqual(UNDO);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);
@@ -92,6 +94,9 @@ test.each(recorded.map((path) => [basename(path), path]))('%s', async (_, path) 
       const { features } = await relevo.admin.describeCluster();
       return features.every(({ level, supported }) => supported > 0 && level === supported);
     });
+    // Only a cluster that was created with undo keeps deleted topics unasked.
+    await relevo.admin.deleteTopic('orders');
+    expect(await relevo.admin.listDeletedTopics()).toHaveLength(earlier.hasUndo === true ? 1 : 0);
     await relevo.close();
     for (const broker of cluster.brokers) expect(await broker.stop()).toBe(0);
   } finally {

@@ -21,6 +21,7 @@ import { recordOwners } from './owners.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
+import { recordUndo } from './undo.ts';
 
 /** Small, so that there are several segments. */
 const SEGMENT_BYTES = 65_536;
@@ -72,7 +73,7 @@ try {
     const { partition, offset } = await producer.send(record);
     records.push({ ...record, partition, offset, headers: [] });
   }
-  await admin.deleteTopic('deleted');
+  await admin.deleteTopic('deleted', { purge: true });
   const readers = relevo.consumer({ group: 'readers', topics: ['orders'], from: 'earliest' });
   let read = 0;
   for await (const _ of readers) if (++read === COUNT / 2) break;
@@ -81,6 +82,7 @@ try {
     ...{ topic, partition, offset },
   }));
   await recordDelivery(relevo);
+  await recordUndo(relevo);
   await recordSecurity(relevo);
   await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
@@ -110,6 +112,7 @@ try {
     hasSecurity: true,
     hasMqtt: true,
     hasOwners: true,
+    hasUndo: true,
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

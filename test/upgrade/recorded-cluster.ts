@@ -40,6 +40,8 @@ export interface RecordedCluster {
   readonly hasMqtt?: boolean;
   /** See `owners.ts`. */
   readonly hasOwners?: boolean;
+  /** See `undo.ts`. */
+  readonly hasUndo?: boolean;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
