@@ -32,10 +32,12 @@ export function decideRemoval(
       `broker ${brokerId} is running at ${broker.peerAddress}: stop it first, or it would register again`,
     );
   }
-// Operators delete the last topics of a broker in order to remove it, so those must not stand in the way.
-const purges = [...image.hiddenTopics.values()].filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId))).map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));
-const removal = removalRecords(replay(image, purges, image).image, broker);
-return { records: [...purges, ...removal], atomic: true, response: {} };
+  // Operators delete the last topics of a broker in order to remove it, so those must not stand in the way.
+  const purges = [...image.hiddenTopics.values()]
+    .filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId)))
+    .map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));
+  const removal = removalRecords(replay(image, purges, image).image, broker);
+  return { records: [...purges, ...removal], atomic: true, response: {} };
 }
 
 /** Throws BROKER_ID_NOT_REGISTERED. */

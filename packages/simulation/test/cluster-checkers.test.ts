@@ -113,7 +113,8 @@ describe('the partition checker', () => {
     let committed;
     const leader = {
       watch: (watcher) => ({ committed } = watcher),
-      led: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),ledForMarkers: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),
+      led: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),
+      ledForMarkers: () => ({ leaderEpoch: 1, isr, logStartOffset: 0 }),
       offsetsFor: async () => [{ kind: 'found', offset: latest }],
       read: async () => ({ kind: 'records', batches: served }),
     };

@@ -14,7 +14,14 @@ const as = (headers = {}, id = 1) =>
 
 /** They tell only about the caller. */
 const OWN = ['describeSession', 'createSession', 'checkRights'];
-const LISTINGS = ['listTopics','listDeletedTopics', 'listPartitions', 'listGroups', 'listQueues', 'listTransactions'];
+const LISTINGS = [
+  'listTopics',
+  'listDeletedTopics',
+  'listPartitions',
+  'listGroups',
+  'listQueues',
+  'listTransactions',
+];
 
 beforeAll(async () => {
   const tls = { 'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL' };

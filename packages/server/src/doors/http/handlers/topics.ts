@@ -85,8 +85,9 @@ export function topicHandlers({
     listDeletedTopics: async (_, { caller }) => ({ topics: await undo.list(caller) }),
     restoreTopic: ({ topic, topicId = '', as = '' }, { caller }) =>
       undo.restore(caller, { topic, topicId, newName: as }),
-    purgeTopic: async ({ topic, topicId = '' }, { caller }) =>
-      void (await undo.purge(caller, { topic, topicId })),
+    purgeTopic: async ({ topic, topicId = '' }, { caller }) => {
+      await undo.purge(caller, { topic, topicId });
+    },
   };
 }
 
