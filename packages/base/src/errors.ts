@@ -71,6 +71,7 @@ export type ErrorCode =
   | 'DUPLICATE_RESOURCE'
   | 'UNACCEPTABLE_CREDENTIAL'
   | 'LOGIN_UNAVAILABLE'
+  | 'ARCHIVE_UNAVAILABLE'
   | 'INVALID_TIMESTAMP'
   | 'UNSUPPORTED_VERSION'
   | 'TOPIC_ALREADY_EXISTS'
@@ -602,6 +603,12 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     true,
     'UNAVAILABLE',
     'the broker cannot check the login or the rights now',
+  ),
+  ARCHIVE_UNAVAILABLE: facts(
+    10_008,
+    false,
+    'FAILED_PRECONDITION',
+    'the object store has failed, or a restore point cannot be made or read',
   ),
 };
 

@@ -36,7 +36,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
  * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
  * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes; marks in redrive positions.
- * - 13: deleted topics are hidden, and can be restored.
+ * - 13: deleted topics are hidden, and can be restored; tiered storage and restore points.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -110,6 +110,9 @@ export const MQTT_EPOCHS_LEVEL = 12;
 
 /** From this level on, a deleted topic can be kept and restored. */
 export const UNDO_LEVEL = 13;
+
+/** From this level on, the cluster uses its object store. An older leader would not know of the records there. */
+export const ARCHIVE_LEVEL = 13;
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([

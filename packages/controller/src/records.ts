@@ -7,6 +7,8 @@
  */
 import { APPLIED_CHANGE_FIELDS, APPLIED_CHANGE_RECORDS } from './parts/applied-changes.ts';
 import type { AppliedChange, AppliedChangesState } from './parts/applied-changes.ts';
+import { ARCHIVE_FIELDS, ARCHIVE_RECORDS } from './parts/archive.ts';
+import type { ArchiveRecord, ArchiveState } from './parts/archive.ts';
 import { BALANCER_FIELDS, BALANCER_RECORDS } from './parts/balancer.ts';
 import type { BalancerRecord, BalancerState } from './parts/balancer.ts';
 import { BROKER_SETTING_FIELDS, BROKER_SETTING_RECORDS } from './parts/broker-settings.ts';
@@ -37,6 +39,7 @@ export type MetadataState = ClusterState &
   BalancerState &
   BrokerSettingsState &
   TopicsState &
+  ArchiveState &
   GroupsState &
   SecurityState &
   DeletedUsersState &
@@ -51,6 +54,7 @@ export type MetadataRecord =
   | BrokerSettingRecord
   | TopicRecord
   | PartitionRecord
+  | ArchiveRecord
   | GroupRecord
   | UserDeletion
   | SecurityRecord
@@ -65,6 +69,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...BROKER_SETTING_FIELDS,
   ...BALANCER_FIELDS,
   ...TOPIC_FIELDS,
+  ...ARCHIVE_FIELDS,
   ...GROUP_FIELDS,
   ...DELETED_USER_FIELDS,
   ...SECURITY_FIELDS,
@@ -80,6 +85,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...BALANCER_RECORDS,
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
+  ...ARCHIVE_RECORDS,
   ...GROUP_RECORDS,
   ...DELETED_USER_RECORDS,
   ...SECURITY_RECORDS,

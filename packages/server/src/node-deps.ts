@@ -1,3 +1,4 @@
+import type { Cipher, ObjectStore } from '@relevo/base/object-store';
 import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
@@ -15,5 +16,9 @@ export interface NodeDeps extends Ports {
   readonly certificates?: () => readonly CertificateExpiry[];
   /** Why the TLS files on disk are not the ones in use; undefined: they are. */
   readonly tlsRefusal?: () => string | undefined;
+  /** From `archive.store`. */
+  readonly objectStore?: ObjectStore | undefined;
+  /** From `archive.secret.file`. */
+  readonly archiveCipher?: Cipher | undefined;
   readonly codecs: CompressionCodecs;
 }

@@ -14,9 +14,11 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
 import { checkTopicName, hiddenLabel } from '../topic-names.ts';
+import { dropPointers } from './archive.ts';
+import type { ArchiveState } from './archive.ts';
 import { flawOfText } from './limits.ts';
 import { sortedByKey } from './part.ts';
-import type { FieldDefinitions, RecordDefinitions } from './part.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 import { partitionRecords } from './partitions.ts';
 import type { EditedPartitions, PartitionImage, PartitionRecord } from './partitions.ts';
 
@@ -140,7 +142,10 @@ export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | Partition
   },
 };
 
-export const TOPIC_RECORDS: RecordDefinitions<TopicRecord, { readonly topics: TopicsDraft }> = {
+export const TOPIC_RECORDS: RecordDefinitions<
+  TopicRecord,
+  Draft<ArchiveState> & { readonly topics: TopicsDraft }
+> = {
   topicCreation: {
     parse: ({ storageName, ...fields }) => ({
       kind: 'topicCreation',
@@ -168,7 +173,10 @@ export const TOPIC_RECORDS: RecordDefinitions<TopicRecord, { readonly topics: To
   topicRemoval: {
     parse: ({ topicId }) => ({ kind: 'topicRemoval', topicId: uuid(topicId) }),
     flaw: () => undefined,
-    replay: ({ topicId }, { topics }) => topics.remove(topicId),
+    replay({ topicId }, draft) {
+      draft.topics.remove(topicId);
+      dropPointers(topicId, draft);
+    },
   },
 
   deletedTopics: {

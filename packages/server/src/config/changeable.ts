@@ -46,6 +46,17 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['deleted.topic.retention.ms', 'cluster'],
   ['deleted.topic.partitions.max', 'cluster'],
 
+  // The archive
+  ['archive.range.bytes', 'cluster'],
+  ['archive.range.ms', 'cluster'],
+  ['archive.gc.interval.ms', 'cluster'],
+  ['backup.interval.ms', 'cluster'],
+  ['backup.retention.ms', 'cluster'],
+  ['backup.restore.pause.ms', 'cluster'],
+  ['log.local.retention.ms', 'cluster'],
+  ['log.local.retention.bytes', 'cluster'],
+  ['remote.log.manager.copy.max.bytes.per.second', 'broker'],
+
   // The balancer
   ['balancer.mode', 'cluster'],
   ['balancer.lost.broker.delay.ms', 'cluster'],

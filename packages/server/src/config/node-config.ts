@@ -46,6 +46,8 @@ import {
   withUnits,
 } from './setting-types.ts';
 import { transactionFields } from './transaction-config.ts';
+import { archiveFields } from './archive-config.ts';
+import type { ArchiveConfig } from './archive-config.ts';
 import type { TransactionConfig } from './transaction-config.ts';
 
 /** Lists one mistake per line, each with the key and what to set it to. */
@@ -162,6 +164,7 @@ const fields = {
   'log.message.timestamp.type': oneOf('CreateTime', 'LogAppendTime').default('CreateTime'),
   'log.disk.reserve.bytes': integer(0, Number.MAX_SAFE_INTEGER).default(64 * MIB),
   'log.young.bytes.max': integer(0, 1024 * MIB).default(JOURNAL_BYTES),
+  ...archiveFields,
   ...groupFields,
   ...shareCoordinatorFields,
   ...transactionFields,
@@ -189,6 +192,7 @@ export interface NodeConfig
     GroupConfig,
     ShareCoordinatorConfig,
     TransactionConfig,
+    ArchiveConfig,
     ProtocolsConfig,
     SecurityConfig,
     HttpConfig {

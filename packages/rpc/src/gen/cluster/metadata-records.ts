@@ -15,6 +15,7 @@ import {
   sint32Size,
   uint32Size,
 } from '../../wire.ts';
+import { type Extent, ExtentCodec } from '../cluster/archive-objects.ts';
 import { type ListenerAddress, ListenerAddressCodec } from '../common/listeners.ts';
 
 export interface MetadataBatch {
@@ -179,6 +180,9 @@ export type MetadataRecordRecord =
   | { readonly case: 'topicHiding'; readonly value: TopicHiding }
   | { readonly case: 'topicRestoration'; readonly value: TopicRestoration }
   | { readonly case: 'undoDefault'; readonly value: UndoDefault }
+  | { readonly case: 'archiveChange'; readonly value: ArchiveChange }
+  | { readonly case: 'pointChange'; readonly value: PointChange }
+  | { readonly case: 'pointerChange'; readonly value: PointerChange }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -287,6 +291,15 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'undoDefault':
       size += 2 + encoder.close(encoder.open(), sizeUndoDefault(message.record.value, encoder));
+      break;
+    case 'archiveChange':
+      size += 2 + encoder.close(encoder.open(), sizeArchiveChange(message.record.value, encoder));
+      break;
+    case 'pointChange':
+      size += 2 + encoder.close(encoder.open(), sizePointChange(message.record.value, encoder));
+      break;
+    case 'pointerChange':
+      size += 2 + encoder.close(encoder.open(), sizePointerChange(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -441,6 +454,21 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeUndoDefault(message.record.value, encoder);
       break;
+    case 'archiveChange':
+      encoder.varint(282);
+      encoder.nested();
+      writeArchiveChange(message.record.value, encoder);
+      break;
+    case 'pointChange':
+      encoder.varint(290);
+      encoder.nested();
+      writePointChange(message.record.value, encoder);
+      break;
+    case 'pointerChange':
+      encoder.varint(298);
+      encoder.nested();
+      writePointerChange(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -552,6 +580,15 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 274:
         record = { case: 'undoDefault', value: readUndoDefault(decoder, decoder.end()) };
+        break;
+      case 282:
+        record = { case: 'archiveChange', value: readArchiveChange(decoder, decoder.end()) };
+        break;
+      case 290:
+        record = { case: 'pointChange', value: readPointChange(decoder, decoder.end()) };
+        break;
+      case 298:
+        record = { case: 'pointerChange', value: readPointerChange(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -3144,4 +3181,387 @@ function readActor(decoder: Decoder, end: number): Actor {
   }
   decoder.close(end);
   return { user, roles, isAdmin, host };
+}
+
+/**
+ * The cluster's place in the store. Another generation than before drops all pointers and points. This record and the
+ * next two need metadata.version 13; packages/controller/src/parts/archive.ts explains their fields.
+ */
+export interface ArchiveChange {
+  readonly generation: string;
+  readonly round: number;
+  readonly roundMs: number;
+  readonly restoredFrom: string;
+  readonly pausedUntilMs: number;
+}
+
+/** Creates a ArchiveChange. Missing fields get proto3's default. */
+export const archiveChange = (init: Partial<ArchiveChange> = {}): ArchiveChange => ({
+  generation: init.generation ?? '',
+  round: init.round ?? 0,
+  roundMs: init.roundMs ?? 0,
+  restoredFrom: init.restoredFrom ?? '',
+  pausedUntilMs: init.pausedUntilMs ?? 0,
+});
+
+export const ArchiveChangeCodec: MessageCodec<ArchiveChange> = messageCodec(
+  sizeArchiveChange,
+  writeArchiveChange,
+  readArchiveChange,
+);
+
+function sizeArchiveChange(message: ArchiveChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.generation !== '') size += 1 + encoder.stringSize(message.generation);
+  if (message.round !== 0) size += 1 + int32Size(message.round);
+  if (message.roundMs !== 0) size += 1 + int64Size(message.roundMs);
+  if (message.restoredFrom !== '') size += 1 + encoder.stringSize(message.restoredFrom);
+  if (message.pausedUntilMs !== 0) size += 1 + int64Size(message.pausedUntilMs);
+  return size;
+}
+
+function writeArchiveChange(message: ArchiveChange, encoder: Encoder): void {
+  if (message.generation !== '') {
+    encoder.byte(10);
+    encoder.string(message.generation);
+  }
+  if (message.round !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.round);
+  }
+  if (message.roundMs !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.roundMs);
+  }
+  if (message.restoredFrom !== '') {
+    encoder.byte(34);
+    encoder.string(message.restoredFrom);
+  }
+  if (message.pausedUntilMs !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.pausedUntilMs);
+  }
+}
+
+function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
+  let generation: string = '';
+  let round: number = 0;
+  let roundMs: number = 0;
+  let restoredFrom: string = '';
+  let pausedUntilMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        generation = decoder.string();
+        break;
+      case 16:
+        round = decoder.int32();
+        break;
+      case 24:
+        roundMs = decoder.int64();
+        break;
+      case 34:
+        restoredFrom = decoder.string();
+        break;
+      case 40:
+        pausedUntilMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { generation, round, roundMs, restoredFrom, pausedUntilMs };
+}
+
+export interface PointChange {
+  readonly id: string;
+  readonly timeMs: number;
+  readonly isRequested: boolean;
+  readonly removed: boolean;
+}
+
+/** Creates a PointChange. Missing fields get proto3's default. */
+export const pointChange = (init: Partial<PointChange> = {}): PointChange => ({
+  id: init.id ?? '',
+  timeMs: init.timeMs ?? 0,
+  isRequested: init.isRequested ?? false,
+  removed: init.removed ?? false,
+});
+
+export const PointChangeCodec: MessageCodec<PointChange> = messageCodec(
+  sizePointChange,
+  writePointChange,
+  readPointChange,
+);
+
+function sizePointChange(message: PointChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  if (message.timeMs !== 0) size += 1 + int64Size(message.timeMs);
+  if (message.isRequested) size += 1 + 1;
+  if (message.removed) size += 1 + 1;
+  return size;
+}
+
+function writePointChange(message: PointChange, encoder: Encoder): void {
+  if (message.id !== '') {
+    encoder.byte(10);
+    encoder.string(message.id);
+  }
+  if (message.timeMs !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.timeMs);
+  }
+  if (message.isRequested) {
+    encoder.byte(24);
+    encoder.bool(message.isRequested);
+  }
+  if (message.removed) {
+    encoder.byte(32);
+    encoder.bool(message.removed);
+  }
+}
+
+function readPointChange(decoder: Decoder, end: number): PointChange {
+  let id: string = '';
+  let timeMs: number = 0;
+  let isRequested: boolean = false;
+  let removed: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        id = decoder.string();
+        break;
+      case 16:
+        timeMs = decoder.int64();
+        break;
+      case 24:
+        isRequested = decoder.bool();
+        break;
+      case 32:
+        removed = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id, timeMs, isRequested, removed };
+}
+
+export interface PointerChange {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly pointer: ArchivePointer | undefined;
+}
+
+/** Creates a PointerChange. Missing fields get proto3's default. */
+export const pointerChange = (init: Partial<PointerChange> = {}): PointerChange => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  pointer: init.pointer,
+});
+
+export const PointerChangeCodec: MessageCodec<PointerChange> = messageCodec(
+  sizePointerChange,
+  writePointerChange,
+  readPointerChange,
+);
+
+function sizePointerChange(message: PointerChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.pointer !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeArchivePointer(message.pointer, encoder));
+  return size;
+}
+
+function writePointerChange(message: PointerChange, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.pointer !== undefined) {
+    encoder.byte(26);
+    encoder.nested();
+    writeArchivePointer(message.pointer, encoder);
+  }
+}
+
+function readPointerChange(decoder: Decoder, end: number): PointerChange {
+  let topicId: string = '';
+  let partition: number = 0;
+  let pointer: ArchivePointer | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 26:
+        pointer = readArchivePointer(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, pointer };
+}
+
+export interface ArchivePointer {
+  readonly version: number;
+  readonly manifest: Extent | undefined;
+  readonly startOffset: number;
+  readonly endOffset: number;
+  readonly lastEpoch: number;
+  readonly bytes: number;
+  readonly isTiered: boolean;
+  readonly seed: Extent | undefined;
+  readonly pausedUntilMs: number;
+}
+
+/** Creates a ArchivePointer. Missing fields get proto3's default. */
+export const archivePointer = (init: Partial<ArchivePointer> = {}): ArchivePointer => ({
+  version: init.version ?? 0,
+  manifest: init.manifest,
+  startOffset: init.startOffset ?? 0,
+  endOffset: init.endOffset ?? 0,
+  lastEpoch: init.lastEpoch ?? 0,
+  bytes: init.bytes ?? 0,
+  isTiered: init.isTiered ?? false,
+  seed: init.seed,
+  pausedUntilMs: init.pausedUntilMs ?? 0,
+});
+
+export const ArchivePointerCodec: MessageCodec<ArchivePointer> = messageCodec(
+  sizeArchivePointer,
+  writeArchivePointer,
+  readArchivePointer,
+);
+
+function sizeArchivePointer(message: ArchivePointer, encoder: Encoder): number {
+  let size = 0;
+  if (message.version !== 0) size += 1 + int64Size(message.version);
+  if (message.manifest !== undefined)
+    size += 1 + encoder.close(encoder.open(), ExtentCodec.size(message.manifest, encoder));
+  if (message.startOffset !== 0) size += 1 + int64Size(message.startOffset);
+  if (message.endOffset !== 0) size += 1 + int64Size(message.endOffset);
+  if (message.lastEpoch !== 0) size += 1 + sint32Size(message.lastEpoch);
+  if (message.bytes !== 0) size += 1 + int64Size(message.bytes);
+  if (message.isTiered) size += 1 + 1;
+  if (message.seed !== undefined)
+    size += 1 + encoder.close(encoder.open(), ExtentCodec.size(message.seed, encoder));
+  if (message.pausedUntilMs !== 0) size += 1 + int64Size(message.pausedUntilMs);
+  return size;
+}
+
+function writeArchivePointer(message: ArchivePointer, encoder: Encoder): void {
+  if (message.version !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.version);
+  }
+  if (message.manifest !== undefined) {
+    encoder.byte(18);
+    encoder.nested();
+    ExtentCodec.write(message.manifest, encoder);
+  }
+  if (message.startOffset !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.startOffset);
+  }
+  if (message.endOffset !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.endOffset);
+  }
+  if (message.lastEpoch !== 0) {
+    encoder.byte(40);
+    encoder.sint32(message.lastEpoch);
+  }
+  if (message.bytes !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.bytes);
+  }
+  if (message.isTiered) {
+    encoder.byte(56);
+    encoder.bool(message.isTiered);
+  }
+  if (message.seed !== undefined) {
+    encoder.byte(66);
+    encoder.nested();
+    ExtentCodec.write(message.seed, encoder);
+  }
+  if (message.pausedUntilMs !== 0) {
+    encoder.byte(72);
+    encoder.int64(message.pausedUntilMs);
+  }
+}
+
+function readArchivePointer(decoder: Decoder, end: number): ArchivePointer {
+  let version: number = 0;
+  let manifest: Extent | undefined = undefined;
+  let startOffset: number = 0;
+  let endOffset: number = 0;
+  let lastEpoch: number = 0;
+  let bytes: number = 0;
+  let isTiered: boolean = false;
+  let seed: Extent | undefined = undefined;
+  let pausedUntilMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        version = decoder.int64();
+        break;
+      case 18:
+        manifest = ExtentCodec.read(decoder, decoder.end());
+        break;
+      case 24:
+        startOffset = decoder.int64();
+        break;
+      case 32:
+        endOffset = decoder.int64();
+        break;
+      case 40:
+        lastEpoch = decoder.sint32();
+        break;
+      case 48:
+        bytes = decoder.int64();
+        break;
+      case 56:
+        isTiered = decoder.bool();
+        break;
+      case 66:
+        seed = ExtentCodec.read(decoder, decoder.end());
+        break;
+      case 72:
+        pausedUntilMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {
+    version,
+    manifest,
+    startOffset,
+    endOffset,
+    lastEpoch,
+    bytes,
+    isTiered,
+    seed,
+    pausedUntilMs,
+  };
 }

@@ -123,6 +123,7 @@ export const ErrorCode = {
   LOG_TRUNCATED: 10005,
   BROKER_DECOMMISSIONED: 10006,
   LOGIN_UNAVAILABLE: 10007,
+  ARCHIVE_UNAVAILABLE: 10008,
 } as const;
 
 /** The leader of a partition, according to the answering broker. */

@@ -1,0 +1,48 @@
+/** The ports of the archive: a bucket or a directory, and the encryption of the secrets in it. */
+
+/**
+ * `NOT_FOUND`: there is no such object. `REFUSED`: the bucket, a credential or a right is wrong. `UNAVAILABLE`: anything
+ * else, also a timeout; a write or deletion may still happen. `DAMAGED`: the object is too short, or fails a check.
+ */
+export type StoreErrorCode = 'NOT_FOUND' | 'REFUSED' | 'UNAVAILABLE' | 'DAMAGED';
+
+/** The message names the store and the key, and says what to do. It never contains a credential. */
+export class StoreError extends Error {
+  override readonly name = 'StoreError';
+  readonly code: StoreErrorCode;
+
+  constructor(code: StoreErrorCode, message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.code = code;
+  }
+}
+
+export interface ByteRange {
+  readonly position: number;
+  /** At least 1. */
+  readonly length: number;
+}
+
+/**
+ * Keys are folders and a name, joined by `/`, of `a-z`, `0-9` and `-`. No key is the folder of another. Reads and listings
+ * see all finished writes and deletions. Each call ends within a bounded time, and rejects only with a StoreError.
+ */
+export interface ObjectStore {
+  /** For messages: `s3://bucket/prefix`, or a path. */
+  readonly location: string;
+  /** Stores the parts as one object, atomically and durably. It replaces an object with that key. */
+  put(key: string, parts: readonly Uint8Array[]): Promise<void>;
+  /** Exactly these bytes; default: all. The caller owns the result. */
+  get(key: string, range?: ByteRange): Promise<Uint8Array>;
+  /** The keys in a folder (`a/b/`) and in all folders below it, in pages and in any order. */
+  list(folder: string): AsyncIterable<readonly string[]>;
+  /** No error if there is no such object. */
+  delete(key: string): Promise<void>;
+}
+
+/** Authenticated encryption under the secrets of `archive.secret.file`. */
+export interface Cipher {
+  encrypt(bytes: Uint8Array): Uint8Array;
+  /** Undefined: none of the secrets fits. */
+  decrypt(bytes: Uint8Array): Uint8Array | undefined;
+}

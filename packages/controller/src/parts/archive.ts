@@ -1,0 +1,146 @@
+/** What the cluster has in its object store: one pointer for each partition, and the restore points. */
+import { uuid } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+export interface ArchiveState {
+  /** Undefined until a controller has reached a store. */
+  readonly archive: ArchiveChange | undefined;
+  /** By id, oldest first. */
+  readonly points: ReadonlyMap<string, PointChange>;
+  /** By topic and partition. They are not in the topics, so that an upload does not look like a change of one. */
+  readonly pointers: ReadonlyMap<Uuid, ReadonlyMap<number, ArchivePointer>>;
+}
+
+export interface ArchiveChange {
+  readonly kind: 'archiveChange';
+  /** The only folder of the store in which this cluster writes and deletes records. */
+  readonly generation: string;
+  /** Counts the garbage collections. */
+  readonly round: number;
+  /** The wall time at which the round began. */
+  readonly roundMs: number;
+  /** The id of a point; empty: the cluster was not restored. */
+  readonly restoredFrom: string;
+  /** Committed offsets do not expire before this wall time. */
+  readonly pausedUntilMs: number;
+}
+
+export interface PointChange {
+  readonly kind: 'pointChange';
+  readonly id: string;
+  readonly timeMs: number;
+  readonly isRequested: boolean;
+  readonly removed: boolean;
+}
+
+export interface PointerChange {
+  readonly kind: 'pointerChange';
+  readonly topicId: Uuid;
+  readonly partition: number;
+  /** Undefined: as `NO_POINTER`. */
+  readonly pointer: ArchivePointer | undefined;
+}
+
+interface Extent {
+  readonly key: string;
+  readonly position: number;
+  readonly length: number;
+  readonly crc: number;
+}
+
+export interface ArchivePointer {
+  /** Rises by one with each change. */
+  readonly version: number;
+  /** Undefined: no records are uploaded. */
+  readonly manifest: Extent | undefined;
+  /** What the manifest lists below this offset is deleted. */
+  readonly startOffset: number;
+  readonly endOffset: number;
+  /** The leader epoch of the last uploaded batch. */
+  readonly lastEpoch: number;
+  readonly bytes: number;
+  /** The uploaded records are part of the log, and replicas need not have them. Otherwise they are only a backup. */
+  readonly isTiered: boolean;
+  /** After a restore: what a leader must fill its log with. It is removed when that is committed. */
+  readonly seed: Extent | undefined;
+  /** Retention deletes nothing before this wall time. */
+  readonly pausedUntilMs: number;
+}
+
+export type ArchiveRecord = ArchiveChange | PointChange | PointerChange;
+
+export const NO_POINTER: ArchivePointer = {
+  ...{ version: 0, manifest: undefined, startOffset: 0, endOffset: 0, lastEpoch: -1, bytes: 0 },
+  ...{ isTiered: false, seed: undefined, pausedUntilMs: 0 },
+};
+
+export const pointerOf = (state: ArchiveState, topicId: Uuid, partition: number): ArchivePointer =>
+  state.pointers.get(topicId)?.get(partition) ?? NO_POINTER;
+
+/** Whether the store may have the only copy of some records. */
+export const hasRemotePart = ({ isTiered, manifest }: ArchivePointer): boolean =>
+  isTiered && manifest !== undefined;
+
+export const ARCHIVE_FIELDS: FieldDefinitions<ArchiveState, ArchiveRecord> = {
+  archive: { empty: undefined, snapshot: ({ archive }) => (archive ? [archive] : []) },
+  points: { empty: new Map(), snapshot: ({ points }) => [...points.values()] },
+  pointers: {
+    empty: new Map(),
+    snapshot: ({ pointers }) =>
+      sortedByKey(pointers).flatMap(([topicId, ofTopic]) =>
+        sortedByKey(ofTopic).map(([partition, pointer]) => ({
+          kind: 'pointerChange',
+          ...{ topicId, partition, pointer },
+        })),
+      ),
+  },
+};
+
+export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveState>> = {
+  archiveChange: {
+    parse: (fields) => ({ ...fields, kind: 'archiveChange' }),
+    flaw: ({ generation }) => flawOfText('the generation', generation, 1),
+    replay(record, { state }) {
+      if (record.generation !== state.archive?.generation) {
+        state.points = new Map();
+        state.pointers = new Map();
+      }
+      state.archive = record;
+    },
+  },
+
+  pointChange: {
+    parse: (fields) => ({ ...fields, kind: 'pointChange' }),
+    flaw: ({ id }) => flawOfText('the id of the point', id, 1),
+    replay(record, { state, writable }) {
+      const points = writable(state.points);
+      if (record.removed) points.delete(record.id);
+      else points.set(record.id, record);
+      state.points = points;
+    },
+  },
+
+  pointerChange: {
+    parse: (fields) => ({ ...fields, kind: 'pointerChange', topicId: uuid(fields.topicId) }),
+    flaw: ({ pointer = NO_POINTER }) => flawOfPointer(pointer),
+    replay({ topicId, partition, pointer = NO_POINTER }, { state, writable }) {
+      const ofTopic = writable(state.pointers.get(topicId) ?? new Map<number, ArchivePointer>());
+      state.pointers = writable(state.pointers).set(topicId, ofTopic.set(partition, pointer));
+    },
+  },
+};
+
+export const flawOfPointer = ({ startOffset, endOffset }: ArchivePointer): string | undefined =>
+  startOffset >= 0 && startOffset <= endOffset
+    ? undefined
+    : `${startOffset} to ${endOffset} is not a range of offsets`;
+
+export function dropPointers(topicId: Uuid, { state, writable }: Draft<ArchiveState>): void {
+  if (!state.pointers.has(topicId)) return;
+  const pointers = writable(state.pointers);
+  pointers.delete(topicId);
+  state.pointers = pointers;
+}

@@ -1,0 +1,57 @@
+/** The settings of tiered storage and restore points. They have Kafka's names if Kafka has them. */
+import { z } from 'zod';
+import { KIB, MIB, integer } from './setting-types.ts';
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+const SAFE_MAX = Number.MAX_SAFE_INTEGER;
+
+export const archiveFields: {
+  readonly [Name in keyof ArchiveConfig]: z.ZodType<ArchiveConfig[Name]>;
+} = {
+  'archive.store': z.string().default(''),
+  'archive.secret.file': z.string().default(''),
+  'archive.range.bytes': integer(KIB, 64 * MIB).default(16 * MIB),
+  'archive.range.ms': integer(100, SAFE_MAX).default(6 * HOUR_MS),
+  'archive.cache.bytes': integer(64 * KIB, SAFE_MAX).default(64 * MIB),
+  'archive.gc.interval.ms': integer(1000, SAFE_MAX).default(6 * HOUR_MS),
+  'backup.interval.ms': integer(0, SAFE_MAX).default(60_000),
+  'backup.retention.ms': integer(1000, 3650 * DAY_MS).default(7 * DAY_MS),
+  'backup.restore.pause.ms': integer(0, 3650 * DAY_MS).default(DAY_MS),
+  'log.local.retention.ms': integer(-2, SAFE_MAX).default(-2),
+  'log.local.retention.bytes': integer(-2, SAFE_MAX).default(-2),
+  'remote.log.manager.copy.max.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
+};
+
+export interface ArchiveConfig {
+  /**
+   * Where tiered records and restore points are kept: `s3://bucket/prefix`, or a directory that all nodes share.
+   * Default: none.
+   */
+  readonly 'archive.store': string;
+  /**
+   * A file with a secret that encrypts the metadata of restore points, which has the password hashes. Further lines are
+   * earlier secrets, for older points. Default: none.
+   */
+  readonly 'archive.secret.file': string;
+  /** A partition uploads its new records as an object of its own when they have this size. Default: 16 MiB. */
+  readonly 'archive.range.bytes': number;
+  /** It also does so when they have waited this long. Restore points do not wait for that. Default: 6 h. */
+  readonly 'archive.range.ms': number;
+  /** Memory for records that were read from the store. Default: 64 MiB. */
+  readonly 'archive.cache.bytes': number;
+  /** How often objects are deleted that nothing refers to. An upload that takes longer may be repeated. Default: 6 h. */
+  readonly 'archive.gc.interval.ms': number;
+  /** How often a restore point is made. 0: only on request. Default: 60,000. */
+  readonly 'backup.interval.ms': number;
+  /** Restore points expire at this age, but never the latest. Default: 7 days. */
+  readonly 'backup.retention.ms': number;
+  /** After a restore, retention and the expiry of offsets wait this long. Default: 24 h. */
+  readonly 'backup.restore.pause.ms': number;
+  /** The default of `local.retention.ms`. Default: -2. */
+  readonly 'log.local.retention.ms': number;
+  /** The default of `local.retention.bytes`. Default: -2. */
+  readonly 'log.local.retention.bytes': number;
+  /** Limits the uploads of a broker. Default: 9,007,199,254,740,991. */
+  readonly 'remote.log.manager.copy.max.bytes.per.second': number;
+}
