@@ -14,7 +14,7 @@ import { compareReplicas } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { World } from '../world/world.ts';
 import { Monitor } from './monitor.ts';
-import { SimulatedCluster, WITHIN_MS, hostOf } from './simulated-cluster.ts';
+import { SimulatedCluster, WITHIN_MS } from './simulated-cluster.ts';
 import type { ClusterOptions } from './simulated-cluster.ts';
 
 const LOOK_MS = 50;
@@ -73,7 +73,7 @@ export class CheckedCluster extends SimulatedCluster {
 
   /** Gives a node that is down an empty disk. */
   wipe(id: number): void {
-    this.world.note('injury', hostOf(id), 'the disk is wiped');
+    this.world.note('injury', this.hostOf(id), 'the disk is wiped');
     this.process(id).disk.wipe();
     this.damage.wiped(id);
   }

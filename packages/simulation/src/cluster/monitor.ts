@@ -11,7 +11,6 @@ import { PartitionChecker } from '../checkers/partition-checker.ts';
 import { QuorumChecker } from '../checkers/quorum-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { World } from '../world/world.ts';
-import { addressOf, hostOf } from './simulated-cluster.ts';
 import type { SimulatedCluster } from './simulated-cluster.ts';
 
 export class Monitor {
@@ -30,7 +29,7 @@ export class Monitor {
   constructor(cluster: SimulatedCluster, damage: Damage, readsLogs: boolean) {
     const { world } = cluster;
     const replicas = cluster.replicas();
-    const ids = new Map(cluster.ids.map((id) => [hostOf(id), id]));
+    const ids = new Map(cluster.ids.map((id) => [cluster.hostOf(id), id]));
     this.#world = world;
     this.#cluster = cluster;
     this.#damage = damage;
@@ -45,25 +44,31 @@ export class Monitor {
     for (const replica of replicas) this.#watchDisk(replica);
     if (readsLogs)
       cluster.watchBrokers(({ partitions }, id) => this.partitions.watch(id, partitions));
-    world.process('watcher').boot((ports) => {
-      const watcher = new MetadataWatcher(ports, (text) => this.#report([text]));
-      const unwatched = new Set(cluster.ids);
-      cluster.watchBrokers((_, id) => unwatched.delete(id) && watcher.follow(addressOf(id)));
-    });
+    world
+      .process(cluster.name === undefined ? 'watcher' : `${cluster.name}-watcher`)
+      .boot((ports) => {
+        const watcher = new MetadataWatcher(ports, (text) => this.#report([text]));
+        const unwatched = new Set(cluster.ids);
+        cluster.watchBrokers(
+          (_, id) => unwatched.delete(id) && watcher.follow(cluster.addressOf(id)),
+        );
+      });
     world.logListeners.add((line) => {
       const id = ids.get(line.process);
       if (id !== undefined) this.#report(this.lines.logged(line, damage.has(id)));
     });
-    world.scheduler.afterEvent = ({ name, alive }) => {
-      const id = ids.get(name);
-      if (id !== undefined && alive) this.#afterEvent(id);
+    const ofOtherClusters = world.scheduler.afterEvent;
+    world.scheduler.afterEvent = (owner) => {
+      const id = ids.get(owner.name);
+      if (id === undefined) ofOtherClusters?.(owner);
+      else if (owner.alive) this.#afterEvent(id);
     };
   }
 
   booted(id: number): void {
     this.images.booted(id);
     this.quorum.booted(id);
-    this.lines.booted(hostOf(id));
+    this.lines.booted(this.#cluster.hostOf(id));
     this.#report([...this.quorum.checkDisks(), ...this.partitions.checkReplicas('P6')]);
   }
 

@@ -2,6 +2,7 @@
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
+import type { Cipher } from '@relevo/base/object-store';
 import type { Ports } from '@relevo/base/ports';
 import type { Component } from '@relevo/server/component';
 import { resolveConfig } from '@relevo/server/config/node-config';
@@ -11,6 +12,8 @@ import type { BrokerParts, Node, StartOptions } from '@relevo/server/node-types'
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
+import { STORE_LOCATION } from '../world/simulated-store.ts';
+import type { SimulatedStore } from '../world/simulated-store.ts';
 import type { Directions, World } from '../world/world.ts';
 
 const DATA_DIR = '/var/lib/relevo';
@@ -19,6 +22,12 @@ const GRPC_PORT = 9093;
 export const WITHIN_MS = 60_000;
 
 export interface ClusterOptions {
+  /** Tells further clusters of a world from the first. It is the cluster's id, and begins the names of its hosts. */
+  readonly name?: string;
+  /** Default: none. */
+  readonly store?: SimulatedStore | undefined;
+  /** Default: none. */
+  readonly cipher?: Cipher;
   /** Default: 3. */
   readonly brokers?: number;
   /** The nodes that are controllers too. Default: all. */
@@ -55,6 +64,8 @@ interface Broker {
 
 export class SimulatedCluster {
   readonly world: World;
+  readonly name: string | undefined;
+  readonly store: SimulatedStore | undefined;
   readonly ids: readonly number[];
   /** What `controller.quorum.voters` is for nodes that read their settings now. */
   voters: readonly number[];
@@ -64,18 +75,28 @@ export class SimulatedCluster {
 
   constructor(world: World, options: ClusterOptions = {}) {
     this.world = world;
+    this.name = options.name;
+    this.store = options.store;
     this.#options = options;
     this.ids = Array.from({ length: options.brokers ?? 3 }, (_, id) => id);
     this.voters = options.voters ?? this.ids;
-    this.#brokers = this.ids.map((id) => ({ id, process: world.process(hostOf(id)) }));
+    this.#brokers = this.ids.map((id) => ({ id, process: world.process(this.hostOf(id)) }));
   }
 
   get addresses(): readonly string[] {
-    return this.ids.map(addressOf);
+    return this.ids.map((id) => this.addressOf(id));
   }
 
   get hosts(): readonly string[] {
-    return this.ids.map(hostOf);
+    return this.ids.map((id) => this.hostOf(id));
+  }
+
+  hostOf(id: number): string {
+    return this.name === undefined ? hostOf(id) : `${this.name}-${id}`;
+  }
+
+  addressOf(id: number): string {
+    return `${this.hostOf(id)}:${GRPC_PORT}`;
   }
 
   process(id: number): SimulatedProcess {
@@ -112,18 +133,19 @@ export class SimulatedCluster {
   /** Reads the settings again, for the next start of the broker. */
   reconfigure(id: number): NodeConfig {
     const settings = this.settingsOf(id) ?? {};
-    const voters = this.voters.map((each) => `${each}@${addressOf(each)}`).join();
+    const voters = this.voters.map((each) => `${each}@${this.addressOf(each)}`).join();
     const flags = {
-      'cluster.id': 'simulated',
+      'cluster.id': this.name ?? 'simulated',
       'node.id': String(id),
       'process.roles': this.voters.includes(id) ? 'broker,controller' : 'broker',
       'log.dir': DATA_DIR,
-      'listener.grpc': addressOf(id),
+      'listener.grpc': this.addressOf(id),
       'listener.http': 'none',
       ...(!('controller.quorum.bootstrap.servers' in settings) && {
         'controller.quorum.voters': voters,
       }),
       'cluster.secret.file': 'given',
+      ...(this.store !== undefined && { 'archive.store': STORE_LOCATION }),
       ...settings,
     };
     return (this.#broker(id).config = resolveConfig({ flags }));
@@ -138,7 +160,14 @@ export class SimulatedCluster {
     broker.process.boot((ports: Ports) => {
       const clusterSecrets = this.#options.secrets?.(id).map(utf8Encode) ?? [];
       const adminPassword = config['sasl.admin.password.file'] === '' ? undefined : ADMIN_PASSWORD;
-      const nodePorts = { ...ports, codecs: simulatedCodecs, clusterSecrets, adminPassword };
+      const nodePorts = {
+        ...ports,
+        codecs: simulatedCodecs,
+        clusterSecrets,
+        adminPassword,
+        objectStore: config['archive.store'] === '' ? undefined : this.store?.port(this.hostOf(id)),
+        archiveCipher: this.#options.cipher,
+      };
       const node = createNode(config, nodePorts, {
         components: (parts) => {
           broker.parts = parts;
@@ -207,7 +236,7 @@ export class SimulatedCluster {
     directions: Directions,
     outsiders: readonly string[] = ['client', 'kafka', 'watcher'],
   ): () => void {
-    return this.world.cut(hostOf(id), [...this.hosts, ...outsiders], directions);
+    return this.world.cut(this.hostOf(id), [...this.hosts, ...outsiders], directions);
   }
 
   protected settingsOf(id: number): Readonly<Record<string, string>> | undefined {

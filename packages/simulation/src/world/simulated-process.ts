@@ -85,6 +85,11 @@ export class SimulatedProcess {
     this.clock = clock;
   }
 
+  /** The latest incarnation. */
+  get owner(): EventOwner | undefined {
+    return this.#owner;
+  }
+
   get alive(): boolean {
     return this.#owner?.alive ?? false;
   }

@@ -1,0 +1,196 @@
+/**
+ * A bucket that all hosts of a world share. A request takes effect in one event and is answered in another. Only the answer
+ * belongs to the caller's process, so the request of a killed process still takes effect.
+ */
+import { assert, defined } from '@relevo/base/assert';
+import { concatBytes } from '@relevo/base/bytes';
+import { StoreError } from '@relevo/base/object-store';
+import type { ByteRange, ObjectStore, StoreErrorCode } from '@relevo/base/object-store';
+import type { Prng } from './prng.ts';
+import type { EventOwner } from './scheduler.ts';
+import type { World } from './world.ts';
+
+export const STORE_LOCATION = 's3://simulated/relevo';
+const KEY = /^[a-z0-9-]+(\/[a-z0-9-]+)*$/;
+const PAGE_KEYS_MAX = 50;
+
+export interface StoreRequest {
+  readonly host: string;
+  readonly operation: 'put' | 'get' | 'list' | 'delete';
+  /** For a listing, the folder. */
+  readonly key: string;
+}
+
+/** What becomes of a request. Times count from the call. */
+export interface Fate {
+  /** Undefined: the request has no effect. Only a request that fails can take effect after its answer. */
+  readonly effectMs?: number;
+  readonly answerMs: number;
+  readonly error?: StoreErrorCode;
+}
+
+export interface StoreFaults {
+  /** The mean time of a request. */
+  readonly latencyMs: number;
+  /** The request fails without an effect. */
+  readonly failureChance: number;
+  /** The request fails, but takes effect. Half of these do so only after the failure. */
+  readonly lostAnswerChance: number;
+  /** The request succeeds late. */
+  readonly stallChance: number;
+  /** The limit of stalls and of late effects. */
+  readonly lateMaxMs: number;
+}
+
+export const HEALTHY_STORE: StoreFaults = {
+  latencyMs: 5,
+  failureChance: 0,
+  lostAnswerChance: 0,
+  stallChance: 0,
+  lateMaxMs: 5_000,
+};
+
+export class SimulatedStore {
+  readonly objects: Map<string, Uint8Array> = new Map();
+  /** Each page of a listing counts as a request. */
+  readonly requests: Record<StoreRequest['operation'], number> = {
+    put: 0,
+    get: 0,
+    list: 0,
+    delete: 0,
+  };
+  /** Called just before a request takes effect. */
+  readonly listeners: Set<(request: StoreRequest) => void> = new Set();
+  faults: StoreFaults = HEALTHY_STORE;
+  /** The number of requests that have yet to take effect. */
+  pending = 0;
+  readonly #world: World;
+  readonly #prng: Prng;
+  readonly #rules = new Set<(request: StoreRequest) => Fate | undefined>();
+
+  constructor(world: World) {
+    this.#world = world;
+    this.#prng = world.prng.split('store');
+  }
+
+  /** The keys that contain `text`, sorted. */
+  keys(text = ''): string[] {
+    return [...this.objects.keys()].filter((key) => key.includes(text)).sort();
+  }
+
+  /** Flips a bit of an object. A negative position counts from its end. */
+  damage(key: string, position: number): void {
+    const bytes = defined(this.objects.get(key), 'only an object that exists can be damaged');
+    const byte = defined(bytes.at(position), 'the damage is inside the object');
+    this.objects.set(key, bytes.with(position, byte ^ 1));
+  }
+
+  /** Lets `rule` decide the fate of new requests, until the returned function is called. */
+  intercept(rule: (request: StoreRequest) => Fate | undefined): () => void {
+    this.#rules.add(rule);
+    return () => void this.#rules.delete(rule);
+  }
+
+  /** Fails the requests of `host`, or of all hosts, until the returned function is called. */
+  outage({ host, ...fate }: Partial<Fate> & { host?: string | undefined } = {}): () => void {
+    return this.intercept((request) =>
+      host === undefined || host === request.host
+        ? { answerMs: 20, error: 'UNAVAILABLE', ...fate }
+        : undefined,
+    );
+  }
+
+  /** The store as the running process of this host sees it. */
+  port(host: string): ObjectStore {
+    const owner = defined(this.#world.process(host).owner, 'the process has booted');
+    return {
+      location: STORE_LOCATION,
+      put: async (key, parts) => {
+        assert(KEY.test(key), 'a key has only the allowed characters', { key });
+        // The parts are read as late as possible, so a caller that reuses them too early is noticed.
+        let copy: Uint8Array | undefined;
+        const bytes = (): Uint8Array => (copy ??= new Uint8Array(concatBytes(parts)));
+        await this.#call(owner, 'put', key, () => this.objects.set(key, bytes())).finally(bytes);
+      },
+      get: async (key, range) =>
+        read(key, await this.#call(owner, 'get', key, () => this.objects.get(key)), range),
+      list: (folder) => this.#list(owner, folder),
+      delete: (key) => this.#call(owner, 'delete', key, () => void this.objects.delete(key)),
+    };
+  }
+
+  /** A listing is not a snapshot: it may or may not have the objects that are written or deleted meanwhile. */
+  async *#list(owner: EventOwner, folder: string): AsyncIterable<readonly string[]> {
+    assert(folder === '' || folder.endsWith('/'), 'a folder ends with a slash', { folder });
+    const ranks = new Map<string, number>();
+    let reached = 0;
+    while (reached < 1) {
+      const page = await this.#call(owner, 'list', folder, () => {
+        const keys = [...this.objects.keys()].filter((key) => key.startsWith(folder));
+        for (const key of keys) if (!ranks.has(key)) ranks.set(key, this.#prng.float());
+        const from = reached;
+        reached += this.#prng.integer(1, PAGE_KEYS_MAX) / keys.length;
+        const isOnPage = (rank = 0): boolean => rank >= from && rank < reached;
+        return this.#prng.shuffled(keys.filter((key) => isOnPage(ranks.get(key))));
+      });
+      yield page ?? [];
+    }
+  }
+
+  #call<Result>(
+    owner: EventOwner,
+    operation: StoreRequest['operation'],
+    key: string,
+    effect: () => Result,
+  ): Promise<Result | undefined> {
+    const { scheduler } = this.#world;
+    const request = { host: owner.host, operation, key };
+    const { effectMs, answerMs, error } = this.#fateOf(request);
+    assert(error !== undefined || (effectMs ?? Infinity) <= answerMs, 'success needs an effect');
+    this.requests[operation]++;
+    let result: Result | undefined;
+    if (effectMs !== undefined) {
+      this.pending++;
+      scheduler.after(1000 * effectMs, { kind: operation, target: 'store' }, () => {
+        this.pending--;
+        if (operation === 'put' || operation === 'delete')
+          this.#world.note('store', owner.host, `${operation} ${key}`);
+        for (const listener of this.listeners) listener(request);
+        result = effect();
+      });
+    }
+    return new Promise((resolve, reject) => {
+      scheduler.after(1000 * answerMs, { kind: 'store', target: owner.name, owner }, () =>
+        error === undefined ? resolve(result) : reject(failure(error, key, `${operation} failed`)),
+      );
+    });
+  }
+
+  #fateOf(request: StoreRequest): Fate {
+    for (const rule of this.#rules) {
+      const fate = rule(request);
+      if (fate !== undefined) return fate;
+    }
+    const { latencyMs, failureChance, lostAnswerChance, stallChance, lateMaxMs } = this.faults;
+    const prng = this.#prng;
+    const lateMs = (chance: number): number =>
+      prng.chance(chance) ? prng.between(0, lateMaxMs) : 0;
+    const answerMs = prng.exponential(latencyMs) + lateMs(stallChance);
+    const effectMs = prng.between(0, answerMs);
+    if (prng.chance(failureChance)) return { answerMs, error: 'UNAVAILABLE' };
+    if (!prng.chance(lostAnswerChance)) return { effectMs, answerMs };
+    return { effectMs: effectMs + lateMs(0.5), answerMs, error: 'UNAVAILABLE' };
+  }
+}
+
+function read(key: string, bytes: Uint8Array | undefined, range?: ByteRange): Uint8Array {
+  if (bytes === undefined) throw failure('NOT_FOUND', key, 'there is no such object');
+  if (range === undefined) return bytes.slice();
+  const { position, length } = range;
+  assert(position >= 0 && length >= 1, 'a range has at least one byte', { position, length });
+  if (position + length > bytes.length) throw failure('DAMAGED', key, 'the object is too short');
+  return bytes.slice(position, position + length);
+}
+
+const failure = (code: StoreErrorCode, key: string, what: string): StoreError =>
+  new StoreError(code, `${STORE_LOCATION}/${key}: ${what}`);
