@@ -64,10 +64,11 @@ export class AdminCalls {
     request: NoInfer<Request>,
     what: string,
     options: AdminCallOptions,
+    attemptMs: number = ATTEMPT_MS,
   ): Promise<Response> {
     const within = await this.controlled(what, options);
     const { anyBroker } = this.#deps.metadata;
-    return anyBroker.call(method, request, { what, ...within, attemptMs: ATTEMPT_MS });
+    return anyBroker.call(method, request, { what, ...within, attemptMs });
   }
 
   /** For calls that change nothing: no outcome is unknown. */

@@ -45,6 +45,7 @@ import type {
   ListedOffset,
   ListedTopic,
 } from './admin-results.ts';
+import { BackupsAdmin } from './backups-admin.ts';
 import { BrokersAdmin } from './brokers-admin.ts';
 import { askForSettings, checkSettingsChange, checkSettingsQuery } from './broker-settings.ts';
 import type {
@@ -107,6 +108,8 @@ const ALL_RECORDS = -1;
 const SEEN_TIMEOUT_MS = 5_000;
 
 export class Admin {
+  /** Restore points, and the state of tiered storage. */
+  readonly backups: BackupsAdmin;
   /** Decommissions brokers, and says whether one can stop. */
   readonly brokers: BrokersAdmin;
   /** Moves replicas between brokers. */
@@ -138,6 +141,7 @@ export class Admin {
       read: (...args) =>
         this.#calls.read(...args).catch((error: unknown) => explainOldBroker(error, ability)),
     });
+    this.backups = new BackupsAdmin(this.#calls, deps.ports);
     this.brokers = new BrokersAdmin(callsTo('move replicas'));
     this.moves = new MovesAdmin(callsTo('move replicas'));
     this.mqtt = new MqttAdmin(callsTo('serve MQTT'));

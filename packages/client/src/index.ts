@@ -173,4 +173,19 @@ export type { AuditQuery } from './security/audit-log.ts';
 export type { Suggestions } from './security/suggestions.ts';
 export type { NeededRight, RightPattern, Tasks } from './security/tasks.ts';
 export type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/base/mqtt-clients';
+export type {
+  ArchiveStatus,
+  BackupsAdmin,
+  ClusterRestoreOptions,
+  ListedPoints,
+  PointCheck,
+  PointCheckOptions,
+  PointRestoreOptions,
+  PointTopicOptions,
+  RestoredCluster,
+  RestoredPointTopic,
+  RestorePoint,
+  RestoreProgress,
+  TopicPoints,
+} from './backups-admin.ts';
 export type { MqttAdmin, MqttClientsQuery } from './mqtt-admin.ts';

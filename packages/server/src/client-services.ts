@@ -27,6 +27,7 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { limitedLogger } from '@relevo/base/limited-logger';
 import type { Access } from './services/core/access.ts';
 import type { Admin } from './services/core/admin.ts';
+import type { Backups } from './services/core/backups.ts';
 import type { Balancing } from './services/core/balancing.ts';
 import type { TopicUndo } from './services/core/topic-undo.ts';
 import type { BrokerSettings } from './services/core/broker-settings.ts';
@@ -72,6 +73,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly moves: Moves;
   readonly balancing: Balancing;
   readonly undo: TopicUndo;
+  readonly backups: Backups;
   readonly settings: NodeSettings;
   readonly brokerSettings: BrokerSettings;
   readonly topics: Topics;
@@ -191,7 +193,7 @@ export function clientServices(
   const cluster = { topics, admin, moves, brokerSettings, logs };
   const http = overHttp({
     ...{ ...withLimitedLog(), ...security, ...cluster, ...groupServices },
-    ...{ ...stateless, ...inspection },
+    ...{ ...stateless, ...inspection, backups: node.backups },
     ...{ config, balancing, undo, relay, fetchBudget, queues, transactionAdmin, mqttClients },
   });
   const kafka = overKafka(config, {

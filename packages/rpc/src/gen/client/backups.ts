@@ -190,7 +190,9 @@ function readDescribeArchiveRequest(decoder: Decoder, end: number): DescribeArch
 }
 
 export interface DescribeArchiveResponse {
-  /** Empty: the cluster has no store. */
+  /**
+   * Empty: the cluster has no store. `(hidden)`: the caller may not describe the cluster, and gets only `topics`.
+   */
   readonly store: string;
   /** Empty until the store was reached once. */
   readonly generation: string;

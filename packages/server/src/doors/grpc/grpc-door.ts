@@ -6,6 +6,8 @@ import type { Relay } from '../../services/relay/relay.ts';
 import type { SecurityServices } from '../../services/security/create-security.ts';
 import { adminRoutes } from './admin-door.ts';
 import type { AdminDoorDeps } from './admin-door.ts';
+import { backupsRoutes } from './backups-door.ts';
+import type { BackupsDoorDeps } from './backups-door.ts';
 import { balancerRoutes } from './balancer-door.ts';
 import type { BalancerDoorDeps } from './balancer-door.ts';
 import { FetchDoor } from './fetch-door.ts';
@@ -25,6 +27,7 @@ export function metadataOverGrpc(
   config: NodeConfig,
   deps: NodeDeps &
     AdminDoorDeps &
+    BackupsDoorDeps &
     MovesDoorDeps &
     BalancerDoorDeps &
     SecurityServices &
@@ -36,6 +39,7 @@ export function metadataOverGrpc(
     routes: () => [
       ...metadataRoutes({ ...deps, names }),
       ...adminRoutes(deps),
+      ...backupsRoutes(deps),
       ...movesRoutes(deps),
       ...balancerRoutes(deps),
       ...securityRoutes(deps),

@@ -9,6 +9,8 @@ import type { NodeDeps } from '../../node-deps.ts';
 import { Admin } from './admin.ts';
 import type { AdminDeps } from './admin.ts';
 import { AutoTopics } from './auto-topics.ts';
+import { Backups } from './backups.ts';
+import type { BackupsDeps } from './backups.ts';
 import { Balancing } from './balancing.ts';
 import { BrokerSettings } from './broker-settings.ts';
 import { LogDirs } from './log-dirs.ts';
@@ -23,6 +25,7 @@ export interface ClusterServicesDeps
   extends
     Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>,
     LogDirsDeps,
+    Pick<BackupsDeps, 'client'>,
     Pick<NodeDeps, 'certificates' | 'tlsRefusal'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
@@ -39,6 +42,7 @@ export interface ClusterServicesDeps
 export interface ClusterServices {
   readonly admin: Admin;
   readonly undo: TopicUndo;
+  readonly backups: Backups;
   readonly moves: Moves;
   readonly brokerSettings: BrokerSettings;
   readonly balancing: Balancing;
@@ -97,6 +101,7 @@ export function createClusterServices(
   return {
     admin,
     undo: new TopicUndo({ ...deps, admin }),
+    backups: new Backups({ ...deps, admin }),
     moves,
     balancing,
     brokerSettings,

@@ -45,6 +45,8 @@ export const OPERATIONS = {
   // The cluster
   describeCluster: { cluster: 'describe' },
   alterCluster: { cluster: 'alter' },
+  describeBackups: { cluster: 'describe' },
+  alterBackups: { cluster: 'alter' },
 
   // Users, rights and quotas
   describeRights: { cluster: 'describe' },

@@ -1,0 +1,213 @@
+/** `admin.backups`: restore points, and the state of the archive. */
+import { assert } from '@relevo/base/assert';
+import { uuidFromBytes } from '@relevo/base/ids';
+import type { Acl } from '@relevo/base/rights';
+import { BackupsService as methods } from '@relevo/rpc/gen/client/backups';
+import type * as wire from '@relevo/rpc/gen/client/backups';
+import { explainOldBroker } from './admin-calls.ts';
+import type { AdminCalls } from './admin-calls.ts';
+import { checkCall, checkTopic } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import type { ClientPorts } from './client-ports.ts';
+import type { Call } from './groups-admin.ts';
+import { checkFunction, flag, text } from './options.ts';
+import { poll } from './waiting.ts';
+
+export type ArchiveStatus = wire.DescribeArchiveResponse;
+export type RestorePoint = wire.RestorePoint;
+export type ListedPoints = wire.ListPointsResponse;
+export type RestoredPointTopic = wire.RestoredPointTopic;
+export type TopicPoints = wire.TopicPointsResponse;
+
+export interface PointCheck {
+  readonly point: RestorePoint;
+  /** It ends near `point.bytes`. */
+  readonly checkedBytes: number;
+  /** The damaged and missing objects. */
+  readonly problems: readonly string[];
+}
+
+export interface PointCheckOptions extends AdminCallOptions {
+  /** Called after each step, with the sums so far. */
+  readonly onProgress?: (check: PointCheck) => void;
+}
+
+export interface RestoreProgress {
+  readonly partitions: number;
+  /** They do not serve clients yet. */
+  readonly restoringPartitions: number;
+  /** What fails in the archive at the moment. The cluster keeps trying. */
+  readonly problems: readonly string[];
+}
+
+export interface PointRestoreOptions extends AdminCallOptions {
+  /** Wait until all partitions serve clients, without a limit unless `timeoutMs` is given. Default: true. */
+  readonly wait?: boolean;
+  /** Called about twice a second during that wait. */
+  readonly onProgress?: (progress: RestoreProgress) => void;
+}
+
+export interface ClusterRestoreOptions extends PointRestoreOptions {
+  /** Only tell what would be restored. Default: false. */
+  readonly validateOnly?: boolean;
+}
+
+export interface PointTopicOptions extends PointRestoreOptions {
+  /** Its name at the point. */
+  readonly topic: string;
+  /** The name of the new topic. Default: the same. */
+  readonly as?: string | undefined;
+}
+
+export interface RestoredCluster extends wire.RestoreClusterResponse {
+  readonly point: RestorePoint;
+  readonly acls: readonly Acl[];
+}
+
+const WORK_MS = 30 * 60_000;
+
+/**
+ * A `point` is an id, or `latest`. `timeoutMs` limits each step of a call; except for `status`, its default is 30 minutes.
+ * Calls reject with ARCHIVE_UNAVAILABLE if the store fails. Without a store, all but `status` and `topicPoints` reject with
+ * INVALID_CONFIG.
+ */
+export class BackupsAdmin {
+  readonly #calls: AdminCalls;
+  readonly #ports: ClientPorts;
+
+  /** Created by `Admin`. */
+  constructor(calls: AdminCalls, ports: ClientPorts) {
+    this.#calls = calls;
+    this.#ports = ports;
+  }
+
+  /** The last point, what fails, and the bytes of each topic. `store` is empty if the cluster has none. */
+  async status(options: AdminCallOptions = {}): Promise<ArchiveStatus> {
+    checkCall('call of backups.status', options);
+    return this.#calls
+      .read(methods.describeArchive, {}, 'describing the archive', options)
+      .catch(explainNoBackups);
+  }
+
+  /** The points of all clusters in the store, oldest first. */
+  async list(options: AdminCallOptions = {}): Promise<ListedPoints> {
+    checkCall('call of backups.list', options);
+    return this.#call(methods.listPoints, {}, 'listing the restore points', options);
+  }
+
+  /** Stores a point with everything that was acknowledged with acks=all before the call. */
+  async create(options: AdminCallOptions = {}): Promise<RestorePoint> {
+    checkCall('call of backups.create', options);
+    return this.#call(methods.createPoint, {}, 'making a restore point', options);
+  }
+
+  /** Lets the cluster download and check all records of a point. Damage is reported in `problems`. */
+  async verify(point: string, options: PointCheckOptions = {}): Promise<PointCheck> {
+    checkCall('call of backups.verify', options, { onProgress: true });
+    checkFunction('onProgress', options.onProgress);
+    let request = { point: text('point', point), cursor: '' };
+    let check: PointCheck | undefined;
+    do {
+      const step = await this.#call(methods.verifyPoint, request, 'verifying the point', options);
+      assert(step.point !== undefined, 'the answer names its point');
+      check = {
+        point: step.point,
+        checkedBytes: (check?.checkedBytes ?? 0) + step.checkedBytes,
+        problems: [...(check?.problems ?? []), ...step.problems],
+      };
+      options.onProgress?.(check);
+      request = { point: step.point.id, cursor: step.cursor };
+    } while (request.cursor !== '');
+    return check;
+  }
+
+  /** Brings everything of a point into this cluster, which must have no topics. Older records stay in the store, and are read from there. */
+  async restoreCluster(
+    point: string,
+    options: ClusterRestoreOptions = {},
+  ): Promise<RestoredCluster> {
+    checkRestore('restoreCluster', point, options, { validateOnly: true });
+    const validateOnly = flag('validateOnly', options.validateOnly ?? false);
+    const what = 'restoring the cluster';
+    const answer = await this.#call(methods.restoreCluster, { point, validateOnly }, what, options);
+    assert(answer.point !== undefined, 'the answer names its point');
+    if (!validateOnly) await this.#untilLoaded(answer.topics, options);
+    return { ...answer, point: answer.point, acls: answer.acls as readonly Acl[] };
+  }
+
+  /**
+   * Creates a topic with the records and settings that `topic` had at a point of this cluster, but without committed offsets.
+   * Rejects with TOPIC_ALREADY_EXISTS if the name is taken.
+   */
+  async restoreTopic(point: string, options: PointTopicOptions): Promise<RestoredPointTopic> {
+    checkRestore('restoreTopic', point, options, { topic: true, as: true });
+    const { topic, as = topic } = options;
+    checkTopic(topic);
+    // With the id, a repeat after a lost answer succeeds.
+    const topicId = uuidFromBytes(this.#ports.random.bytes(16));
+    const request = { point, topic, newName: text('as', as), topicId };
+    const what = `restoring topic "${topic}"`;
+    const restored = await this.#call(methods.restoreTopicAt, request, what, options);
+    await this.#untilLoaded([restored], options);
+    return restored;
+  }
+
+  /** The points of this cluster that still hold a purged topic of this name. */
+  async topicPoints(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
+    checkTopic(topic);
+    checkCall('call of backups.topicPoints', options);
+    const what = `finding the restore points of topic "${topic}"`;
+    return this.#call(methods.listTopicPoints, { topic }, what, options);
+  }
+
+  /** Erases the purged topics of this name from those points. `warnings` says what stays. */
+  async eraseTopic(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
+    checkTopic(topic);
+    checkCall('call of backups.eraseTopic', options);
+    const what = `erasing topic "${topic}" from the store`;
+    return this.#call(methods.eraseTopic, { topic }, what, options);
+  }
+
+  /** For a store that was lost or replaced: forgets all points, and uploads everything again. Deletes no object. */
+  async reset(options: AdminCallOptions = {}): Promise<{ readonly generation: string }> {
+    checkCall('call of backups.reset', options);
+    return this.#call(methods.resetArchive, {}, 'resetting the archive', options);
+  }
+
+  readonly #call: Call = (method, request, what, options) => {
+    const within = { ...options, timeoutMs: options.timeoutMs ?? WORK_MS };
+    return this.#calls.call(method, request, what, within, WORK_MS).catch(explainNoBackups);
+  };
+
+  async #untilLoaded(
+    restored: readonly RestoredPointTopic[],
+    options: PointRestoreOptions,
+  ): Promise<void> {
+    if (options.wait === false) return;
+    const names = new Set(restored.map(({ topic }) => topic));
+    const partitions = restored.reduce((sum, topic) => sum + topic.partitions, 0);
+    await poll(this.#ports, options, async (within) => {
+      const { topics, problems } = await this.status(within);
+      const restoringPartitions = topics
+        .filter(({ topic }) => names.has(topic))
+        .reduce((sum, topic) => sum + topic.restoringPartitions, 0);
+      options.onProgress?.({ partitions, restoringPartitions, problems });
+      if (restoringPartitions === 0) return undefined;
+      return [`waiting for ${restoringPartitions} restored partitions`, ...problems].join('; ');
+    });
+  }
+}
+
+const explainNoBackups = (error: unknown): never => explainOldBroker(error, 'make backups');
+
+function checkRestore(
+  method: string,
+  point: string,
+  options: PointRestoreOptions,
+  names: Readonly<Record<string, true>>,
+): void {
+  text('point', point);
+  checkCall(`call of backups.${method}`, options, { ...names, wait: true, onProgress: true });
+  flag('wait', options.wait ?? true);
+  checkFunction('onProgress', options.onProgress);
+}
