@@ -14,7 +14,8 @@ withCluster([JAVA, CONFLUENT_KAFKA], (stageOf) => {
       await untilMetadataIsCurrent(cluster);
       return stdout + stderr;
     };
-    const recordsOf = (value: string) => [{ partition: 0, key: null, value }];
+    const timestamp = Date.now();
+    const recordsOf = (value: string) => [{ partition: 0, key: null, value, timestamp }];
     const produce = (to: string, value: string) =>
       program.ask('produce', { topic: to, records: recordsOf(value), idempotent: true });
     const topic = await stage.newTopic(1, { 'retention.ms': '7200000' });
@@ -55,6 +56,13 @@ withCluster([JAVA, CONFLUENT_KAFKA], (stageOf) => {
     const read = await program.ask('read', { topic: restored, partition: 0, offset: 0, count: 4 });
     expect(read.map(({ value }) => value)).toEqual(['before', 'during', 'after', 'again']);
 
+    // librdkafka ignores the lower leader epoch of a new topic, as it does with Kafka. So the leader must stay.
+    const [{ replicas }] = (await relevo.admin.describeTopic(restored)).partitions;
+    await command('topic', 'delete', restored, '--purge');
+    await relevo.admin.createTopic({ topic: restored, assignment: [replicas] });
+    await untilMetadataIsCurrent(cluster);
+    expect(await produce(restored, 'anew')).toEqual([0]);
+
     // The usual repair: the topic that has taken the name makes way for the old one.
     const other = await stage.newTopic();
     await produce(other, 'first');
@@ -64,10 +72,7 @@ withCluster([JAVA, CONFLUENT_KAFKA], (stageOf) => {
     await produce(other, 'misplaced');
     await command('topic', 'delete', other);
     await command('topic', 'restore', other, `--id=${topicId}`);
-    const last = produce(other, 'last');
-    // librdkafka does not start a new epoch here, but it is told that nothing was written.
-    if (stage.client === JAVA) expect(await last).toEqual([1]);
-    else await expect(last).rejects.toThrow('UNKNOWN_PRODUCER_ID');
+    expect(await produce(other, 'last')).toEqual([1]);
     await command('topic', 'purge', other);
     expect(await relevo.admin.listDeletedTopics()).toEqual([]);
   });

@@ -50,7 +50,7 @@ import type { PartitionTable } from './partition-table.ts';
 import { ReturningProducers } from './returning-producers.ts';
 import { refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
-import { checkAfterRestore } from './restored-producers.ts';
+import { returnsAfterRestore } from './restored-producers.ts';
 
 /**
  * The shortest timeout without `acks=all`, as long as clients usually wait. The timeout of a request is about the other
@@ -349,22 +349,19 @@ export class Appends {
   }
 
   /** Throws if the producer must begin again, or send earlier batches first. See `returning-producers.ts`. */
-  #checkReturning(
-    partition: Partition,
-    { goesOn, keepsEpoch }: AppendOptions,
-    header: BatchHeader,
-  ): void {
-    const { name, log, leader } = partition;
-    if (partition.restoredAfterEpoch !== undefined)
-      checkAfterRestore(partition, header, this.#returning, this.#deps.clock);
+  #checkReturning(partition: Partition, options: AppendOptions, header: BatchHeader): void {
+    const { name, log } = partition;
     const { producerId, baseSequence } = header;
-    if (goesOn !== true || baseSequence <= 0 || leader === undefined) return;
+    if (producerId === NO_PRODUCER_ID) return;
     const isForgotten =
-      !log.producers.knows(producerId) ||
-      (keepsEpoch === true && log.producers.hasOnlyMarker(header));
-    if (producerId === NO_PRODUCER_ID || !isForgotten) return;
+      options.goesOn === true &&
+      baseSequence > 0 &&
+      (!log.producers.knows(producerId) ||
+        (options.keepsEpoch === true && log.producers.hasOnlyMarker(header)));
+    if (!isForgotten && !returnsAfterRestore(partition, header, options)) return;
     const nowMs = this.#deps.clock.monotonicMs();
-    if (!this.#returning.mayGoOn(name, leader.replica.leaderEpoch, header, nowMs)) {
+    const { leaderEpoch } = roleOf(partition).replica;
+    if (baseSequence > 0 && !this.#returning.mayGoOn(name, leaderEpoch, header, nowMs)) {
       const message =
         `${name} does not know producer ${producerId} any more: nothing was written; send the ` +
         'batch again, after all earlier ones';
@@ -374,12 +371,14 @@ export class Appends {
   }
 
   /** A repeat is still answered: the producer must learn that the batch is in the log. */
-  #checkInSync(partition: Partition, { acks, goesOn }: AppendOptions, header: BatchHeader): void {
+  #checkInSync(partition: Partition, options: AppendOptions, header: BatchHeader): void {
+    const { acks, goesOn } = options;
     const { name, log } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);
-    if ((!isTooFew && partition.mayAppend) || !log.producers.isNew(header)) return;
+    if (!isTooFew && partition.mayAppend) return;
+    if (!log.producers.isNew(header) && !returnsAfterRestore(partition, header, options)) return;
     if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#returning.refused(name, replica.leaderEpoch, header, nowMs);

@@ -98,6 +98,8 @@ export interface AppendOptions {
   readonly goesOn?: boolean;
   /** The producer's epoch and sequences continue after a marker (transaction.version 1). Default: false. */
   readonly keepsEpoch?: boolean;
+  /** The writer never uses its numbers for another batch, not even after the topic was deleted. Default: false. */
+  readonly keepsSequences?: boolean;
   /** The size limit of the batch, within `sizeLimits`. Default: `max.message.bytes` of the topic. */
   readonly maxBytes?: number | undefined;
   /**

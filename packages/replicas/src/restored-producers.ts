@@ -1,47 +1,47 @@
 /**
- * The first batch of a producer after its topic was restored. The log still has the producer's sequence numbers, but the
- * producer may have dropped them with the topic, or have used further ones for a new topic of the same name. Its new
- * batches must not be taken for repeats (I1), because clients count those as written:
+ * Producers that go on after their topic was restored. The log still has their sequence numbers, but a producer may have
+ * dropped them with the topic, or have used further ones for a new topic of the same name. Not even equal bytes tell a new
+ * batch from a repeat. So no batch is acknowledged as a repeat of one from before the restore (I1). The first one since:
  *
- *     a remembered batch, with its timestamp   a repeat, as usual
- *     the next sequence                        appended at the second attempt: it may fit by chance, behind a refused batch
- *     another sequence                         refused, after which clients start a new epoch (KIP-360)
+ *     the next sequence   appended at the second attempt: it may fit by chance, behind a refused batch
+ *     another sequence    of a Kafka client: appended as to a new topic, because a refusal is fatal for some
+ *                         of the SDK or a transaction: refused, so the client starts a new epoch, or aborts (KIP-360)
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
-import type { Clock } from '@relevo/base/ports';
 import { sequenceAfter } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
+import type { AppendOptions } from './partition-io.ts';
 import type { Partition } from './partition.ts';
-import type { ReturningProducers } from './returning-producers.ts';
 
-/** Throws an ApiError to refuse the batch. Otherwise the usual rules apply. */
-export function checkAfterRestore(
+/** True: treat the producer as one that the log has forgotten. Throws an ApiError to refuse the batch. */
+export function returnsAfterRestore(
   partition: Partition,
   header: BatchHeader,
-  returning: ReturningProducers,
-  clock: Clock,
-): void {
-  const { name, log, leader, restoredAfterEpoch = -Infinity } = partition;
-  const { producerId, producerEpoch, baseSequence, lastSequence, maxTimestamp } = header;
+  { goesOn, keepsSequences }: AppendOptions,
+): boolean {
+  const { name, log, restoredAfterEpoch } = partition;
+  if (restoredAfterEpoch === undefined || keepsSequences === true) return false;
+  const { producerId, producerEpoch, baseSequence } = header;
   const entry = log.producers.entryOf(producerId);
-  const last = entry?.batches.at(-1);
-  if (leader === undefined || entry?.epoch !== producerEpoch || last === undefined) return;
-  if (partition.epochAt(last.lastOffset) > restoredAfterEpoch) return;
-  const hasAppendTime = log.config.timestampType === 'LogAppendTime';
-  const isRepeat = entry.batches.some(
-    (batch) =>
-      batch.firstSequence === baseSequence &&
-      batch.lastSequence === lastSequence &&
-      (hasAppendTime ? maxTimestamp <= batch.timestamp : maxTimestamp === batch.timestamp),
+  if (entry?.epoch !== producerEpoch || isMutated('restored-log-trusts-sequences')) return false;
+  // A batch that retention has deleted has no epoch any more, and counts as old.
+  const old = entry.batches.findLast(
+    ({ lastOffset }) => partition.epochAt(lastOffset) <= restoredAfterEpoch,
   );
-  if (isRepeat || isMutated('restored-log-trusts-sequences')) return;
-  const what = `${name} was restored since producer ${producerId} last wrote to it: nothing was written`;
-  if (baseSequence !== sequenceAfter(last.lastSequence, 1))
-    throw new ApiError('UNKNOWN_PRODUCER_ID', `${what}; use a new producer id or epoch`);
-  if (returning.mayGoOn(name, leader.replica.leaderEpoch, header, clock.monotonicMs())) return;
+  if (old === undefined) return false;
+  const since = entry.batches.slice(entry.batches.indexOf(old) + 1);
+  if (since.length > 0) {
+    const isRepeat = since.some(({ firstSequence }) => firstSequence === baseSequence);
+    if (isRepeat || log.producers.isNew(header)) return false;
+  } else if (
+    baseSequence === sequenceAfter(old.lastSequence, 1) ||
+    (goesOn === true && !header.isTransactional)
+  )
+    return true;
   throw new ApiError(
-    'LEADER_NOT_AVAILABLE',
-    `${what}; send the batch again, after all earlier ones`,
+    'UNKNOWN_PRODUCER_ID',
+    `${name} was restored, and the sequence of producer ${producerId} does not fit any more: nothing was written; ` +
+      'use a new producer id or epoch',
   );
 }

@@ -1,6 +1,14 @@
 /** Deleted topics are kept for a while, and can be restored. */
+import { defined } from '@relevo/base/assert';
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
-import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { crc32c } from '@relevo/record/crc32c';
+import type { AppendOutcome } from '@relevo/replicas/partition-io';
+import { GroupsService } from '@relevo/rpc/gen/client/groups';
+import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
+import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -37,7 +45,7 @@ function staged(options: ClusterOptions, run: (stage: Stage) => Promise<void>): 
   });
   return world.run(async () => {
     await cluster.start();
-    const relevo = await connectClient(world, 'client', cluster.addresses);
+    const relevo = await connectClient(world, 'client', cluster.addresses.slice(0, 3));
     const { admin } = relevo;
     const producer = relevo.producer({ compression: 'none' });
     await run({
@@ -109,6 +117,91 @@ test('a producer loses no record that looks like one from before the deletion', 
     await admin.restoreTopic('a');
     expect(await producer.send(record)).toMatchObject({ offset: 2 });
   }));
+
+const AGAIN = 'LEADER_NOT_AVAILABLE';
+const REFUSED = 'UNKNOWN_PRODUCER_ID';
+
+// Before the deletion, the sequences 0 to 2 have got the offsets 1 to 3. All batches have the same record.
+test.each([
+  ['kafka', [0, 0, 2, 1, 1], [4, 4, 'OUT_OF_ORDER_SEQUENCE_NUMBER', 5, 5]],
+  ['kafka', [2, 1, 2, 1, 2], [AGAIN, AGAIN, AGAIN, 4, 5]],
+  ['kafka', [9, 9, 9, 10], [AGAIN, 4, 4, 5]],
+  ['sdk', [0, 2, 9], [REFUSED, REFUSED, REFUSED]],
+  ['sdk', [3, 3, 3, 2], [AGAIN, 4, 4, REFUSED]],
+  ['relay', [2, 3], [3, 4]],
+])('after a restore, the %s sequences %j get %j', (client, sequences, expected) =>
+  staged({}, async ({ world, cluster, admin, fill }) => {
+    const at = { topicId: await fill('a'), partition: 0 };
+    const { partitions, producerIds } = defined(cluster.parts(0), 'the leader runs');
+    const channel = (await world.boot('producer')).transport.dial(addressOf(1));
+    const { id } = await producerIds.take();
+    const send = async (baseSequence: number): Promise<number | string> => {
+      await world.sleep(300);
+      const numbers = { producerId: producerId(id), producerEpoch: producerEpoch(0), baseSequence };
+      if (client === 'relay') {
+        const request = sendRequest({
+          ...numbers,
+          topic: 'a',
+          partition: 0,
+          sequence: baseSequence,
+          records: [plainRecord()],
+        });
+        return (await channel.call(ProduceService.send, request, { deadlineMs: 1000 })).receipts[0]
+          .offset;
+      }
+      const builder = new BatchBuilder();
+      builder.append(null, null, NO_HEADERS, 1);
+      const options = {
+        origin: 'client',
+        acks: -1,
+        leaderEpoch: -1,
+        timeoutMs: 1000,
+        goesOn: client === 'kafka',
+      } as const;
+      const outcome = await new Promise<AppendOutcome>((done) =>
+        partitions.append(at, builder.build(numbers, crc32c), options, done),
+      );
+      return outcome.kind === 'appended' ? outcome.baseOffset : outcome.code;
+    };
+    for (const sequence of [0, 1, 2]) await send(sequence);
+    await admin.deleteTopic('a');
+    await admin.restoreTopic('a');
+    const answers = [];
+    for (const sequence of sequences) answers.push(await send(sequence));
+    expect(answers).toEqual(expected);
+  }),
+);
+
+test('a coordinator that has not heard of a restore does not deny the offsets', () =>
+  staged(
+    {
+      brokers: 4,
+      voters: [3],
+      settings: (id) => ({ 'process.roles': id === 3 ? 'controller' : 'broker' }),
+    },
+    async ({ world, cluster, admin, fill }) => {
+      const topicId = uuid(await fill('a'));
+      const offsets = [{ topic: 'a', partition: 0, offset: 1 }];
+      await admin.resetGroupOffsets({ group: 'g', to: { offsets }, execute: true });
+      await admin.deleteTopic('a');
+      const partsOf = (id: number) => defined(cluster.parts(id), 'the broker runs');
+      await world.until('it is hidden', () => partsOf(0).image().hiddenTopics.size > 0, 1000);
+      const { topicsByName, hiddenTopics } = partsOf(0).image();
+      const { leader } = defined(topicsByName.get(GROUPS_TOPIC)?.partitions[0], 'groups exist');
+      const { deletedMs } = defined(hiddenTopics.get(topicId), 'it is kept').deletion;
+      const channel = (await world.boot('consumer')).transport.dial(addressOf(leader));
+
+      world.network.setBlocked(hostOf(3), hostOf(leader), true);
+      await partsOf((leader + 1) % 3).controller.restoreTopic({ topicId, deletedMs }, 'b');
+      const topics = [{ topic: 'b', topicId: '', partitions: [0] }];
+      const request = { group: 'g', memberId: '', memberEpoch: -1, topics, requireStable: true };
+      const fetching = channel.call(GroupsService.fetchOffsets, request, { deadlineMs: 5000 });
+      await world.sleep(50);
+      expect(partsOf(leader).image().topicsByName.has('b')).toBe(false);
+      world.network.heal();
+      expect((await fetching).offsets).toMatchObject([{ topic: 'b', offset: 1 }]);
+    },
+  ));
 
 test('the oldest go when there are too many partitions, and the rest when their time is up', () =>
   staged(

@@ -245,8 +245,9 @@ export class ProducerState {
     batch: ProducerBatchHeader,
     entry: ProducerEntry | undefined,
   ): ProducerBatch | undefined {
+    if (this.#isAdmitted(batch)) return undefined;
     if (entry === undefined) {
-      if (batch.baseSequence === 0 || this.#isAdmitted(batch)) return undefined;
+      if (batch.baseSequence === 0) return undefined;
       throw new LogError(
         'unknownProducer',
         `${nameOf(batch)} is unknown and must start at sequence 0`,
@@ -254,7 +255,7 @@ export class ProducerState {
     }
     const last = entry.batches.at(-1);
     if (batch.producerEpoch > entry.epoch || last === undefined) {
-      if (batch.baseSequence === 0 || this.#isAdmitted(batch)) return undefined;
+      if (batch.baseSequence === 0) return undefined;
       throw new LogError(
         'outOfOrderSequence',
         `${nameOf(batch)} must start a new producer epoch at sequence 0`,
@@ -264,7 +265,7 @@ export class ProducerState {
   }
 
   /**
-   * This state has forgotten the producer, which goes on with this batch. The caller must know that no earlier batch
+   * The producer goes on with this batch, whatever this state knows of it. The caller must know that no earlier batch
    * is still to come: it would be taken for a repeat.
    */
   admit(batch: ProducerBatchHeader): void {
@@ -332,6 +333,10 @@ export class ProducerState {
       };
     } else if (hasSequence(batch)) {
       const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
+      // An admitted producer has gone back. Its next batches must not be taken for repeats.
+      const last = entry.batches.at(-1);
+      if (last !== undefined && !isBefore(last.lastSequence, firstSequence))
+        entry.batches.length = 0;
       entry.batches.push({
         firstSequence,
         lastSequence,

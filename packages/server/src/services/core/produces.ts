@@ -40,6 +40,7 @@ export interface ProduceRequest extends ClientPartition {
   readonly timeoutMs: number;
   /** See `AppendOptions`. */
   readonly goesOn?: boolean;
+  readonly keepsSequences?: boolean;
   /** For a batch of a transaction. Default, or empty: none. */
   readonly transactionalId?: string;
   /** The producer adds partitions to its transaction itself (transaction.version 1). Default: false. */
@@ -247,6 +248,7 @@ export class Produces {
           ? PRODUCE_TIMEOUT_DEFAULT_MS
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
       goesOn: request.goesOn === true,
+      keepsSequences: request.keepsSequences === true,
       keepsEpoch: request.verifyOnly === true,
     };
     const { transactionalId = '' } = request;

@@ -99,7 +99,8 @@ function appender({
       if (leaderEpoch === undefined)
         return done({ ...refused, message: 'the broker does not lead the partition' });
       const guard = fence && epochs.admit(fence, leaderEpoch);
-      if (guard === undefined) produces.produce(CLUSTER, { ...request, leaderEpoch }, done);
+      if (guard === undefined)
+        produces.produce(CLUSTER, { ...request, leaderEpoch, keepsSequences: true }, done);
       else done({ ...refused, guard, message: 'the writers must be confirmed again' });
     });
 }
