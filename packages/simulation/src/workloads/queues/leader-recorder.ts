@@ -1,6 +1,6 @@
 /**
  * Records the calls between a broker's doors and its share partitions, and changes none. Workers alone cannot tell when a
- * lock began or ended: messages are late, and the SDK fetches ahead.
+ * lock began or ended: messages are late, and the SDK fetches ahead. The queues of other workloads have other rules.
  */
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerParts } from '@relevo/server/node-types';
@@ -8,7 +8,7 @@ import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { AcknowledgeRequest } from '@relevo/server/peers/calls/queues';
 import { topicAt } from '@relevo/server/shares/partition-leaders';
 import type { Acknowledgement, Decision, LeaderEvent } from './queue-history.ts';
-import { jobName, offsetsIn } from './queue-stage.ts';
+import { QUEUE, jobName, offsetsIn } from './queue-stage.ts';
 import type { QueueStage } from './queue-stage.ts';
 import { outcomeOf } from './work.ts';
 
@@ -36,6 +36,7 @@ export function recordLeader(
 
   shares.acquire = (request, done) =>
     acquire(request, (outcome) => {
+      if (request.group !== QUEUE) return done(outcome);
       for (const { at, ranges } of outcome.partitions.filter((part) => part.kind === 'acquired')) {
         for (const range of ranges) {
           const facts = { ...factsOf(request.member, at), attempt: range.deliveryCount };
@@ -51,6 +52,7 @@ export function recordLeader(
     });
 
   shares.acknowledge = (request, done) => {
+    if (request.group !== QUEUE) return acknowledge(request, done);
     const { member, at, acknowledgements } = request;
     const open: Pick<Acknowledgement, 'outcome' | 'answeredMs'> = {
       outcome: 'unknown',
@@ -75,6 +77,7 @@ export function recordLeader(
   };
 
   shares.releaseAll = (member, some) => {
+    if (member.group !== QUEUE) return releaseAll(member, some);
     const all = topics
       .flatMap((name) => image().topicsByName.get(name) ?? [])
       .flatMap((topic) =>
