@@ -31,9 +31,12 @@ export class RelevoSystem implements System {
   static async start(root: string, brokers = 3): Promise<RelevoSystem> {
     const cli = join(root, 'packages/cli/bin/launch.cjs');
     const knowsKafka = existsSync(join(root, 'packages/server/src/doors/kafka'));
+    const knowsUndo = existsSync(join(root, 'packages/controller/src/purge-policy.ts'));
     const kafka: string[] = [];
     const cluster = await TestCluster.start({
       ...{ brokers, cli, ownSessions: true, listeners: ['kafka'] },
+      // Kafka's clients cannot purge, and the topics of earlier rounds must not fill the disk.
+      settings: knowsUndo ? { 'deleted.topic.retention.ms': 0 } : {},
       // TestCluster opens this listener only for brokers of its own version.
       settingsOf: (id, addressOf) => {
         kafka.push(addressOf(id, 'kafka'));

@@ -66,7 +66,11 @@ export const namesRun: Scenario = scripted('names', async ({ world, prng, start 
 
   function remove(topic: string): Promise<unknown> {
     topics.delete(topic);
-    return world.within('a topic is deleted', WITHIN_MS, client.admin.deleteTopic(topic));
+    return world.within(
+      'a topic is deleted',
+      WITHIN_MS,
+      client.admin.deleteTopic(topic, { purge: true }),
+    );
   }
 
   async function disturb(): Promise<void> {
