@@ -67,18 +67,23 @@ export class LogRecorder {
   constructor(
     world: World,
     replicas: readonly ReplicaOnDisk[],
-    isRecorded: (partition: string) => boolean,
+    isRecorded: (partition: string, broker: number) => boolean,
   ) {
     this.#world = world;
     for (const { broker, disk } of replicas) {
       watchAppends(world, disk, (partition, bytes) => {
-        if (isRecorded(partition)) this.#written(broker, partition, bytes);
+        if (isRecorded(partition, broker)) this.#written(broker, partition, bytes);
       });
     }
   }
 
   get partitions(): readonly string[] {
     return [...this.#batches.keys()];
+  }
+
+  /** The topic was purged, so a new one may get the name of this partition. */
+  forget(partition: string): void {
+    this.#batches.delete(partition);
   }
 
   /** All that any leader has written, even if it was truncated later. */

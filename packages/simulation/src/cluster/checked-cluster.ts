@@ -1,7 +1,7 @@
 /** The cluster of all scenarios: production nodes, the checkers that watch them, and the wait for their health. */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { parsePartitionName } from '@relevo/log/files/file-names';
 import type { StartOptions } from '@relevo/server/node-types';
@@ -39,11 +39,17 @@ export class CheckedCluster extends SimulatedCluster {
   readonly recorder: LogRecorder;
   /** Nodes that are not expected to run. */
   readonly absent: Set<number> = new Set();
+  /** The storage names that a purged topic has had. */
+  readonly #purgedNames = new Set<string>();
 
   constructor(world: World, options: CheckedOptions = {}) {
     super(world, options);
     if (options.hasOddDirectories === true) for (const id of this.ids) this.damage.injure(id);
-    this.recorder = new LogRecorder(world, this.replicas(), options.isRecorded ?? (() => false));
+    this.recorder = new LogRecorder(
+      world,
+      this.replicas(),
+      (name, broker) => options.isRecorded?.(name) === true && !this.#isPurged(name, broker),
+    );
     this.monitor = new Monitor(this, this.damage, options.hasOddDirectories !== true);
   }
 
@@ -131,7 +137,7 @@ export class CheckedCluster extends SimulatedCluster {
   /** The replicas of a partition, on the disks of their brokers. */
   replicasOf(name: string): ReplicaOnDisk[] {
     const { topic, partition } = addressIn(name);
-    const ids: readonly number[] = this.partitions(topic)[partition]?.replicas ?? this.ids;
+    const ids: readonly number[] = this.#stored(topic)?.partitions[partition]?.replicas ?? this.ids;
     return this.replicas().filter(({ broker }) => ids.includes(broker));
   }
 
@@ -170,10 +176,10 @@ export class CheckedCluster extends SimulatedCluster {
 
   leaderOf(name: string): Leader | undefined {
     const { topic, partition } = addressIn(name);
-    const at = { topicId: this.image.topicsByName.get(topic)?.id ?? '', partition };
+    const at = { topicId: this.#stored(topic)?.id ?? '', partition };
     for (const broker of this.ids.filter((id) => this.serves(id))) {
       const partitions = this.parts(broker)?.partitions;
-      const led = partitions?.led(at);
+      const led = partitions?.ledForMarkers(at);
       if (partitions !== undefined && led !== undefined) return { ...led, broker, partitions, at };
     }
     return undefined;
@@ -182,8 +188,28 @@ export class CheckedCluster extends SimulatedCluster {
   protected override startOptionsOf(id: number): StartOptions {
     return {
       ...super.startOptionsOf(id),
-      onImage: (image) => this.monitor.imageChanged(id, image),
+      onImage: (image) => {
+        const before = this.image;
+        this.monitor.imageChanged(id, image);
+        for (const { id: topicId, storageName, partitions } of before.storedTopics.values()) {
+          if (this.image.storedTopics.has(topicId)) continue;
+          this.#purgedNames.add(storageName);
+          for (const at of partitions.keys()) this.recorder.forget(partitionName(storageName, at));
+        }
+      },
     };
+  }
+
+  #stored(storageName: string): TopicImage | undefined {
+    return this.image.topicsByStorageName.get(storageName);
+  }
+
+  /** Whether the broker's log of this name is of a purged topic. A broker that lags still writes to it. */
+  #isPurged(name: string, broker: number): boolean {
+    const { topic } = addressIn(name);
+    if (!this.#purgedNames.has(topic)) return false;
+    const own = this.parts(broker)?.image().topicsByStorageName.get(topic);
+    return own === undefined || own.id !== this.#stored(topic)?.id;
   }
 }
 

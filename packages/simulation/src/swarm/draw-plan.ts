@@ -156,7 +156,7 @@ function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
   );
   // These take the most time, so most runs have at most one of them.
   const large: WorkloadName[] = drawn.filter((each) =>
-    ['transactions', 'queues', 'mqtt', 'undo'].includes(each),
+    ['transactions', 'queues', 'mqtt'].includes(each),
   );
   const kept: WorkloadName[] = drawn.includes('http')
     ? ['transactions', 'queues']

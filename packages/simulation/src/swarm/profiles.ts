@@ -206,7 +206,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   undo: {
     description: 'topics are deleted, restored and purged, under all faults',
     kinds: ALL,
-    workloads: { undo: 1 },
+    workloads: { undo: 1, transactions: 0.15, queues: 0.15, mqtt: 0.15 },
     moves: 0.25,
   },
   hostile: {

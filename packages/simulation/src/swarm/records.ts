@@ -90,12 +90,13 @@ function differences(
   topic: Topic,
   { partition, start, end }: Extent,
 ): string[] {
-  const name = partitionName(topic.name, partition);
+  const stored = cluster.image.topicsByName.get(topic.name)?.storageName ?? topic.name;
+  const name = partitionName(stored, partition);
   const replicas = cluster.intactReplicas(name);
   // Each replica deletes old segments by itself.
   const starts = replicas.map(
     ({ disk, dataDir }) => storedBatches(disk, dataDir, name)[0]?.baseOffset ?? end,
   );
   const from = topic.isTrimmed ? Math.max(start, ...starts) : 0;
-  return compareReplicas(replicas, topic.name, partition, end, from).map((text) => `P1: ${text}`);
+  return compareReplicas(replicas, stored, partition, end, from).map((text) => `P1: ${text}`);
 }

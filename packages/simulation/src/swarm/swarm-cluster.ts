@@ -24,7 +24,7 @@ const RECORDED_SETTINGS = {
   'offsets.retention.minutes': String(2 ** 31 - 1),
 };
 /** The topics of the other workloads are not recorded. */
-const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|undo-)/;
+const RECORDED = /^(?!topic-|lossy|prices|events|again|signed)/;
 
 export class SwarmCluster extends CheckedCluster {
   /** Where clients connect first. */
@@ -52,7 +52,7 @@ export class SwarmCluster extends CheckedCluster {
   constructor(world: World, plan: SwarmPlan) {
     const ids = Array.from({ length: plan.nodes }, (_, id) => id);
     const hasRecorder = plan.workloads.some((name) =>
-      ['transactions', 'queues', 'http'].includes(name),
+      ['transactions', 'queues', 'http', 'undo'].includes(name),
     );
     super(world, {
       brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),

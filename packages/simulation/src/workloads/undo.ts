@@ -7,11 +7,13 @@ import { producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
 import { ERRORS } from '@relevo/base/errors';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
 import { METADATA_VERSION, UNDO_LEVEL, levelOf } from '@relevo/controller/features';
 import { partitionImage } from '@relevo/controller/partition-image';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { readBatchHeader } from '@relevo/record/batch-header';
 import {
   ProduceService,
   initProducerIdRequest,
@@ -21,6 +23,9 @@ import { check } from '../cluster/run.ts';
 import { WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { Rig } from './rig.ts';
+import { checkReplicas } from './transactions/check-cluster.ts';
+import { checkLogs } from './transactions/check-logs.ts';
+import { TRANSACTION_TIMEOUT_MS } from './transactions/stage.ts';
 
 const NAMES = ['undo-a', 'undo-b'];
 const TOPICS_MAX = 4;
@@ -55,6 +60,8 @@ export class UndoWorkload {
   readonly #producer: Producer;
   readonly #topics = new Set<ModelTopic>();
   #producerId: number | undefined;
+  /** Of all numbered records, so that their headers do not tell them from repeats. */
+  #timestampMs: number | undefined;
   #count = 0;
 
   private constructor(rig: Rig, ports: Ports, mayFill: boolean) {
@@ -95,6 +102,34 @@ export class UndoWorkload {
       if (topic.isHidden) await this.#restore(topic, `undo-${this.#count++}`);
       else await this.#use(topic);
     }
+    await this.#checkLogs();
+  }
+
+  /** Applies the rules of transactions to the recorded logs, and to each replica. */
+  async #checkLogs(): Promise<void> {
+    const { cluster } = this.#rig;
+    const isOwn = (name: string): boolean => name.startsWith('undo-');
+    await cluster.until(() => [...cluster.unhealthy(), ...cluster.unstable().filter(isOwn)]);
+    const logs = [...cluster.logs()];
+    const own = logs.filter(([name]) => isOwn(name));
+    // These checks take every batch with a producer id for transactional.
+    const transactional = own.map(
+      ([name, log]) =>
+        [
+          name,
+          log.map((batch) =>
+            readBatchHeader(batch.bytes).isTransactional
+              ? batch
+              : { ...batch, producerId: -1, sequence: -1 },
+          ),
+        ] as const,
+    );
+    const states = logs.filter(([name]) => name.startsWith(TRANSACTIONS_TOPIC));
+    const found = [
+      ...checkLogs(new Map([...states, ...transactional]), () => Infinity),
+      ...checkReplicas(cluster, new Map(own), () => undefined),
+    ];
+    check(found.length === 0, found.join('\n'));
   }
 
   #live(name: string): ModelTopic | undefined {
@@ -145,7 +180,10 @@ export class UndoWorkload {
 
   async #deleteInTransaction(topic: ModelTopic): Promise<void> {
     const { client, world } = this.#rig;
-    const producer = client.producer({ transactionalId: 'undo', transactionTimeoutMs: 5_000 });
+    const producer = client.producer({
+      transactionalId: 'undo',
+      transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+    });
     const value = `transactional-${this.#count++}`;
     const abort = this.#prng.chance(0.4) ? new Error('aborted on purpose') : undefined;
     let deleting: Promise<void> | undefined;
@@ -246,7 +284,7 @@ export class UndoWorkload {
     const { transport, clock, timers, crc32c } = this.#ports;
     const { topicId } = topic;
     const value = `numbered-${this.#count++}`;
-    const timestampMs = clock.wallMs();
+    const timestampMs = (this.#timestampMs ??= clock.wallMs());
     await this.#retry(`${value} is written`, async () => {
       const { leader = 0, leaderEpoch = 0 } =
         partitionImage(this.#rig.cluster.image, topicId, 0) ?? {};
