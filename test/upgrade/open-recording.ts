@@ -1,0 +1,110 @@
+/** This version opens the data directories of earlier ones, and goes on from there. */
+import { basename, join } from 'node:path';
+import { Relevo } from '@relevo/client';
+import { expect } from 'vitest';
+import { TestCluster } from '../lib/cluster.ts';
+import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
+import { until } from '../lib/wait.ts';
+import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
+import { MOVES, finishMoves } from './moves.ts';
+import { MQTT, readMqtt } from './mqtt.ts';
+import { OWNERS } from './owners.ts';
+import { readRecorded, recordingsIn, unpackRecorded } from './recorded-cluster.ts';
+import type { RecordedRecord } from './recorded-cluster.ts';
+import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
+import { UNDO, readUndo } from './undo.ts';
+
+export const RECORDINGS = recordingsIn(import.meta.dirname).map((path) => basename(path));
+/** The released levels 0, 5 and 11, and the two newest. The others are opened by a long test. */
+export const MAIN_RECORDINGS = [
+  ...new Set([
+    '2026-11-21.json.gz',
+    '2026-12-18.json.gz',
+    '2026-12-26-level-5.json.gz',
+    '2026-12-28-level-11.json.gz',
+    ...RECORDINGS.slice(-2),
+  ]),
+];
+/** The recorded records and offsets are older than the default retention. */
+const KEEP_FOREVER = {
+  // The audit log has a retention of its own.
+  'log.retention.check.interval.ms': 2 ** 31 - 1,
+  'log.retention.ms': -1,
+  'offsets.retention.minutes': 2 ** 31 - 1,
+};
+
+const text = (bytes: Uint8Array | null): string | null =>
+  bytes === null ? null : Buffer.from(bytes).toString();
+
+async function readAll(relevo: Relevo, topics: string[], count: number): Promise<RecordedRecord[]> {
+  const found: RecordedRecord[] = [];
+  for await (const record of relevo.consumer({ topics, from: 'earliest' })) {
+    const { topic, partition, offset, timestamp } = record;
+    const headers = record.headers.map(([name, value]) => [name, text(value)] as const);
+    const [key, value] = [text(record.key), text(record.value)];
+    found.push({ topic, partition, offset, key, value, headers, timestamp });
+    if (found.length === count) break;
+  }
+  return found;
+}
+
+const place = ({ topic, partition, offset }: RecordedRecord): string =>
+  `${topic} ${partition} ${String(offset).padStart(6, '0')}`;
+const inOrder = (records: readonly RecordedRecord[]): RecordedRecord[] =>
+  records.toSorted((a, b) => (place(a) < place(b) ? -1 : 1));
+
+export async function openRecording(name: string): Promise<void> {
+  const earlier = readRecorded(join(import.meta.dirname, name));
+  const cluster = await TestCluster.create({
+    ...(earlier.hasMqtt === true && WITH_MQTT),
+    settings: { ...KEEP_FOREVER, ...(earlier.hasSecurity === true && OPTIONAL_LOGINS) },
+  });
+  try {
+    unpackRecorded(earlier, cluster.directory);
+    for (const broker of cluster.brokers) broker.start();
+    await cluster.ready();
+    const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
+    const topics = (await relevo.admin.listTopics())
+      .map(({ topic }) => topic)
+      .filter((topic) => !topic.startsWith('__'));
+    const delivery = earlier.hasDelivery === true ? DELIVERY_TOPICS : [];
+    const mqtt = earlier.hasMqtt === true ? ['mqtt'] : [];
+    const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
+    expect(topics.toSorted()).toEqual([...delivery, ...mqtt, ...withRecords].toSorted());
+    if (earlier.hasMoves === true) expect(await finishMoves(relevo)).toEqual(MOVES);
+    const { length } = earlier.records;
+    const found = await readAll(relevo, withRecords, length);
+    expect(inOrder(found)).toEqual(inOrder(earlier.records));
+    if (earlier.committed !== undefined) {
+      const { partitions } = await relevo.admin.describeGroup('readers');
+      const committed = partitions.map(({ topic, partition, offset }) => ({
+        ...{ topic, partition, offset },
+      }));
+      expect(committed).toEqual(earlier.committed);
+    }
+    if (earlier.hasDelivery === true) expect(await readDelivery(relevo)).toEqual(DELIVERY);
+    if (earlier.hasSecurity === true)
+      expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
+    if (earlier.hasMqtt === true)
+      expect(await readMqtt(relevo, mqttPorts(cluster)[1])).toEqual(MQTT);
+    if (earlier.hasOwners === true)
+      expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
+    if (earlier.hasUndo === true) expect(await readUndo(relevo)).toEqual(UNDO);
+    // New records continue the logs.
+    const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
+    const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);
+    expect(receipt.offset).toBe(before.length);
+    // All nodes are new, so the cluster starts to use what they support.
+    await until('the feature levels to rise', async () => {
+      const { features } = await relevo.admin.describeCluster();
+      return features.every(({ level, supported }) => supported > 0 && level === supported);
+    });
+    // Only a cluster that was created with undo keeps deleted topics unasked.
+    await relevo.admin.deleteTopic('orders');
+    expect(await relevo.admin.listDeletedTopics()).toHaveLength(earlier.hasUndo === true ? 1 : 0);
+    await relevo.close();
+    for (const broker of cluster.brokers) expect(await broker.stop()).toBe(0);
+  } finally {
+    await cluster.destroy();
+  }
+}
