@@ -97,6 +97,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'print logins, denials and administrative changes',
     load: async () => (await import('./commands/audit.ts')).auditCommand,
   },
+  backup: {
+    summary: 'list, create and verify restore points; restore a topic or a cluster',
+    load: async () => (await import('./commands/backup.ts')).backupCommand,
+  },
   doctor: {
     summary: 'find out why a client cannot work with a cluster',
     load: async () => (await import('./commands/doctor.ts')).doctorCommand,

@@ -4,6 +4,7 @@ import { verdictOf, type Finding } from '#compiled/doctor/findings';
 import { judge } from '#compiled/doctor/judge';
 import { skewOf } from '#compiled/doctor/judge-nodes';
 import { hostAndPort } from '#compiled/doctor/reach';
+import { describeArchiveResponse, topicArchive } from '@relevo/rpc/gen/client/backups';
 import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { describe, expect, test } from 'vitest';
 import {
@@ -22,6 +23,30 @@ const bad = (facts: Facts): readonly Finding[] =>
 test('a healthy cluster has no problems', () => {
   expect(bad(factsOf())).toEqual([]);
   expect(verdictOf(judge(factsOf()))).toBe('ok');
+});
+
+test.each([
+  [{}, []],
+  [{ lastPointMs: 1 }, [/the last 1 h 0 min ago.*overdue/]],
+  [{ lastPointMs: 1, pointIntervalMs: 0 }, []],
+  [{ problems: ['node 2: no such bucket'] }, [/no such bucket/]],
+  [
+    { topics: [topicArchive({ uploadLagBytes: 2e9, restoringPartitions: 2 })] },
+    [/2.0 GB wait/, /2 restored partitions/],
+  ],
+])('the archive with %j', (change, warnings) => {
+  const status = describeArchiveResponse({
+    store: '/store',
+    points: 1,
+    pointIntervalMs: 60_000,
+    lastPointMs: 3_500_000,
+    ...change,
+  });
+  const facts = factsOf();
+  const given = [{ ...facts.given[0], archive: { status, atMs: 3_600_001 } }];
+  expect(bad({ ...facts, given }).map(({ found, change }) => `${found}; ${change}`)).toEqual(
+    warnings.map((warning) => expect.stringMatching(warning)),
+  );
 });
 
 type Expected = Pick<Finding, 'check' | 'status' | 'subject'> & {

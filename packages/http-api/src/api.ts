@@ -1,6 +1,7 @@
 /** All routes of the HTTP API. Their names are the operation ids in the OpenAPI document. */
 import type { z } from 'zod';
 import type { newRecord, problem, record } from './route.ts';
+import { BACKUP_ROUTES } from './routes/backups.ts';
 import { CLUSTER_ROUTES } from './routes/cluster.ts';
 import { DEAD_LETTER_ROUTES } from './routes/dead-letters.ts';
 import { GROUP_ROUTES } from './routes/groups.ts';
@@ -19,6 +20,7 @@ export type Routes = typeof RECORD_ROUTES &
   typeof TRANSACTION_ROUTES &
   typeof MQTT_ROUTES &
   typeof CLUSTER_ROUTES &
+  typeof BACKUP_ROUTES &
   typeof SECURITY_ROUTES;
 
 export const ROUTES: Routes = {
@@ -30,6 +32,7 @@ export const ROUTES: Routes = {
   ...TRANSACTION_ROUTES,
   ...MQTT_ROUTES,
   ...CLUSTER_ROUTES,
+  ...BACKUP_ROUTES,
   ...SECURITY_ROUTES,
 };
 

@@ -15,6 +15,7 @@ const as = (headers = {}, id = 1) =>
 /** They tell only about the caller. */
 const OWN = ['describeSession', 'createSession', 'checkRights'];
 const LISTINGS = [
+  'describeArchive',
   'listTopics',
   'listDeletedTopics',
   'listPartitions',
@@ -82,6 +83,7 @@ function sample(
     ...{
       topic: 'orders',
       name: 'new',
+      point: 'latest',
       group: 'billing',
       queue: 'mailer',
       clientId: 'pump',

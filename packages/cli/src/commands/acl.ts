@@ -2,7 +2,7 @@
 import { Command } from 'commander';
 import { CLIENT_ID_PLACEHOLDER } from '@relevo/base/mqtt-rules';
 import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
-import type { Acl, Suggestions } from '@relevo/client';
+import type { Suggestions } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { table } from '../output.ts';
@@ -19,6 +19,7 @@ import {
   withRuleOptions,
   type RuleOptions,
 } from '../security/rule-options.ts';
+import { rulesTable } from '../security/rules-table.ts';
 import { plural } from '../units.ts';
 
 const WHO = "a user, role:NAME, or '*' for everybody";
@@ -65,19 +66,6 @@ export function aclCommand(host: Host): Command {
   return acl;
 }
 
-const rulesTable = ({ out }: CommandContext, rules: readonly Acl[]): string =>
-  table(
-    ['who', 'rule', 'action', 'resource', 'host'],
-    rules.map((rule) => [
-      rule.principal,
-      rule.deny ? 'deny' : 'allow',
-      rule.action,
-      resourceText(rule),
-      rule.host,
-    ]),
-    out.style,
-  );
-
 function noteMode({ out }: CommandContext, mode: string): void {
   if (mode !== 'enforce' && !out.json)
     out.note(`acl.mode is ${mode}: everything is allowed until it is enforce`);
@@ -93,7 +81,7 @@ const adding =
     const rules = await security[verb](grant);
     const queues = (await affected?.(rules)) ?? [];
     context.out.result({ rules, queues }, (shown) =>
-      withQueues(rulesTable(context, rules), shown.queues),
+      withQueues(rulesTable(rules, context.out.style), shown.queues),
     );
     noteMode(context, mode);
   };
@@ -114,7 +102,7 @@ async function revoke(
   }
   const queues = await affected(grant.denial ? [] : removed);
   context.out.result({ removed, queues }, (shown) =>
-    withQueues(`removed:\n${rulesTable(context, removed)}`, shown.queues),
+    withQueues(`removed:\n${rulesTable(removed, context.out.style)}`, shown.queues),
   );
   if (grant.denial || !('user' in grant) || context.out.json) return;
   // A caller that has revoked its own right to ask has nothing left to be told of.
@@ -142,7 +130,7 @@ async function list(context: CommandContext, name: string | undefined): Promise<
   context.out.result({ rules }, () =>
     rules.length === 0
       ? 'no rules; add some with: relevo acl allow USER --produce TOPIC'
-      : rulesTable(context, rules),
+      : rulesTable(rules, context.out.style),
   );
 }
 

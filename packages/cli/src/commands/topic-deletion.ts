@@ -1,20 +1,31 @@
 /** The actions of `relevo topic` that delete topics and undo that. */
-import { RelevoError } from '@relevo/client';
+import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
+import { usageError } from '../exit-codes.ts';
 import { table } from '../output.ts';
 import { plural } from '../units.ts';
 
 const HINT_TIMEOUT_MS = 3000;
+const POINTS_TIMEOUT_MS = 30_000;
+const POINTS_NAMED_MAX = 5;
 
 export async function deleteTopics(
   context: CommandContext,
   topics: readonly string[],
-  { purge = false }: { readonly purge?: boolean },
+  {
+    purge = false,
+    eraseBackups = false,
+  }: { readonly purge?: boolean; readonly eraseBackups?: boolean },
 ): Promise<void> {
+  if (eraseBackups && !purge) throw usageError('--erase-backups needs --purge');
   const { admin } = await context.connect();
   for (const topic of topics) {
     await admin.deleteTopic(topic, { purge });
-    context.out.result({ topic, deleted: true }, () => `deleted topic ${topic}`);
+    const backups = purge ? await afterPurge(context, topic, eraseBackups) : undefined;
+    context.out.result(
+      { topic, deleted: true, backups },
+      (shown) => `deleted topic ${topic}${backupsText(topic, shown.backups)}`,
+    );
   }
   // The topics are deleted, so an old or slow broker costs only the hint.
   const kept = await admin
@@ -68,11 +79,69 @@ export async function restoreTopic(
 export async function purgeTopic(
   context: CommandContext,
   topic: string,
-  { id }: { readonly id?: string },
+  { id, eraseBackups = false }: { readonly id?: string; readonly eraseBackups?: boolean },
 ): Promise<void> {
+  if (eraseBackups && id !== undefined)
+    throw usageError(
+      '--erase-backups erases all purged topics of this name, so it cannot have --id',
+    );
   const { admin } = await context.connect();
-  await admin.purgeTopic(topic, { topicId: id });
-  context.out.result({ topic, purged: true }, () => `purged deleted topic ${topic}`);
+  const unknown = await admin.purgeTopic(topic, { topicId: id }).catch((error: unknown) => {
+    const isUnknown = error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
+    // The points may hold a topic that the brokers have purged already.
+    if (isUnknown && id === undefined) return error;
+    throw error;
+  });
+  const backups = await afterPurge(context, topic, eraseBackups);
+  if (unknown && backups === undefined) throw unknown;
+  const done = unknown
+    ? `deleted topic ${topic} was purged before`
+    : `purged deleted topic ${topic}`;
+  context.out.result(
+    { topic, purged: true, backups },
+    (shown) => done + backupsText(topic, shown.backups),
+  );
 }
+
+interface Backups extends TopicPoints {
+  readonly erased: boolean;
+}
+
+/** Finds a purged topic in the restore points, or erases it there. Undefined: there is nothing to tell. */
+async function afterPurge(
+  { connect, out }: CommandContext,
+  topic: string,
+  erased: boolean,
+): Promise<Backups | undefined> {
+  const { backups } = (await connect()).admin;
+  try {
+    const found = erased
+      ? await backups.eraseTopic(topic)
+      : await backups.topicPoints(topic, { timeoutMs: POINTS_TIMEOUT_MS });
+    return found.points.length + found.warnings.length > 0 ? { ...found, erased } : undefined;
+  } catch (error) {
+    if (!(error instanceof RelevoError)) throw error;
+    if (erased) {
+      const message = `${error.message}; only this step is left: ${eraseCommand(topic)}`;
+      throw new RelevoError(error.code, message, { cause: error });
+    }
+    if (error.code !== 'UNSUPPORTED_VERSION')
+      out.note(`warning: restore points may still hold ${topic}: ${error.message}`);
+    return undefined;
+  }
+}
+
+function backupsText(topic: string, backups: Backups | undefined): string {
+  if (backups === undefined) return '';
+  const ids = backups.points.map(({ id }) => id);
+  const named = ids.length > POINTS_NAMED_MAX ? `${ids[0]} to ${ids.at(-1)}` : ids.join(', ');
+  const points = `${plural(ids.length, 'restore point')}${named && `: ${named}`}`;
+  const lines = backups.erased
+    ? [`erased it from ${points}`]
+    : [`it is still in ${points}`, `erase it there with: ${eraseCommand(topic)}`];
+  return ['', ...lines, ...backups.warnings.map((warning) => `warning: ${warning}`)].join('\n');
+}
+
+const eraseCommand = (topic: string): string => `relevo topic purge ${topic} --erase-backups`;
 
 const timeText = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19)}Z`;

@@ -1,6 +1,7 @@
 /** `relevo topic`: create, list, describe, offsets, alter, delete-records, delete, restore, purge. */
 import { Command } from 'commander';
-import type { Admin, DescribedTopic } from '@relevo/client';
+import { RelevoError, type Admin, type DescribedTopic } from '@relevo/client';
+import { archiveText } from '../backup/backup-view.ts';
 import {
   action,
   integerBetween,
@@ -27,6 +28,7 @@ const PARTITIONS_MAX = 10_000;
 const REPLICATION_FACTOR_MAX = 32_767;
 /** Time limit for looking up offsets. A partition without a leader has none. */
 const OFFSETS_TIMEOUT_MS = 10_000;
+const ARCHIVE_TIMEOUT_MS = 3000;
 
 const setting = settingParser('retention.ms=7d');
 
@@ -100,6 +102,7 @@ export function topicCommand(host: Host): Command {
       .command('delete <topic...>')
       .description('delete topics and all their records')
       .option('--purge', 'erase them now, so that they cannot be restored')
+      .option('--erase-backups', 'with --purge: also erase them from all restore points')
       .action(action(host, deleteTopics)),
   );
   withClusterOptions(
@@ -115,6 +118,10 @@ export function topicCommand(host: Host): Command {
       .command('purge <topic>')
       .description('erase the deleted topics of this name for good')
       .option('--id <id>', 'only this one')
+      .option(
+        '--erase-backups',
+        'also erase all purged topics of this name from the restore points',
+      )
       .action(action(host, purgeTopic)),
   );
   return topic;
@@ -204,9 +211,23 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     described.push(isKept ? { ...found, keptForGroups: await keptForGroups(admin, topic) } : found);
   }
   const { style } = context.out;
-  context.out.result(described, (shown) =>
+  // An old broker or a missing controller costs only the sizes.
+  const status = await admin.backups
+    .status({ timeoutMs: ARCHIVE_TIMEOUT_MS })
+    .catch((error: unknown) => {
+      if (error instanceof RelevoError) return undefined;
+      throw error;
+    });
+  const withArchive = described.map((found) => ({
+    ...found,
+    archive: status?.topics.find(({ topic }) => topic === found.topic),
+  }));
+  context.out.result(withArchive, (shown) =>
     shown
-      .map((topic) => `${topicText(topic, style)}${keptText(topic.keptForGroups ?? [])}`)
+      .map(
+        (topic) =>
+          `${topicText(topic, style)}${archiveText(topic.archive)}${keptText(topic.keptForGroups ?? [])}`,
+      )
       .join('\n\n'),
   );
 }

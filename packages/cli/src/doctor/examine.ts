@@ -12,6 +12,7 @@ import {
   describeClusterRequest,
   describeTopicsRequest,
 } from '@relevo/rpc/gen/client/admin';
+import { BackupsService } from '@relevo/rpc/gen/client/backups';
 import {
   MetadataService,
   getMetadataRequest,
@@ -105,6 +106,7 @@ class Examination {
         isControlled && hasRules
           ? await this.#ask(channel, SecurityService.listDeadLetterRights, {})
           : {};
+      const archive = isControlled ? await this.#askArchive(channel) : undefined;
       await Promise.all(looks);
       await this.#lookForOtherWays(service, metadata);
       return {
@@ -114,9 +116,23 @@ class Examination {
         clusterRefusal: cluster.error?.message,
         activity,
         deletedTopics: deleted.answer?.topics,
+        archive,
         deadLetterRights: rights.answer?.queues,
       };
     });
+  }
+
+  async #askArchive(channel: Channel): Promise<GivenFacts['archive']> {
+    // The controller may wait for a broker that hangs.
+    const { answer, error } = await this.#ask(
+      channel,
+      BackupsService.describeArchive,
+      {},
+      2 * CALL_MS,
+    );
+    if (answer !== undefined) return { status: answer, atMs: Date.now() };
+    if (error?.status === 'UNIMPLEMENTED') return undefined;
+    return { failure: `its state is unknown: ${error?.message}`, atMs: Date.now() };
   }
 
   /** If the address that a node advertises does not work, one of its other listeners may. */

@@ -1,6 +1,7 @@
 /** The facts that the doctor has collected: plain data, so that the judging code is easy to test. */
 import type { DeadLetterRight } from '@relevo/base/rights';
 import type { DeletedTopic, DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
+import type { DescribeArchiveResponse } from '@relevo/rpc/gen/client/backups';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import type { MoveActivity } from '../moves/activity.ts';
 
@@ -100,6 +101,14 @@ export interface GivenFacts {
   readonly activity?: MoveActivity | undefined;
   /** Missing without an active controller, and from older brokers. */
   readonly deletedTopics?: readonly DeletedTopic[] | undefined;
+  /** Missing in the same cases. `atMs`: the wall time of the answer. */
+  readonly archive?:
+    | {
+        readonly status?: DescribeArchiveResponse;
+        readonly failure?: string;
+        readonly atMs: number;
+      }
+    | undefined;
   /** Missing where no rules apply, and from older brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
 }

@@ -21,6 +21,7 @@ export type Check =
   | 'partitions'
   | 'moves'
   | 'deleted-topics'
+  | 'archive'
   | 'listeners'
   | 'certificates'
   | 'rights'

@@ -1,6 +1,7 @@
 /** Turns the collected facts into findings, without I/O or clocks. */
 import type { Facts } from './facts.ts';
 import type { Finding } from './findings.ts';
+import { judgeArchive } from './judge-archive.ts';
 import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from './judge-cluster.ts';
 import { judgeDeletedTopics } from './judge-deleted-topics.ts';
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
@@ -22,6 +23,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgePartitions(facts),
   ...judgeMoves(facts),
   ...judgeDeletedTopics(facts),
+  ...judgeArchive(facts),
   ...judgeListeners(facts),
   ...judgeSecret(facts),
   ...judgeCertificates(facts),

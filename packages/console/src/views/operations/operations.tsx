@@ -2,6 +2,7 @@ import type { VNode } from 'preact';
 import { onCluster } from '../../api/rights.ts';
 import { Page, Tabs } from '../../components/layout.tsx';
 import { Needs } from '../../components/states.tsx';
+import { Backups } from './backups.tsx';
 import { BrokerSettings } from './broker-settings.tsx';
 import { Brokers } from './brokers.tsx';
 import { Moves } from './moves.tsx';
@@ -22,6 +23,11 @@ export function Operations({ tab }: { tab: string | undefined }): VNode {
           Reassignments: (
             <Needs right={onCluster('describe')}>
               <Moves />
+            </Needs>
+          ),
+          Backups: (
+            <Needs right={onCluster('describe')}>
+              <Backups />
             </Needs>
           ),
           Settings: (

@@ -11,6 +11,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpHandler } from '../../component.ts';
 import type { Handlers, HttpDoorDeps } from './call.ts';
 import { consolePages } from './console-pages.ts';
+import { backupHandlers } from './handlers/backups.ts';
 import { clusterHandlers } from './handlers/cluster.ts';
 import { deadLetterHandlers } from './handlers/dead-letters.ts';
 import { groupHandlers } from './handlers/groups.ts';
@@ -82,6 +83,7 @@ export async function createApp(
     ...queueHandlers(deps),
     ...transactionHandlers(deps),
     ...mqttHandlers(deps),
+    ...backupHandlers(deps),
     ...clusterHandlers(deps),
     ...securityHandlers(deps),
   };

@@ -1,0 +1,108 @@
+/** Shows the archive and its restore points as text. */
+import type { ArchiveStatus, ListedPoints, RestoredCluster, RestorePoint } from '@relevo/client';
+import { table } from '../output.ts';
+import { rulesTable } from '../security/rules-table.ts';
+import type { Style } from '../style.ts';
+import { isoTime } from '../time.ts';
+import { bytesText, durationText, plural } from '../units.ts';
+
+type TopicArchive = ArchiveStatus['topics'][number];
+
+export function statusText(status: ArchiveStatus, nowMs: number, style: Style): string {
+  const { store, generation, restoredFrom, topics, problems } = status;
+  if (store === '') return 'this cluster has no store: set archive.store on all nodes';
+  const summary =
+    store === '(hidden)'
+      ? ['the store and its points are hidden: they need the right "describe" on the cluster']
+      : [
+          `store:   ${store} (${generation === '' ? 'not reached yet' : `folder ${generation}`})`,
+          `points:  ${scheduleText(status, nowMs)}`,
+          `bytes:   ${sizesText(topics)}`,
+          ...(restoredFrom === '' ? [] : [`origin:  restored from point ${restoredFrom}`]),
+        ];
+  const rows = topics.map((topic) => [
+    topic.topic,
+    ...[topic.localBytes, topic.remoteBytes, topic.uploadLagBytes].map(bytesText),
+    topicNotes(topic, nowMs).join(', '),
+  ]);
+  return paragraphs(
+    summary.join('\n'),
+    rows.length > 0 && table(['topic', 'local', 'remote', 'upload lag', ''], rows, style),
+    problems.map((problem) => `${style.red('problem')}: ${problem}`).join('\n'),
+  );
+}
+
+export function scheduleText(
+  { points, lastPointMs, pointIntervalMs }: ArchiveStatus,
+  nowMs: number,
+): string {
+  const kept =
+    points === 0
+      ? 'no restore point yet'
+      : `${plural(points, 'restore point')}, the last ${durationText(Math.max(0, nowMs - lastPointMs))} ago`;
+  return `${kept}; made ${pointIntervalMs === 0 ? 'only on request' : `every ${durationText(pointIntervalMs)}`}`;
+}
+
+export function sizesText(topics: readonly TopicArchive[]): string {
+  const sum = (field: 'localBytes' | 'remoteBytes' | 'uploadLagBytes'): string =>
+    bytesText(topics.reduce((total, topic) => total + topic[field], 0));
+  return `${sum('localBytes')} local, ${sum('remoteBytes')} remote, ${sum('uploadLagBytes')} upload lag`;
+}
+
+/** The last paragraph of `topic describe`; empty without a store. */
+export const archiveText = (topic: TopicArchive | undefined): string =>
+  topic ? `\n\narchive: ${[sizesText([topic]), ...topicNotes(topic, Date.now())].join('; ')}` : '';
+
+const topicNotes = (topic: TopicArchive, nowMs: number): string[] => [
+  ...(topic.isTiered ? ['tiered'] : []),
+  ...(topic.restoringPartitions > 0
+    ? [`loading ${plural(topic.restoringPartitions, 'partition')}`]
+    : []),
+  ...(topic.retentionPausedUntilMs > nowMs
+    ? [`retention paused until ${isoTime(topic.retentionPausedUntilMs)}`]
+    : []),
+];
+
+export const pointText = ({ id, topics, partitions, bytes }: RestorePoint): string =>
+  `point ${id} (${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${bytesText(bytes)})`;
+
+export function pointsText({ points, generation }: ListedPoints, style: Style): string {
+  if (points.length === 0) return 'no restore points yet; make one with: relevo backup create';
+  const rows = points.map((point) => [
+    point.id,
+    isoTime(point.timeMs),
+    point.generation === generation ? 'this one' : `${point.clusterId} (${point.generation})`,
+    point.topics,
+    bytesText(point.bytes),
+    [point.isRequested && 'requested', point.isEncrypted && 'encrypted'].filter(Boolean).join(', '),
+  ]);
+  return table(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
+}
+
+export function restoreText(restored: RestoredCluster, isDone: boolean, style: Style): string {
+  const { point, topics, users, roles, acls, warnings } = restored;
+  const rows = topics.map((topic) => [
+    topic.topic,
+    topic.partitions,
+    topic.replicationFactor,
+    bytesText(topic.bytes),
+  ]);
+  return paragraphs(
+    rows.length > 0 && table(['topic', 'partitions', 'replicas', 'size'], rows, style),
+    users.length === 0
+      ? 'users: none'
+      : `users, with the passwords that they had then: ${users.join(', ')}`,
+    roles.length > 0 &&
+      table(
+        ['role', 'member'],
+        roles.map(({ role, user }) => [role, user]),
+        style,
+      ),
+    acls.length === 0 ? 'rights: none' : rulesTable(acls, style),
+    warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
+    `${isDone ? 'restored' : 'would restore'} cluster ${point.clusterId} from ${pointText(point)}`,
+  );
+}
+
+const paragraphs = (...parts: readonly (string | false)[]): string =>
+  parts.filter(Boolean).join('\n\n');

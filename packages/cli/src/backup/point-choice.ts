@@ -1,0 +1,48 @@
+/** Finds the restore point that an argument names. */
+import { parseDuration } from '@relevo/base/quantities';
+import type { Admin } from '@relevo/client';
+import { parseTime } from '@relevo/http-api/time';
+import { CommandError, usageError } from '../exit-codes.ts';
+import type { Output } from '../output.ts';
+import { isoTime, noteMoment } from '../time.ts';
+
+/** Returns an id or `latest` as it is, and a time or an age in ms since 1970. */
+export function parsePoint(out: Output, text: string): string | number {
+  if (/^(?:latest|\d{8}-\d{6}-\w+)$/.test(text)) return text;
+  const ageMs = parseDuration(text);
+  const timestamp = ageMs === undefined ? parseTime(text) : Date.now() - ageMs;
+  if (timestamp === undefined) {
+    throw usageError(
+      `"${text}" is not a point: use an id from "relevo backup list", latest, a time (2026-11-21T08:00:00Z) or an age (15m)`,
+    );
+  }
+  noteMoment(out, text, { timestamp });
+  return timestamp;
+}
+
+/** A time stands for the last point at or before it, among those of this cluster or of one other. */
+export async function choosePoint(
+  admin: Admin,
+  wanted: string | number,
+  whose: 'own' | 'other' | 'own first',
+): Promise<string> {
+  if (typeof wanted === 'string') return wanted;
+  const { points, generation, problems } = await admin.backups.list();
+  const byId = 'choose a point by its id, from "relevo backup list"';
+  // The unreadable point may be the wanted one.
+  if (problems.length > 0) throw new CommandError(`${problems[0]}; ${byId}`);
+  const isOwn =
+    whose === 'own' ||
+    (whose === 'own first' && points.some((point) => point.generation === generation));
+  const candidates = points.filter((point) => (point.generation === generation) === isOwn);
+  const [oldest] = candidates;
+  if (oldest === undefined)
+    throw new CommandError(`the store has no point of ${isOwn ? 'this' : 'another'} cluster`);
+  if (candidates.some((point) => point.generation !== oldest.generation))
+    throw new CommandError(`the store has points of several other clusters: ${byId}`);
+  const found = candidates.findLast(({ timeMs }) => timeMs <= wanted);
+  if (found !== undefined) return found.id;
+  throw new CommandError(
+    `there is no point at or before ${isoTime(wanted)}: the oldest is from ${isoTime(oldest.timeMs)}`,
+  );
+}

@@ -1,0 +1,193 @@
+/** `relevo backup`: status, list, create, verify, restore, reset. */
+import { Command } from 'commander';
+import type { Admin, PointRestoreOptions } from '@relevo/client';
+import { pointText, pointsText, restoreText, statusText } from '../backup/backup-view.ts';
+import { choosePoint, parsePoint } from '../backup/point-choice.ts';
+import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { LINE_EVERY_MS } from '../moves/following.ts';
+import { progressBar } from '../moves/moves-view.ts';
+import type { Output } from '../output.ts';
+import { bytesText, count, plural } from '../units.ts';
+
+const POINT = 'an id, latest, or the last point up to a time (2026-11-21T08:00:00Z) or age (15m)';
+
+export function backupCommand(host: Host): Command {
+  const backup = new Command('backup').description(
+    'Restore points of the running cluster. The brokers need the setting archive.store.',
+  );
+  backup
+    .command('status')
+    .description(
+      'show the last point, upload lag, and local and remote bytes; exit code 1 if something fails',
+    )
+    .action(action(host, status));
+  backup
+    .command('list')
+    .description('list the points of all clusters in the store')
+    .action(action(host, list));
+  backup.command('create').description('make a point now').action(action(host, create));
+  backup
+    .command('verify')
+    .description('let the cluster download and check a point; exit code 1 if it is damaged')
+    .argument('[point]', POINT, 'latest')
+    .action(action(host, verify));
+  backup
+    .command('restore')
+    .description(
+      'restore one topic, or everything into a cluster without topics. For a cluster, only shows what would come back, unless --execute is given',
+    )
+    .argument('<point>', POINT)
+    .option('--topic <topic>', 'only this topic, from a point of this cluster; it never overwrites')
+    .option('--as <name>', 'restore the topic under another name')
+    .option('--execute', 'restore the cluster')
+    .option('--no-wait', 'do not wait until the partitions serve clients')
+    .action(action(host, restore));
+  backup
+    .command('reset')
+    .description(
+      'begin anew in a store that was lost or replaced. Only shows what would be forgotten, unless --execute is given',
+    )
+    .option('--execute', 'forget all points and uploads')
+    .action(action(host, reset));
+  backup.commands.forEach(withClusterOptions);
+  return backup;
+}
+
+async function status({ connect, out }: CommandContext): Promise<ExitCode> {
+  const found = await (await connect()).admin.backups.status();
+  out.result(found, (shown) => statusText(shown, Date.now(), out.style));
+  return found.problems.length > 0 ? EXIT.failed : EXIT.ok;
+}
+
+async function list({ connect, out }: CommandContext): Promise<void> {
+  const listed = await (await connect()).admin.backups.list();
+  out.result(listed, (shown) => pointsText(shown, out.style));
+  if (!out.json) for (const problem of listed.problems) out.note(`warning: ${problem}`);
+}
+
+async function create({ connect, out }: CommandContext): Promise<void> {
+  const { admin } = await connect();
+  if (!out.json) out.progress('uploading what the store lacks…');
+  const point = await admin.backups.create();
+  if (!out.json) out.progressDone();
+  out.result(point, (shown) => `created ${pointText(shown)}`);
+}
+
+async function verify({ connect, out }: CommandContext, given: string): Promise<ExitCode> {
+  const wanted = parsePoint(out, given);
+  const { admin } = await connect();
+  const show = progressOn(out);
+  const check = await admin.backups.verify(await choosePoint(admin, wanted, 'own first'), {
+    onProgress: ({ point, checkedBytes }) =>
+      show(checkedBytes / (point.bytes || 1), `${bytesText(checkedBytes)} checked`),
+  });
+  if (!out.json) out.progressDone();
+  const intact = check.problems.length === 0;
+  const verdict = intact ? out.style.green('intact') : out.style.red('DAMAGED');
+  out.result({ ...check, intact }, ({ point, problems }) =>
+    [...problems, `${verdict}: ${pointText(point)}`].join('\n'),
+  );
+  return intact ? EXIT.ok : EXIT.failed;
+}
+
+interface RestoreOptions {
+  readonly topic?: string;
+  readonly as?: string;
+  readonly execute?: boolean;
+  readonly wait: boolean;
+}
+
+async function restore(
+  { connect, out }: CommandContext,
+  given: string,
+  options: RestoreOptions,
+): Promise<void> {
+  const { topic, as, wait } = options;
+  if (as !== undefined && topic === undefined) throw usageError('--as needs --topic');
+  const wanted = parsePoint(out, given);
+  const { admin } = await connect();
+  if (topic === undefined)
+    return restoreCluster(out, admin, await choosePoint(admin, wanted, 'other'), options);
+  const point = await choosePoint(admin, wanted, 'own');
+  const restored = await admin.backups.restoreTopic(point, { topic, as, ...waiting(out, wait) });
+  if (!out.json) out.progressDone();
+  out.result(
+    { ...restored, restored: true },
+    (shown) =>
+      `restored topic ${topic}${as === undefined ? '' : ` as ${as}`} from point ${shown.point}: ` +
+      `${plural(shown.partitions, 'partition')}, ${bytesText(shown.bytes)}`,
+  );
+  noteRestored(out, wait);
+}
+
+async function restoreCluster(
+  out: Output,
+  { backups }: Admin,
+  point: string,
+  { execute = false, wait }: RestoreOptions,
+): Promise<void> {
+  const restored = await backups.restoreCluster(point, {
+    validateOnly: !execute,
+    ...waiting(out, wait),
+  });
+  if (!out.json) out.progressDone();
+  out.result({ ...restored, executed: execute }, (shown) => restoreText(shown, execute, out.style));
+  if (execute) noteRestored(out, wait);
+  else if (!out.json)
+    out.note(
+      `nothing was changed; to restore this: relevo backup restore ${restored.point.id} --execute`,
+    );
+}
+
+function noteRestored(out: Output, hasWaited: boolean): void {
+  if (out.json) return;
+  if (!hasWaited) out.note('the partitions are still loading; to follow: relevo backup status');
+  out.note('retention applies again after backup.restore.pause.ms: check the settings before then');
+}
+
+async function reset(
+  { connect, out }: CommandContext,
+  { execute = false }: { readonly execute?: boolean },
+): Promise<void> {
+  const { backups } = (await connect()).admin;
+  const { points, store } = await backups.status();
+  // Without a store or the right to see it, there is no plan to show, and this call says why.
+  if (!execute && ['', '(hidden)'].includes(store)) await backups.list();
+  const done = execute ? await backups.reset() : {};
+  const forgotten = plural(points, 'restore point');
+  out.result({ store, points, ...done, executed: execute }, (shown) =>
+    execute
+      ? `the cluster has forgotten ${forgotten}, and uploads everything to ${shown.store} again`
+      : `the cluster would forget ${forgotten}, and upload everything to ${shown.store} again`,
+  );
+  if (!execute && !out.json) out.note('nothing was changed; add --execute to reset the archive');
+}
+
+function waiting(out: Output, wait: boolean): PointRestoreOptions {
+  const show = progressOn(out);
+  return {
+    wait,
+    onProgress: ({ partitions, restoringPartitions, problems }) => {
+      const ready = partitions - restoringPartitions;
+      const text = `${count(ready)} of ${plural(partitions, 'partition')} loaded; Ctrl-C ends only the wait`;
+      show(ready / (partitions || 1), text, problems[0]);
+    },
+  };
+}
+
+/** A bar on a terminal, and otherwise a line now and then. With --json, stderr has only the error. */
+function progressOn(out: Output): (part: number, text: string, problem?: string) => void {
+  let lineMs = performance.now();
+  return (part, text, problem) => {
+    if (out.json) return;
+    const line = `${progressBar(part)}  ${text}`;
+    if (performance.now() - lineMs >= LINE_EVERY_MS) {
+      lineMs = performance.now();
+      out.progressDone();
+      if (!out.progressTerminal) out.note(line);
+      if (problem !== undefined) out.note(`warning: ${problem}`);
+    }
+    out.progress(line);
+  };
+}

@@ -1,0 +1,46 @@
+/** Checks the object store and the restore points. Writes go on without them, so nothing here fails. */
+import { scheduleText, sizesText } from '../backup/backup-view.ts';
+import { bytesText, plural } from '../units.ts';
+import type { Facts } from './facts.ts';
+import { trouble, well, type Finding } from './findings.ts';
+
+/** A point is overdue after two intervals and this time, as in the alert RelevoBackupOverdue. */
+const POINT_GRACE_MS = 600_000;
+const LAG_BYTES_MAX = 2 ** 30;
+
+export function judgeArchive({ given }: Facts): Finding[] {
+  const answers = given.flatMap(({ archive }) => archive ?? []);
+  const { status, failure, atMs = 0 } = answers.find((answer) => answer.status) ?? answers[0] ?? {};
+  const warn = (found: string, change: string): Finding =>
+    trouble('warn', 'archive', 'cluster', { found, change });
+  if (failure !== undefined)
+    return [warn(failure, 'ask again, with more time: relevo backup status')];
+  if (status === undefined || status.store === '') return [];
+  const { store, problems, topics, lastPointMs, pointIntervalMs } = status;
+  const summary = `${store}: ${scheduleText(status, atMs)}; ${sizesText(topics)}`;
+  const isOverdue =
+    pointIntervalMs > 0 &&
+    lastPointMs > 0 &&
+    atMs - lastPointMs > 2 * pointIntervalMs + POINT_GRACE_MS;
+  const findings = [
+    isOverdue
+      ? warn(summary, 'a point is overdue; to see why: relevo backup create')
+      : well('archive', 'cluster', summary),
+    ...problems.map((problem) => warn(problem, 'remove the cause; the brokers keep trying')),
+  ];
+  const lagBytes = topics.reduce((sum, topic) => sum + topic.uploadLagBytes, 0);
+  if (lagBytes > LAG_BYTES_MAX) {
+    const change =
+      'if that does not fall, check the link to the store and remote.log.manager.copy.max.bytes.per.second';
+    findings.push(warn(`${bytesText(lagBytes)} wait for upload`, change));
+  }
+  const loading = topics.reduce((sum, topic) => sum + topic.restoringPartitions, 0);
+  if (loading > 0)
+    findings.push(
+      warn(
+        `still loading ${plural(loading, 'restored partition')}`,
+        'to follow: relevo backup status',
+      ),
+    );
+  return findings;
+}

@@ -1,0 +1,17 @@
+import type { Acl } from '@relevo/base/rights';
+import { table } from '../output.ts';
+import type { Style } from '../style.ts';
+import { resourceText } from './rule-options.ts';
+
+export const rulesTable = (rules: readonly Acl[], style: Style): string =>
+  table(
+    ['who', 'rule', 'action', 'resource', 'host'],
+    rules.map((rule) => [
+      rule.principal,
+      rule.deny ? 'deny' : 'allow',
+      rule.action,
+      resourceText(rule),
+      rule.host,
+    ]),
+    style,
+  );
