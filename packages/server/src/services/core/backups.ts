@@ -1,66 +1,57 @@
 /** Restore points and the state of the archive. It checks rights and audits; the active controller does the work. */
 import { checkedUuid } from '@relevo/base/checked-ids';
-import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { Method, Ports } from '@relevo/base/ports';
-import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { Ports } from '@relevo/base/ports';
 import { checkNameLength } from '@relevo/controller/topic-names';
-import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
-import type * as wire from '@relevo/rpc/gen/client/backups';
-import { ArchiveControllerService as methods } from '@relevo/rpc/gen/cluster/archive';
 import { checkDeletionEnabled } from '../../config/deletion-switch.ts';
-import type { ControllerClient } from '../../lifecycle/controller-client.ts';
+import { ArchiveAdminClient, NO_STORE } from '../../lifecycle/admin-archive.ts';
+import type { ArchiveAdminDeps } from '../../lifecycle/admin-archive.ts';
 import type { Caller } from './caller.ts';
 import type { TopicUndoDeps } from './topic-undo.ts';
 
-export interface BackupsDeps
-  extends Omit<TopicUndoDeps, 'controller'>, Pick<Ports, 'clock' | 'random'> {
-  readonly client: ControllerClient;
-}
+export type BackupsDeps = Pick<TopicUndoDeps, 'access' | 'admin'> &
+  Pick<Ports, 'random'> &
+  ArchiveAdminDeps;
 
-/** No attempt begins later, so that a change does not start long after its client has given up. */
-const SEARCH_MS = 10_000;
-/** Limit of an attempt that works with the store. */
-const WORK_MS = 30 * 60_000;
+type RequestOf<Call extends keyof ArchiveAdminClient> = Parameters<ArchiveAdminClient[Call]>[0];
+type AnswerOf<Call extends keyof ArchiveAdminClient> = ReturnType<ArchiveAdminClient[Call]>;
 
 export class Backups {
   readonly #deps: BackupsDeps;
+  readonly #controller: ArchiveAdminClient;
 
   constructor(deps: BackupsDeps) {
     this.#deps = deps;
+    this.#controller = new ArchiveAdminClient(deps);
   }
 
   /** Has only the topics that the caller may describe. Without the right on the cluster, it has nothing else. */
-  async describe(caller: Caller): Promise<wire.DescribeArchiveResponse> {
+  async describe(caller: Caller): AnswerOf<'describeArchive'> {
     const { access } = this.#deps;
-    if (!(await this.#hasStore())) return describeArchiveResponse();
-    const state = await this.#forward(methods.describeArchive, {}, SEARCH_MS);
+    const state = await this.#controller.describeArchive();
     const topics = state.topics.filter(({ topic }) =>
       access.allows(caller, 'describeTopic', 'topic', topic),
     );
     if (access.allows(caller, 'describeBackups', 'cluster')) return { ...state, topics };
-    return describeArchiveResponse({ store: state.store && '(hidden)', topics });
+    return { ...NO_STORE, store: state.store && '(hidden)', topics };
   }
 
-  async list(caller: Caller): Promise<wire.ListPointsResponse> {
+  async list(caller: Caller): AnswerOf<'listPoints'> {
     this.#deps.access.check(caller, 'describeBackups', 'cluster');
-    return this.#forward(methods.listPoints, {});
+    return this.#controller.listPoints();
   }
 
-  async create(caller: Caller): Promise<wire.RestorePoint> {
+  async create(caller: Caller): AnswerOf<'createPoint'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
-    return access.audited(caller, 'createPoint', {}, this.#forward(methods.createPoint, {}));
+    return access.audited(caller, 'createPoint', {}, this.#controller.createPoint());
   }
 
   /** It downloads the whole point, which costs money, so the right to describe is not enough. */
-  async verify(
-    caller: Caller,
-    request: wire.VerifyPointRequest,
-  ): Promise<wire.VerifyPointResponse> {
+  async verify(caller: Caller, request: RequestOf<'verifyPoint'>): AnswerOf<'verifyPoint'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
-    const step = this.#forward(methods.verifyPoint, request);
+    const step = this.#controller.verifyPoint(request);
     if (request.cursor !== '') return step;
     return access.audited(caller, 'verifyPoint', { point: request.point }, step);
   }
@@ -68,14 +59,14 @@ export class Backups {
   /** It brings back users, rules, quotas and settings, so it needs the rights to change them. */
   async restoreCluster(
     caller: Caller,
-    request: wire.RestoreClusterRequest,
-  ): Promise<wire.RestoreClusterResponse> {
+    request: RequestOf<'restoreCluster'>,
+  ): AnswerOf<'restoreCluster'> {
     const { access, admin } = this.#deps;
     for (const operation of ['alterBackups', 'alterRights', 'alterSettings'] as const)
       access.check(caller, operation, 'cluster');
     // The audit log names the point that `latest` stood for.
     const details = { ...request };
-    const restoring = this.#forward(methods.restoreCluster, request).then((answer) => {
+    const restoring = this.#controller.restoreCluster(request).then((answer) => {
       details.point = answer.point?.id ?? request.point;
       return answer;
     });
@@ -87,8 +78,8 @@ export class Backups {
 
   async restoreTopic(
     caller: Caller,
-    request: wire.RestoreTopicAtRequest,
-  ): Promise<wire.RestoredPointTopic> {
+    request: RequestOf<'restoreTopicAt'>,
+  ): AnswerOf<'restoreTopicAt'> {
     const { access, admin, random } = this.#deps;
     const { point, topic } = request;
     const newName = request.newName || topic;
@@ -99,15 +90,17 @@ export class Backups {
       request.topicId === '' ? uuidFromBytes(random.bytes(16)) : checkedUuid(request.topicId);
     const count = access.beginMutation(caller);
     const details = { point, name: topic, newName, topicId };
-    const restoring = this.#forward(methods.restoreTopicAt, {
-      point,
-      topic,
-      newName,
-      topicId,
-    }).then((answer) => {
-      details.point = answer.point;
-      return answer;
-    });
+    const restoring = this.#controller
+      .restoreTopicAt({
+        point,
+        topic,
+        newName,
+        topicId,
+      })
+      .then((answer) => {
+        details.point = answer.point;
+        return answer;
+      });
     const restored = await access.audited(caller, 'restoreTopicAt', details, restoring);
     count(restored.partitions);
     await admin.untilImage(({ topicsById }) => topicsById.has(topicId));
@@ -115,13 +108,12 @@ export class Backups {
   }
 
   /** Whoever may purge a topic may learn where its records remain. */
-  async topicPoints(caller: Caller, topic: string): Promise<wire.TopicPointsResponse> {
+  async topicPoints(caller: Caller, topic: string): AnswerOf<'listTopicPoints'> {
     this.#checkDeletes(caller, topic);
-    if (!(await this.#hasStore())) return topicPointsResponse();
-    return this.#forward(methods.listTopicPoints, { topic });
+    return this.#controller.listTopicPoints({ topic });
   }
 
-  async eraseTopic(caller: Caller, topic: string): Promise<wire.TopicPointsResponse> {
+  async eraseTopic(caller: Caller, topic: string): AnswerOf<'eraseTopic'> {
     const { access, settings } = this.#deps;
     this.#checkDeletes(caller, topic);
     access.check(caller, 'alterBackups', 'cluster');
@@ -130,14 +122,14 @@ export class Backups {
       caller,
       'eraseTopic',
       { name: topic },
-      this.#forward(methods.eraseTopic, { topic }),
+      this.#controller.eraseTopic({ topic }),
     );
   }
 
-  async reset(caller: Caller): Promise<wire.ResetArchiveResponse> {
+  async reset(caller: Caller): AnswerOf<'resetArchive'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
-    return access.audited(caller, 'resetArchive', {}, this.#forward(methods.resetArchive, {}));
+    return access.audited(caller, 'resetArchive', {}, this.#controller.resetArchive());
   }
 
   #checkDeletes(caller: Caller, topic: string): void {
@@ -145,40 +137,5 @@ export class Backups {
     checkNameLength(topic);
     if (!access.holdsOnCluster(caller, 'deleteTopic'))
       access.check(caller, 'deleteTopic', 'topic', topic);
-  }
-
-  async #hasStore(): Promise<boolean> {
-    const { image, settings } = this.#deps;
-    return (
-      image().archive !== undefined ||
-      (settings.current['archive.store'] !== '' && this.#hasLevel())
-    );
-  }
-
-  async #hasLevel(): Promise<boolean> {
-    const { image, standing } = this.#deps;
-    const level = (): number => levelOf(image().features, METADATA_VERSION);
-    if (level() < ARCHIVE_LEVEL) await standing.untilCurrent();
-    return level() >= ARCHIVE_LEVEL;
-  }
-
-  async #forward<Request, Response>(
-    method: Method<Request, Response, 'unary'>,
-    request: Request,
-    tryMs = WORK_MS,
-  ): Promise<Response> {
-    const { client, clock } = this.#deps;
-    if (!(await this.#hasLevel())) {
-      const message = `backups need ${METADATA_VERSION} ${ARCHIVE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-      throw new ApiError('UNSUPPORTED_VERSION', message);
-    }
-    const endMs = clock.monotonicMs() + SEARCH_MS;
-    const onTry = (): void => {
-      if (clock.monotonicMs() < endMs) return;
-      const message =
-        'the active controller did not answer: check that a majority of the controllers is running';
-      throw new ApiError('REQUEST_TIMED_OUT', message);
-    };
-    return (await client.attempt(method, request, { deadlineMs: tryMs, tryMs, onTry })).response;
   }
 }

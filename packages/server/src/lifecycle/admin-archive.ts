@@ -1,0 +1,108 @@
+/** Forwards the calls about the archive to the active controller. All are safe to repeat, and some take minutes. */
+import { ApiError } from '@relevo/base/errors';
+import type { Method, Ports } from '@relevo/base/ports';
+import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
+import type * as wire from '@relevo/rpc/gen/client/backups';
+import { ArchiveControllerService as methods } from '@relevo/rpc/gen/cluster/archive';
+import type { NodeSettings } from '../config/node-settings.ts';
+import type { ControllerClient } from './controller-client.ts';
+import type { Standing } from './standing.ts';
+
+export interface ArchiveAdminDeps extends Pick<Ports, 'clock'> {
+  readonly client: ControllerClient;
+  readonly image: () => ClusterImage;
+  readonly settings: NodeSettings;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+}
+
+export const NO_STORE: wire.DescribeArchiveResponse = describeArchiveResponse();
+
+/** No attempt begins later, so that a change does not start long after its client has given up. */
+const SEARCH_MS = 10_000;
+/** Limit of an attempt that works with the store. */
+const WORK_MS = 30 * 60_000;
+
+export class ArchiveAdminClient {
+  readonly #deps: ArchiveAdminDeps;
+
+  constructor(deps: ArchiveAdminDeps) {
+    this.#deps = deps;
+  }
+
+  async describeArchive(): Promise<wire.DescribeArchiveResponse> {
+    return (await this.#hasStore())
+      ? this.#forward(methods.describeArchive, {}, SEARCH_MS)
+      : NO_STORE;
+  }
+
+  async listTopicPoints(request: wire.TopicPointsRequest): Promise<wire.TopicPointsResponse> {
+    return (await this.#hasStore())
+      ? this.#forward(methods.listTopicPoints, request)
+      : topicPointsResponse();
+  }
+
+  listPoints(): Promise<wire.ListPointsResponse> {
+    return this.#forward(methods.listPoints, {});
+  }
+
+  createPoint(): Promise<wire.RestorePoint> {
+    return this.#forward(methods.createPoint, {});
+  }
+
+  verifyPoint(request: wire.VerifyPointRequest): Promise<wire.VerifyPointResponse> {
+    return this.#forward(methods.verifyPoint, request);
+  }
+
+  restoreCluster(request: wire.RestoreClusterRequest): Promise<wire.RestoreClusterResponse> {
+    return this.#forward(methods.restoreCluster, request);
+  }
+
+  restoreTopicAt(request: wire.RestoreTopicAtRequest): Promise<wire.RestoredPointTopic> {
+    return this.#forward(methods.restoreTopicAt, request);
+  }
+
+  eraseTopic(request: wire.TopicPointsRequest): Promise<wire.TopicPointsResponse> {
+    return this.#forward(methods.eraseTopic, request);
+  }
+
+  resetArchive(): Promise<wire.ResetArchiveResponse> {
+    return this.#forward(methods.resetArchive, {});
+  }
+
+  async #hasStore(): Promise<boolean> {
+    const { image, settings } = this.#deps;
+    return (
+      image().archive !== undefined ||
+      (settings.current['archive.store'] !== '' && this.#hasLevel())
+    );
+  }
+
+  async #hasLevel(): Promise<boolean> {
+    const { image, standing } = this.#deps;
+    const level = (): number => levelOf(image().features, METADATA_VERSION);
+    if (level() < ARCHIVE_LEVEL) await standing.untilCurrent();
+    return level() >= ARCHIVE_LEVEL;
+  }
+
+  async #forward<Request, Response>(
+    method: Method<Request, Response, 'unary'>,
+    request: Request,
+    tryMs = WORK_MS,
+  ): Promise<Response> {
+    const { client, clock } = this.#deps;
+    if (!(await this.#hasLevel())) {
+      const message = `backups need ${METADATA_VERSION} ${ARCHIVE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
+      throw new ApiError('UNSUPPORTED_VERSION', message);
+    }
+    const endMs = clock.monotonicMs() + SEARCH_MS;
+    const onTry = (): void => {
+      if (clock.monotonicMs() < endMs) return;
+      const message =
+        'the active controller did not answer: check that a majority of the controllers is running';
+      throw new ApiError('REQUEST_TIMED_OUT', message);
+    };
+    return (await client.attempt(method, request, { deadlineMs: tryMs, tryMs, onTry })).response;
+  }
+}
