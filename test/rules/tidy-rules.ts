@@ -295,7 +295,7 @@ const onlyDoorsKnowClients: Rule = (files) =>
 /** Each folder of server/src imports only those before it. The files next to `node.ts` connect the folders. */
 const SERVER_FOLDERS = [
   ...['config', 'metadata', 'security', 'controller', 'lifecycle'],
-  ...['peers', 'coordinators', 'transactions', 'shares'],
+  ...['peers', 'coordinators', 'transactions', 'shares', 'archive'],
   ...[
     'core',
     'security',

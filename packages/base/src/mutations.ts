@@ -15,12 +15,14 @@ export type Mutation =
   | 'any-proof-is-taken'
   | 'any-replica-calls-lost'
   | 'assignment-unwritten'
+  | 'backup-lacks-tombstones'
   | 'callers-prove-nothing'
   | 'cancel-drops-copies'
   | 'clean-mark-stays'
   | 'commit-has-old-epoch'
   | 'compacted-ends-dropped'
   | 'compacted-file-unsynced'
+  | 'compaction-passes-point'
   | 'controllers-only-from-settings'
   | 'cut-follower-leaves'
   | 'cut-log-leads'
@@ -67,6 +69,7 @@ export type Mutation =
   | 'lease-proves-rights'
   | 'listed-is-moved'
   | 'loaded-transactions-forgotten'
+  | 'local-retention-before-upload'
   | 'log-end-behind-marker'
   | 'long-names-as-they-are'
   | 'longer-logs-out-of-sync'
@@ -94,7 +97,9 @@ export type Mutation =
   | 'no-eligible-leaders'
   | 'no-pre-vote'
   | 'nonces-come-again'
+  | 'objects-unchecked'
   | 'old-image-deletes'
+  | 'old-leader-commits-upload'
   | 'old-password-lingers'
   | 'older-disk-registers'
   | 'older-quorum-passes'
@@ -105,6 +110,8 @@ export type Mutation =
   | 'partition-passes-early'
   | 'pending-offsets-ignored'
   | 'pending-shrink-counts'
+  | 'pins-ignored'
+  | 'points-keep-nothing'
   | 'pre-vote-is-contact'
   | 'producer-id-given-twice'
   | 'producer-id-to-come-taken'
@@ -120,6 +127,7 @@ export type Mutation =
   | 'recovery-start-not-durable'
   | 'refusals-unconfirmed'
   | 'registration-leaves-isr'
+  | 'remote-aborts-from-local-log'
   | 'removal-keeps-epoch'
   | 'removed-voter-rejoins'
   | 'repair-mixes-any-logs'
@@ -146,6 +154,7 @@ export type Mutation =
   | 'share-retry-overtaken'
   | 'share-stale-writer-accepted'
   | 'short-log-leads'
+  | 'short-log-wins'
   | 'snapshot-index-behind'
   | 'starting-broker-denies-topics'
   | 'stored-batches-unchecked'
@@ -165,6 +174,7 @@ export type Mutation =
   | 'unknown-fields-dropped'
   | 'unknown-groups-are-none'
   | 'unreplicated-marker-counts'
+  | 'uploads-pass-stable-offset'
   | 'verified-only-before-append'
   | 'voter-keeps-identity-without-log'
   | 'wiped-voter-loses-vote'
@@ -173,6 +183,7 @@ export type Mutation =
   | 'watermark-before-truncation'
   | 'watermark-below-min-isr'
   | 'watermark-read-twice'
+  | 'watermarks-not-held'
   | 'hidden-jobs-forgotten'
   | 'hidden-offsets-expire'
   | 'hidden-topics-get-no-markers'
@@ -190,7 +201,8 @@ export type Mutation =
   | 'tail-acknowledged'
   | 'tail-dropped-without-room'
   | 'tail-unwritten-at-sync'
-  | 'young-log-unsynced';
+  | 'young-log-unsynced'
+  | 'young-objects-collected';
 
 /** What each bug does. */
 export const MUTATIONS: Readonly<Record<Mutation, string>> = {
@@ -452,6 +464,18 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'hidden-topics-get-no-markers': 'a transaction ends without markers in its hidden topics',
   'restored-log-trusts-sequences':
     'a restored log takes the batches of a producer that starts again for repeats',
+  'objects-unchecked': 'parts of objects are used without a check of their CRC',
+  'young-objects-collected': 'garbage collection deletes objects whose upload may still be committed',
+  'points-keep-nothing': 'garbage collection deletes objects that only restore points refer to',
+  'pins-ignored': 'garbage collection deletes objects that a restored cluster uses',
+  'watermarks-not-held': 'the high watermarks of a restore point are from different moments',
+  'compaction-passes-point': 'compaction removes values that a restore point has yet to upload',
+  'local-retention-before-upload': 'local retention deletes records that are not uploaded',
+  'remote-aborts-from-local-log': 'records from the store come with the aborted transactions of the local log',
+  'old-leader-commits-upload': 'the controller accepts a pointer without a check of its version and leader epoch',
+  'uploads-pass-stable-offset': 'ranges contain transactions whose outcome is not known yet',
+  'short-log-wins': 'an unclean leader writes at offsets that are in the store',
+  'backup-lacks-tombstones': 'the backup of a compacted log goes on although a tombstone was removed before its upload',
   'http-keys-forgotten':
     'a repeat of an unfinished request with an idempotency key uses a new producer',
   'http-leases-ignored': 'a take gets a partition that another take has leased',

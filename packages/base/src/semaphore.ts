@@ -12,6 +12,15 @@ export class Semaphore {
     else await new Promise<void>((resume) => this.#waiting.push(resume));
   }
 
+  async run<Result>(work: () => Promise<Result>): Promise<Result> {
+    await this.acquire();
+    try {
+      return await work();
+    } finally {
+      this.release();
+    }
+  }
+
   release(): void {
     const next = this.#waiting.shift();
     if (next === undefined) this.#free++;

@@ -63,6 +63,8 @@ export interface LeaderReplicaOptions {
   readonly localId: BrokerId;
   /** A follower that lags for this long leaves the in-sync set. Usually 5,000. */
   readonly replicaLagMs: number;
+  /** While it is true, the high watermark stands still. Call `released` afterwards. Default: never. */
+  readonly isHeld?: () => boolean;
 }
 
 export interface LeaderStart {
@@ -452,6 +454,11 @@ export class LeaderReplica {
     return this.#commit(state, nowMs) || this.#advance();
   }
 
+  /** See `isHeld`. Returns true if the high watermark advanced. */
+  released(): boolean {
+    return this.#advance();
+  }
+
   /** When `proposeIsr` may have something to propose; Infinity if nothing is expected. */
   nextDeadlineMs(): number {
     let next = this.#doubtful.size > 0 || this.isMoving ? this.#proposeNotBeforeMs : Infinity;
@@ -510,7 +517,7 @@ export class LeaderReplica {
         continue;
       if (follower.holdsBack && follower.syncedEnd < lowest) lowest = follower.syncedEnd;
     }
-    if (lowest <= this.#highWatermark) return false;
+    if (lowest <= this.#highWatermark || this.#options.isHeld?.() === true) return false;
     assert(
       lowest <= this.#syncedEnd && lowest <= this.#logEnd,
       'the high watermark is within the log',

@@ -133,14 +133,15 @@ export class FetchPurgatory<Key, Fetch extends WaitingFetch<Key>> {
     }
   }
 
-  /** The fetch was answered or its caller is gone. */
-  remove(fetch: Fetch): void {
-    if (!this.#all.delete(fetch)) return;
+  /** The fetch was answered or its caller is gone. False: it was not waiting. */
+  remove(fetch: Fetch): boolean {
+    if (!this.#all.delete(fetch)) return false;
     for (const key of fetch.keys) {
       const waiting = this.#byKey.get(key);
       waiting?.delete(fetch);
       if (waiting?.size === 0) this.#byKey.delete(key);
     }
+    return true;
   }
 
   /** `bytes` more are readable in `key`. Removes the fetches that now have enough. */

@@ -19,6 +19,8 @@ import type { BalancerImage } from './parts/balancer.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
 import type { MetadataRecord } from './records.ts';
+import type { ClusterImage, TopicImage } from './image.ts';
+import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
 
@@ -437,6 +439,46 @@ export interface ClaimChangeAnswer {
   readonly sequence: number;
 }
 
+export type ArchiveScope = Pick<ArchiveChange, 'generation' | 'round'>;
+
+/** See archive.proto. */
+export interface PointerProposal extends Omit<PointerChange, 'kind'> {
+  readonly leaderEpoch: number;
+  readonly generation: string;
+  readonly round: number | undefined;
+}
+
+export interface CommitPointers {
+  readonly kind: 'commitPointers';
+  readonly proposals: readonly PointerProposal[];
+}
+
+export interface ChangeArchive {
+  readonly kind: 'changeArchive';
+  /** It is refused in any other. */
+  readonly scope: ArchiveScope | undefined;
+  readonly record: ArchiveChange | PointChange;
+}
+
+export interface TopicFromPoint {
+  readonly source: TopicImage;
+  readonly topicId: Uuid;
+  readonly name: string;
+  readonly pointers: readonly ArchivePointer[];
+}
+
+export interface RestoreFromPoint {
+  readonly kind: 'restoreFromPoint';
+  readonly scope: ArchiveScope;
+  readonly topics: readonly TopicFromPoint[];
+  /** Undefined: only the topics are restored. */
+  readonly cluster:
+    | ({ readonly source: ClusterImage } & Pick<ArchiveChange, 'restoredFrom' | 'pausedUntilMs'>)
+    | undefined;
+  /** Random, for the placement. */
+  readonly seed: number;
+}
+
 export type Nothing = Readonly<Record<never, never>>;
 
 /** All commands with their answers. */
@@ -453,6 +495,9 @@ export interface Commands {
   readonly alterBalancer: { command: AlterBalancer; answer: Nothing };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
   readonly restoreTopic: { command: RestoreTopic; answer: Nothing };
+  readonly commitPointers: { command: CommitPointers; answer: Nothing };
+  readonly changeArchive: { command: ChangeArchive; answer: Nothing };
+  readonly restoreFromPoint: { command: RestoreFromPoint; answer: Nothing };
   readonly purgeTopic: { command: PurgeTopic; answer: Nothing };
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };

@@ -4,6 +4,7 @@
  * timed and send commands.
  */
 import { decideActivation } from './activation.ts';
+import { decideChangeArchive, decideCommitPointers } from './archive-commands.ts';
 import {
   decideAlterBalancer,
   decideDecommission,
@@ -28,6 +29,7 @@ import { decideAlterMoves } from './move-commands.ts';
 import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
 import { decideAllocateProducerIds } from './producer-id-commands.ts';
 import { decideSetReplicationFactor } from './replication-factor.ts';
+import { decideRestoreFromPoint } from './restore-commands.ts';
 import { decideAlterSecurity } from './security-commands.ts';
 import {
   decideAlterTopicConfig,
@@ -60,6 +62,9 @@ const DECIDERS: Deciders = {
   deleteTopic: decideDeleteTopic,
   restoreTopic: decideRestoreTopic,
   purgeTopic: decidePurgeTopic,
+  commitPointers: decideCommitPointers,
+  changeArchive: decideChangeArchive,
+  restoreFromPoint: decideRestoreFromPoint,
   createPartitions: decideCreatePartitions,
   alterTopicConfig: decideAlterTopicConfig,
   alterGroupConfig: decideAlterGroupConfig,

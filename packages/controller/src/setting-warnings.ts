@@ -16,6 +16,7 @@ export function settingWarnings(
   before: ReadonlyMap<string, string>,
   { set, unset }: Pick<AlterTopicConfig, 'set' | 'unset'>,
   defaults: TopicSettings,
+  hasStore = false,
 ): string[] {
   const after = new Map(before);
   for (const name of unset) after.delete(name);
@@ -23,16 +24,25 @@ export function settingWarnings(
   for (const [name, value] of set) after.set(name, value.replace(/\s/g, '').toLowerCase());
   const settings = topicSettings(after, defaults);
   return [...set].flatMap(([name, value]) => {
-    const why = SETTINGS_WITHOUT_EFFECT.get(name)?.why ?? unmetNeed(name, value, settings);
+    const why =
+      SETTINGS_WITHOUT_EFFECT.get(name)?.why ?? unmetNeed(name, value, settings, hasStore);
     return why === undefined ? [] : `${name} is accepted, but has no effect. ${why}`;
   });
 }
 
-function unmetNeed(name: string, value: string, settings: TopicSettings): string | undefined {
+function unmetNeed(
+  name: string,
+  value: string,
+  settings: TopicSettings,
+  hasStore: boolean,
+): string | undefined {
+  if (/^(local|remote)\./.test(name) && !hasStore) return 'It needs an `archive.store`.';
   // Whoever asks for no limit gets none.
   if (Number(value) < 0) return undefined;
   if (name.startsWith('retention.') && !hasRetention(settings))
     return 'It needs a `cleanup.policy` with `delete`.';
+  if (name.startsWith('local.') && !settings.remoteStorageEnable)
+    return 'It needs `remote.storage.enable=true`.';
   if (FOR_COMPACTION.includes(name) && !isCompacted(settings))
     return 'It needs a `cleanup.policy` with `compact`.';
   if (name.startsWith('group.protects.retention.') && !settings.groupProtectsRetention)

@@ -36,7 +36,6 @@ const CODECS = ['producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'];
 
 const AS_PRODUCED = 'Batches keep the compression of their producers.';
 const FLUSHED = '`flush.mode` says when records are flushed to disk.';
-const LOCAL_ONLY = 'All records are on the disks of the brokers: there is no remote storage.';
 
 export const SETTINGS_WITHOUT_EFFECT: ReadonlyMap<string, SettingWithoutEffect> = new Map([
   ['compression.gzip.level', integer(-1, -1, AS_PRODUCED, 9)],
@@ -47,16 +46,11 @@ export const SETTINGS_WITHOUT_EFFECT: ReadonlyMap<string, SettingWithoutEffect> 
   ['flush.messages', integer(1, LONG_MAX, FLUSHED)],
   ['flush.ms', integer(0, LONG_MAX, FLUSHED)],
   ['internal.segment.bytes', integer(-INT_MAX - 1, -1, 'It is for the tests of Kafka.', INT_MAX)],
-  ['local.retention.bytes', integer(-2, -2, LOCAL_ONLY)],
-  ['local.retention.ms', integer(-2, -2, LOCAL_ONLY)],
   [
     'message.downconversion.enable',
     oneOf(SWITCH, 'true', 'Records are sent in the format in which they are stored.'),
   ],
   ['preallocate', oneOf(SWITCH, 'false', 'Files grow as records arrive.')],
-  ['remote.log.copy.disable', oneOf(SWITCH, 'false', LOCAL_ONLY)],
-  ['remote.log.delete.on.disable', oneOf(SWITCH, 'false', LOCAL_ONLY)],
-  ['remote.storage.enable', oneOf(SWITCH, 'false', LOCAL_ONLY)],
   ['segment.index.bytes', integer(4, 10_485_760, 'Indexes are as large as they need.', INT_MAX)],
   ['segment.jitter.ms', integer(0, 0, 'New segments start exactly after `segment.ms`.')],
 ]);

@@ -41,6 +41,7 @@ import { placeReplicas } from './placement.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
 import { topicNamed } from './refusals.ts';
+import { changeTiering } from './tiering.ts';
 import {
   CLEANUP_POLICY,
   checkTopicSetting,
@@ -82,7 +83,9 @@ export function decideCreateTopic(
     throw new ApiError('TOPIC_ALREADY_EXISTS', `topic "${name}" already exists`);
   }
   const config = checkedSettings(image, command.config);
-  checkCompactionLags(topicSettings(config, defaults.topic));
+  const after = topicSettings(config, defaults.topic);
+  checkCompactionLags(after);
+  changeTiering(image, topicId, { before: defaults.topic, after });
   const assignment =
     command.assignment.length > 0
       ? checkedAssignment(image, command)
@@ -107,9 +110,9 @@ export function decideCreateTopic(
 }
 
 /** A hidden topic, or one that was restored under another name, may still store its data under the name. */
-function storageNameFor(
+export function storageNameFor(
   { topicsByStorageName }: ClusterImage,
-  { name, topicId }: CreateTopic,
+  { name, topicId }: Pick<CreateTopic, 'name' | 'topicId'>,
 ): { storageName?: string } {
   if (!topicsByStorageName.has(name)) return {};
   const storageName = `${name.slice(0, TOPIC_NAME_MAX - topicId.length - 1)}.${topicId}`;
@@ -199,7 +202,10 @@ export function checkNotReserved(name: string): void {
 }
 
 /** A topic id is never used again, because directories and clients identify topics by it. */
-function checkTopicId(image: ClusterImage, { topicId, name }: CreateTopic): void {
+export function checkTopicId(
+  image: ClusterImage,
+  { topicId, name }: Pick<CreateTopic, 'name' | 'topicId'>,
+): void {
   if (topicId === ZERO_UUID || topicId === QUORUM_LOG_ID) {
     throw new ApiError('INVALID_REQUEST', `the topic id ${topicId} is reserved for internal use`);
   }
@@ -343,7 +349,7 @@ function newPartitions(
   ];
 }
 
-function newPartition(
+export function newPartition(
   image: ClusterImage,
   where: {
     readonly topicId: Uuid;
@@ -516,8 +522,9 @@ export function decideAlterTopicConfig(
   for (const [name, value] of set) change(name, value);
   for (const name of unset) change(name, undefined);
   const after = topicSettings(config, defaults.topic);
-  if (topic.internal)
-    checkTakesWrites(topic.name, topicSettings(topic.config, defaults.topic), after);
+  const before = topicSettings(topic.config, defaults.topic);
+  if (topic.internal) checkTakesWrites(topic.name, before, after);
+  records.push(...changeTiering(image, topic.id, { before, after }));
   // Lags that an older version has accepted must not prevent other changes.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
     checkCompactionLags(after);

@@ -61,6 +61,10 @@ export interface TopicSettings {
    * `PARTITION:BROKER` with commas between them. Default: none.
    */
   readonly leaderReplicationThrottledReplicas: string;
+  /** With `remote.storage.enable`: how much of a partition stays on the disks. -2: as `retention.bytes`. Default: -2. */
+  readonly localRetentionBytes: number;
+  /** With `remote.storage.enable`: how long records stay on the disks. -2: as `retention.ms`. Default: -2. */
+  readonly localRetentionMs: number;
   /**
    * Records of a compacted topic are compacted at this age, even if only few are new. Default:
    * 9,007,199,254,740,991.
@@ -89,6 +93,12 @@ export interface TopicSettings {
   readonly minCompactionLagMs: number;
   /** acks=all needs this many in-sync replicas, or all replicas if there are fewer. Default: 2. */
   readonly minInsyncReplicas: number;
+  /** No more records leave the disks, but those in the store stay readable. Default: false. */
+  readonly remoteLogCopyDisable: boolean;
+  /** Allows switching `remote.storage.enable` off, which deletes the records that are only in the store. Default: false. */
+  readonly remoteLogDeleteOnDisable: boolean;
+  /** Old records leave the disks, and are read from `archive.store`. Without a store it has no effect. Default: false. */
+  readonly remoteStorageEnable: boolean;
   /** Maximum size of a partition; -1 for no limit. Default: -1. */
   readonly retentionBytes: number;
   /** Maximum age of records; -1 to keep them forever. Default: 7 days. */
@@ -120,6 +130,8 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   groupProtectsRetentionMs: -1,
   indexIntervalBytes: 4 * KIB,
   leaderReplicationThrottledReplicas: '',
+  localRetentionBytes: -2,
+  localRetentionMs: -2,
   maxCompactionLagMs: Number.MAX_SAFE_INTEGER,
   maxMessageBytes: MIB + 12,
   messageTimestampAfterMaxMs: HOUR_MS,
@@ -128,6 +140,9 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   minCleanableDirtyRatio: 0.5,
   minCompactionLagMs: 0,
   minInsyncReplicas: 2,
+  remoteLogCopyDisable: false,
+  remoteLogDeleteOnDisable: false,
+  remoteStorageEnable: false,
   retentionBytes: -1,
   retentionMs: 7 * DAY_MS,
   segmentBytes: GIB,
@@ -178,6 +193,8 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['group.protects.retention.ms', integer('groupProtectsRetentionMs', -1, SAFE_MAX)],
   ['index.interval.bytes', integer('indexIntervalBytes', 0, INT32_MAX)],
   ['leader.replication.throttled.replicas', anyList('leaderReplicationThrottledReplicas')],
+  ['local.retention.bytes', integer('localRetentionBytes', -2, SAFE_MAX)],
+  ['local.retention.ms', integer('localRetentionMs', -2, SAFE_MAX)],
   ['max.compaction.lag.ms', integer('maxCompactionLagMs', 1, SAFE_MAX)],
   ['max.message.bytes', integer('maxMessageBytes', 0, INT32_MAX, { most: BATCH_BYTES_MAX })],
   ['message.timestamp.after.max.ms', integer('messageTimestampAfterMaxMs', 0, SAFE_MAX)],
@@ -186,6 +203,9 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['min.cleanable.dirty.ratio', fraction('minCleanableDirtyRatio')],
   ['min.compaction.lag.ms', integer('minCompactionLagMs', 0, SAFE_MAX)],
   ['min.insync.replicas', integer('minInsyncReplicas', 1, INT32_MAX)],
+  ['remote.log.copy.disable', oneOf('remoteLogCopyDisable', 'true', 'false')],
+  ['remote.log.delete.on.disable', oneOf('remoteLogDeleteOnDisable', 'true', 'false')],
+  ['remote.storage.enable', oneOf('remoteStorageEnable', 'true', 'false')],
   ['retention.bytes', integer('retentionBytes', -SAFE_MAX, SAFE_MAX, { least: -1 })],
   ['retention.ms', integer('retentionMs', -1, SAFE_MAX)],
   ['segment.bytes', integer('segmentBytes', 64 * KIB, INT32_MAX)],

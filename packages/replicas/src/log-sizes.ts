@@ -37,7 +37,8 @@ export function logSizes(
     byTopic.set(topic, sizes);
     const unavailable = failure ?? (isOpen ? '' : 'the log is being opened');
     if (unavailable === '') {
-      const { sizeBytes, logStartOffset, logEndOffset, contiguousFrom } = partition.log;
+      const { sizeBytes, logEndOffset, contiguousFrom } = partition.log;
+      const logStartOffset = partition.firstOffset;
       const { bytes: keptBytes, group: keptFor } = keptOf(partition);
       const log = { sizeBytes, logStartOffset, logEndOffset, keptBytes, keptFor };
       sizes.push({
@@ -58,4 +59,14 @@ export function logSizes(
     }
   }
   return [...byTopic].map(([topic, partitions]) => ({ topic, partitions }));
+}
+
+/** Within a segment, records count as equally large. */
+export function bytesFrom({ log }: Partition, offset: number): number {
+  let bytes = 0;
+  for (const { baseOffset, nextOffset, sizeBytes } of log.segments) {
+    if (nextOffset <= Math.max(offset, baseOffset)) continue;
+    bytes += sizeBytes * Math.min(1, (nextOffset - offset) / (nextOffset - baseOffset));
+  }
+  return Math.round(bytes);
 }

@@ -184,6 +184,8 @@ export interface ReadOptions {
   readonly skipsEmpty?: SkippedEmpty | undefined;
   /** Returns the memory for the batches; it may be called more than once. Default: new memory. */
   readonly allocate?: Allocate;
+  /** If the records must come from the store, the read returns none, and tells when to read again. Default: it waits. */
+  readonly onLoading?: (loaded: Promise<void>) => void;
 }
 
 export interface ReadRecords {
@@ -229,9 +231,16 @@ interface Found {
 export interface OffsetQuery extends LogQuery {
   /**
    * The log start, the high watermark, the first record at or after a time (ms since 1970), or the first one with the
-   * latest timestamp of all.
+   * latest timestamp of all. For tiered logs: the first offset on the disk, the last one in the store, and the one after that.
    */
-  readonly spec: 'earliest' | 'latest' | 'latestTimestamp' | number;
+  readonly spec:
+    | 'earliest'
+    | 'latest'
+    | 'latestTimestamp'
+    | 'earliestLocal'
+    | 'latestTiered'
+    | 'earliestPending'
+    | number;
   /** `stable`: the log ends at the last stable offset, for read_committed. Default: committed. */
   readonly upTo?: ReadEnd;
 }

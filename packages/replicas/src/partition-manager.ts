@@ -7,6 +7,7 @@
  *       replication server <───────┘    └─────── replication client
  *     (pushes to followers)                     (copies from leaders)
  */
+import type { Objects } from '@relevo/archive/objects';
 import type { BrokerEpoch, BrokerId, Offset } from '@relevo/base/ids';
 import type { Ports, Route } from '@relevo/base/ports';
 import { ClientLatency } from '@relevo/broker/client-latency';
@@ -32,6 +33,9 @@ import type {
 } from '@relevo/rpc/gen/cluster/controller';
 import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
 import { Appends } from './appends.ts';
+import type { ArchiveOptions } from './archive/archive-parts.ts';
+import { BrokerArchive } from './archive/broker-archive.ts';
+import type { PointerCommitsDeps } from './archive/pointer-commits.ts';
 import { Cleaner } from './cleanup/cleaner.ts';
 import type { CleanerOptions } from './cleanup/cleaner.ts';
 import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
@@ -88,7 +92,8 @@ import { LoopTurn } from './loop-turn.ts';
 import { Maintenance } from './maintenance.ts';
 import { Watchers } from './watchers.ts';
 
-export interface PartitionManagerDeps extends Ports {
+export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
+  readonly objects: Objects;
   readonly codecs: CompressionCodecs;
   /** Opened and closed by the caller. */
   readonly directory: LogDirectory;
@@ -124,6 +129,7 @@ export interface PartitionManagerOptions {
   readonly strayDelayMs: number;
   readonly scrub: ScrubberOptions;
   readonly clean: CleanerOptions;
+  readonly archive: ArchiveOptions;
   /** `metrics.topics.max`. */
   readonly topicMetricsMax: number;
 }
@@ -160,6 +166,7 @@ export class PartitionManager implements PartitionIo {
   readonly #options: PartitionManagerOptions;
   readonly #table = new PartitionTable();
   readonly #turn: LoopTurn;
+  readonly #archive: BrokerArchive;
   readonly #appends: Appends;
   readonly #reads: Reads;
   readonly #deletions: RecordDeletions;
@@ -192,13 +199,20 @@ export class PartitionManager implements PartitionIo {
     const reviewIsr = (partition: Partition): void => this.#reviewIsr(partition);
     const checks = new DamageChecks({ ...deps, metrics });
     const { topicDefaults } = options;
-    this.#deletions = new RecordDeletions({ ...deps, table, localId, topicDefaults });
+    const settingsOf = (topic: TopicImage): TopicSettings => this.#reconciler.settingsOf(topic);
+    const applyRetention = (partition: Partition): void => void this.#retention.applyTo(partition);
+    const archive = new BrokerArchive(
+      { ...deps, table, localId, settingsOf, applyRetention },
+      options.archive,
+    );
+    this.#archive = archive;
+    this.#deletions = new RecordDeletions({ ...deps, table, localId, topicDefaults, archive });
     const shared = {
       ...{ ...deps, turn, metrics, table, localId, clusterId, image, reviewIsr, checks },
       deletions: this.#deletions,
       starts: new LogStarts(deps),
       latency: new ClientLatency(),
-      settingsOf: (topic: TopicImage) => this.#reconciler.settingsOf(topic),
+      ...{ settingsOf, archive, remote: archive.reads, refills: archive.refills },
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
     this.#appends = new Appends({
@@ -225,6 +239,7 @@ export class PartitionManager implements PartitionIo {
       synced: deps.synced,
       leaderOptions: {
         localId,
+        isHeld: () => archive.points.holdsWatermarks,
         get replicaLagMs() {
           return options.replicaLagMs;
         },
@@ -234,7 +249,7 @@ export class PartitionManager implements PartitionIo {
     const strays = this.#strays;
     this.#reconciler = new Reconciler({ ...shared, ...options, partition, strays });
     this.#floors = new FloorReports(shared);
-    this.#retention = new Retention({ ...shared, ...options, space, floors: this.#floors });
+    this.#retention = new Retention({ ...options, ...shared, space, floors: this.#floors });
     this.#repairs = new Repairs(shared);
     this.#maintenance = new Maintenance({
       ...shared,
@@ -268,7 +283,12 @@ export class PartitionManager implements PartitionIo {
 
   /** For followers and group coordinators. Clients use `PartitionIo`. */
   routes(): Route[] {
-    return [...this.#server.routes(), ...this.#floors.routes(), repairRoute(this.#table)];
+    return [
+      ...this.#server.routes(),
+      ...this.#floors.routes(),
+      ...this.#archive.routes(),
+      repairRoute(this.#table),
+    ];
   }
 
   reportMinCommittedOffsets(report: ReportFloorsRequest): void {
@@ -282,6 +302,7 @@ export class PartitionManager implements PartitionIo {
     this.#strays.start();
     this.#scrubber.start();
     this.#cleaner.start();
+    this.#archive.imageChanged();
   }
 
   /** Must be called after each change of the image, when `image()` returns the new one. */
@@ -289,6 +310,7 @@ export class PartitionManager implements PartitionIo {
     if (this.#closed) return;
     this.#reconciler.applyImage(delta);
     for (const { id } of delta.removedTopics) this.#hide(image.hiddenTopics.get(id));
+    this.#archive.imageChanged();
     this.#strays.imageChanged(image);
     this.#topics.imageChanged(delta);
     if (delta.brokers.length + delta.removedBrokers.length === 0) return;
@@ -459,6 +481,7 @@ export class PartitionManager implements PartitionIo {
   /** Stops everything: pending requests are answered and streams end. The logs stay open. */
   close(): void {
     this.#closed = true;
+    this.#archive.close();
     this.#appends.stop();
     this.#deletions.close();
     this.#reconciler.close();

@@ -28,6 +28,9 @@ import type {
 } from '@relevo/broker/replica-state';
 import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
@@ -145,6 +148,22 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const stable = Math.max(transactions.lastStableOffset(this.#highWatermark), logStartOffset);
     return Math.min(stable, this.#highWatermark) as Offset;
   }
+  get pointer(): ArchivePointer {
+    return pointerOf(this.#deps.image(), this.topicId, this.number);
+  }
+  /** Whether its settings let uploaded records leave the disk. */
+  get isTiered(): boolean {
+    const image = this.#deps.image();
+    const topic = image.storedTopics.get(this.topicId);
+    return topic !== undefined && isTiered(image, topic, this.#deps.settingsOf(topic));
+  }
+  /** The log start for clients. The records from here to `logStartOffset` are only in the store. */
+  get firstOffset(): Offset {
+    const { isTiered: countsStore, manifest, startOffset } = this.pointer;
+    if (!countsStore) return this.logStartOffset;
+    return (manifest ? startOffset : Math.max(startOffset, this.logStartOffset)) as Offset;
+  }
+  /** Of the local log, which is all that replication knows. */
   get logStartOffset(): Offset {
     return this.log.logStartOffset;
   }
@@ -182,8 +201,17 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     assert(this.#log === undefined, 'a log is opened once', { partition: this.name });
     this.#log = log;
     this.state.opened(isTruncated, hasCleanEnd);
-    const within = Math.min(Math.max(highWatermark, log.logStartOffset), log.syncedEndOffset);
-    this.#highWatermark = within as Offset;
+    this.#highWatermark = highWatermark;
+    this.refilled();
+  }
+
+  /** The log was opened, or filled from the store, while the replica had no role. */
+  refilled(): void {
+    const { logStartOffset, syncedEndOffset } = this.log;
+    this.#highWatermark = Math.min(
+      Math.max(this.#highWatermark, logStartOffset),
+      syncedEndOffset,
+    ) as Offset;
   }
 
   /** The replica is compared with the image. True: its truncation no longer matters. */

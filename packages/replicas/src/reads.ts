@@ -4,21 +4,26 @@
  * lease, checked when the response is ready. Responses about the ends of its log ("latest", "out of
  * range") need a stronger lease: see `Lease`.
  */
+import { untilLoaded } from '@relevo/archive/extent-cache';
 import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { limitedLogger } from '@relevo/base/limited-logger';
 import { isMutated } from '@relevo/base/mutations';
-import type { Clock, Timers } from '@relevo/base/ports';
+import { StoreError } from '@relevo/base/object-store';
+import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/broker/client-latency';
 import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ClusterImage } from '@relevo/controller/image';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { batchLimit } from '@relevo/controller/size-limits';
 import { LogError } from '@relevo/log/files/log-error';
 import { rangesText } from '@relevo/log/repair/offset-ranges';
 import { NONE_ABORTED } from '@relevo/record/batch-filter';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
+import type { RemoteReads } from './archive/remote-reads.ts';
 import type { DamageChecks } from './integrity/damage-checks.ts';
 import { withoutEmpty } from './empty-batches.ts';
 import type { FurtherReads } from './empty-batches.ts';
@@ -68,13 +73,15 @@ export interface ReadsDeps {
   readonly lease: Lease;
   readonly checks: DamageChecks;
   readonly latency: ClientLatency;
+  readonly logger: Logger;
+  readonly remote: RemoteReads;
 }
 
 export class Reads {
   readonly #deps: ReadsDeps;
 
   constructor(deps: ReadsDeps) {
-    this.#deps = deps;
+    this.#deps = { ...deps, logger: limitedLogger(deps) };
   }
 
   /** See `PartitionIo.led`. */
@@ -82,7 +89,7 @@ export class Reads {
     const held = this.#deps.table.find(topicId, number);
     const replica = held?.leader?.replica;
     if (held === undefined || replica === undefined) return undefined;
-    const { logStartOffset, highWatermark, logEndOffset } = held;
+    const { firstOffset: logStartOffset, highWatermark, logEndOffset } = held;
     return {
       held,
       leaderEpoch: replica.leaderEpoch,
@@ -110,6 +117,7 @@ export class Reads {
     const offset = options.offset as Offset;
     try {
       const from = this.#divergence(partition, options);
+      if (from instanceof Promise) return this.#onceLoaded(at, options, partition, from);
       if (from !== undefined) {
         this.#assertCertain(partition);
         // It may be this log that has lost the records.
@@ -120,7 +128,7 @@ export class Reads {
           from,
           highWatermark,
           lastStableOffset,
-          logStartOffset: partition.logStartOffset,
+          logStartOffset: partition.firstOffset,
         };
       }
       this.#checkRange(partition, offset);
@@ -128,6 +136,10 @@ export class Reads {
         isMutated('watermark-read-twice') && options.upTo === 'stable' && offset < lastStableOffset;
       const end = endOf(partition, readsAgain ? 'committed' : options.upTo);
       const isNothing = offset >= end || (options.maxBytes === 0 && !options.atLeastOne);
+      if (offset < partition.logStartOffset)
+        return isNothing
+          ? recordsOf(partition, partition)
+          : this.#readRemote(at, options, partition, end);
       const { maxBytes, atLeastOne, allocate, skipsEmpty } = options;
       const read: FurtherReads['read'] = (from) =>
         partition.log.read(from, maxBytes, end, atLeastOne, allocate);
@@ -142,23 +154,77 @@ export class Reads {
             latency.observe(nowMs - askedMs, nowMs);
             return this.#records(at, options, partition, start, bytes);
           },
-          (error: unknown) => notRead(partition, offset, error),
+          (error: unknown) => {
+            // Local retention has deleted the segment during the read, but the store has the records.
+            const isRemote =
+              error instanceof LogError &&
+              error.kind === 'outOfRange' &&
+              partition.pointer.isTiered;
+            return isRemote ? this.read(at, options) : notRead(partition, offset, error);
+          },
         );
       }
       return this.#records(at, options, partition, start, batches);
     } catch (error) {
+      if (error instanceof StoreError) return this.#storeFailed(partition, error);
       return notRead(partition, offset, error);
     }
   }
 
+  #readRemote(
+    at: PartitionAddress,
+    options: ReadOptions,
+    partition: Partition,
+    end: Offset,
+  ): ReadOutcome | Promise<ReadOutcome> {
+    const block = this.#deps.remote.read(partition, options, end);
+    if (block instanceof Promise) return this.#onceLoaded(at, options, partition, block);
+    const { skipsEmpty, upTo, offset } = options;
+    const next = endOffsetOf(block.batches) ?? end;
+    // A topic that was compacted once. A further read has other aborted transactions, so it starts from the top.
+    const batches = skipsEmpty
+      ? withoutEmpty(block.batches, { skipsEmpty, end, read: () => NOTHING })
+      : block.batches;
+    if (batches instanceof Promise || (batches.length === 0 && next < end))
+      return this.read(at, { ...options, offset: next, lastEpoch: undefined });
+    const aborted = isMutated('remote-aborts-from-local-log')
+      ? abortedIn(partition, offset, batches)
+      : block.aborted;
+    return recordsOf(partition, partition, batches, upTo === 'stable' ? aborted : NONE_ABORTED);
+  }
+
+  #onceLoaded(
+    at: PartitionAddress,
+    options: ReadOptions,
+    partition: Partition,
+    loaded: Promise<void>,
+  ): ReadOutcome | Promise<ReadOutcome> {
+    if (options.onLoading === undefined) return loaded.then(() => this.read(at, options));
+    options.onLoading(loaded);
+    return recordsOf(partition, partition);
+  }
+
+  /** All clients retry this code at the same offset. Kafka's do not get the message. */
+  #storeFailed({ name }: Partition, { message }: StoreError): ReadRefusal {
+    this.#deps.logger.warn('could not read from the store', { partition: name, why: message });
+    return refused({
+      code: 'STORAGE_ERROR',
+      message: `old records of ${name} cannot be read: ${message}`,
+    });
+  }
+
   /** See `PartitionIo.offsetsFor`. */
   offsetsFor(queries: readonly OffsetQuery[]): Promise<OffsetOutcome[]> {
-    return this.#findAll(queries, (query, partition) => offsetIn(partition, query));
+    return this.#findAll(queries, (query, partition) =>
+      offsetIn(partition, query, this.#deps.remote),
+    );
   }
 
   /** See `PartitionIo.epochEnds`. */
   epochEnds(queries: readonly EpochQuery[]): Promise<EpochOutcome[]> {
-    return this.#findAll(queries, ({ epoch }, partition) => endOfEpoch(partition, epoch));
+    return this.#findAll(queries, ({ epoch }, partition) =>
+      endOfEpoch(partition, epoch, this.#deps.remote),
+    );
   }
 
   /** See `PartitionIo.producers`. */
@@ -197,6 +263,7 @@ export class Reads {
     try {
       return { ...(await find(query, partition)), kind: 'found', leaderEpoch };
     } catch (error) {
+      if (error instanceof StoreError) return this.#storeFailed(partition, error);
       if (!(error instanceof ApiError)) throw error;
       return refused(error);
     }
@@ -233,7 +300,7 @@ export class Reads {
     at: PartitionAddress,
     { leaderEpoch, offset, upTo }: ReadOptions,
     partition: Partition,
-    { leader, highWatermark, lastStableOffset }: ReadStart,
+    start: ReadStart,
     batches: Uint8Array,
   ): ReadOutcome {
     // Leadership may have changed during the read, and the log may have been truncated.
@@ -241,19 +308,12 @@ export class Reads {
     if (refusal !== undefined) return refused(refusal);
     const { logStartOffset, name } = partition;
     // The index of aborted transactions must still describe the batches that were read.
-    if (upTo === 'stable' && (partition.leader !== leader || offset < logStartOffset)) {
+    if (upTo === 'stable' && (partition.leader !== start.leader || offset < logStartOffset)) {
       const message = `the log of ${name} has changed during the read: try again`;
       return refused({ code: 'OFFSET_NOT_AVAILABLE', message });
     }
-    return {
-      kind: 'records',
-      held: partition,
-      batches,
-      highWatermark,
-      lastStableOffset,
-      aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED,
-      logStartOffset,
-    };
+    const aborted = upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED;
+    return recordsOf(partition, start, batches, aborted);
   }
 
   /** Why this broker cannot serve the partition now. */
@@ -283,7 +343,10 @@ export class Reads {
    * Where the client's records diverge from this log, by the epoch of its last record (KIP-320).
    * Undefined: they do not, or cannot be compared.
    */
-  #divergence(partition: Partition, { offset, lastEpoch }: ReadOptions): EpochEnd | undefined {
+  #divergence(
+    partition: Partition,
+    { offset, lastEpoch }: ReadOptions,
+  ): EpochEnd | undefined | Promise<void> {
     if (lastEpoch === undefined || lastEpoch < 0 || isMutated('truncation-untold'))
       return undefined;
     const epoch = partition.leader?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
@@ -294,7 +357,13 @@ export class Reads {
       throw new ApiError('UNKNOWN_LEADER_EPOCH', message);
     }
     const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: offset as Offset };
-    const verdict = judgePosition(partition, position);
+    const { firstOffset: logStartOffset, logEndOffset } = partition;
+    const own = this.#deps.remote.endOfEpoch(partition, position.lastEpoch);
+    if (own instanceof Promise) return own;
+    const verdict = judgePosition(
+      { logStartOffset, logEndOffset, endOffsetForEpoch: () => own },
+      position,
+    );
     return verdict.kind === 'diverging' ? verdict.from : undefined;
   }
 
@@ -304,7 +373,7 @@ export class Reads {
    * out of range if this broker knows that it still leads, and what was committed before its epoch.
    */
   #checkRange(partition: Partition, offset: Offset): void {
-    const { logStartOffset, logEndOffset, name } = partition;
+    const { firstOffset: logStartOffset, logEndOffset, name } = partition;
     if (offset >= logStartOffset && offset <= logEndOffset) return;
     if (!this.#isCertain || !partition.knowsLatest) {
       // Renew it for the next attempt.
@@ -321,6 +390,21 @@ export class Reads {
     );
   }
 }
+
+const recordsOf = (
+  held: Partition,
+  { highWatermark, lastStableOffset }: ReadStart,
+  batches: Uint8Array = NOTHING,
+  aborted: readonly AbortedTransaction[] = NONE_ABORTED,
+): ReadOutcome => ({
+  kind: 'records',
+  held,
+  batches,
+  highWatermark,
+  lastStableOffset,
+  aborted,
+  logStartOffset: held.firstOffset,
+});
 
 function endOf(partition: Partition, upTo: ReadOptions['upTo']): Offset {
   if (upTo === 'stable') return partition.lastStableOffset;
@@ -340,9 +424,30 @@ function abortedIn(
 
 type OffsetAnswer = Pick<FoundOffset, 'offset' | 'timestampMs' | 'recordEpoch'>;
 
-async function offsetIn(partition: Partition, { spec, upTo }: OffsetQuery): Promise<OffsetAnswer> {
+const NOT_FOUND: OffsetAnswer = { offset: -1, timestampMs: -1, recordEpoch: NO_LEADER_EPOCH };
+
+async function offsetIn(
+  partition: Partition,
+  { spec, upTo }: OffsetQuery,
+  remote: RemoteReads,
+): Promise<OffsetAnswer> {
   const end = endOf(partition, upTo);
-  if (spec === 'earliest') return boundOf(partition, partition.logStartOffset);
+  const { firstOffset, logStartOffset, pointer } = partition;
+  if (spec === 'earliest') return boundOf(partition, firstOffset);
+  if (spec === 'earliestLocal')
+    return boundOf(partition, Math.max(firstOffset, logStartOffset) as Offset);
+  if (spec === 'latestTiered' || spec === 'earliestPending') {
+    if (!hasRemotePart(pointer))
+      return spec === 'earliestPending' && partition.isTiered
+        ? boundOf(partition, firstOffset)
+        : NOT_FOUND;
+    if (spec === 'earliestPending') return boundOf(partition, pointer.endOffset as Offset);
+    return {
+      offset: pointer.endOffset - 1,
+      timestampMs: -1,
+      recordEpoch: pointer.lastEpoch as LeaderEpoch,
+    };
+  }
   if (typeof spec === 'number' && spec < 0) {
     const message = `${spec} is not a valid time: use earliest, latest, or ms since 1970 (0 or greater)`;
     throw new ApiError('INVALID_REQUEST', message);
@@ -350,8 +455,8 @@ async function offsetIn(partition: Partition, { spec, upTo }: OffsetQuery): Prom
   assertKnowsLatest(partition);
   if (spec === 'latest') return boundOf(partition, end);
   const wanted = spec === 'latestTimestamp' ? 'latest' : spec;
-  const found = await partition.log.offsetForTimestamp(wanted, end);
-  if (found === undefined) return { offset: -1, timestampMs: -1, recordEpoch: NO_LEADER_EPOCH };
+  const found = await remote.offsetForTimestamp(partition, wanted, end);
+  if (found === undefined) return NOT_FOUND;
   const { offset, timestamp: timestampMs, leaderEpoch: recordEpoch } = found;
   return { offset, timestampMs, recordEpoch };
 }
@@ -362,13 +467,18 @@ const boundOf = (partition: Partition, offset: Offset): OffsetAnswer => ({
   recordEpoch: partition.epochAt(Math.min(offset, partition.highWatermark - 1)),
 });
 
-function endOfEpoch(
+async function endOfEpoch(
   partition: Partition,
   asked: number,
-): { readonly epoch: number; readonly endOffset: number } {
+  remote: RemoteReads,
+): Promise<{ readonly epoch: number; readonly endOffset: number }> {
   assertKnowsLatest(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
-  return partition.endOffsetForEpoch(asked as LeaderEpoch);
+  return untilLoaded(() => {
+    // Also after a wait: the replica may be gone.
+    assertKnowsLatest(partition);
+    return remote.endOfEpoch(partition, asked as LeaderEpoch);
+  });
 }
 
 function assertKnowsLatest({ knowsLatest, name }: Partition): void {

@@ -6,6 +6,7 @@
  *     the image says                      this broker
  *     ──────────────                      ───────────
  *     led here, new leader epoch          opens the log, starts leading
+ *     led here, but the store has more    idle, until the log is filled (`archive/refills.ts`)
  *     led here, same epoch                takes over the in-sync set
  *     led elsewhere, new epoch            follows
  *     no leader                           keeps the log, idle
@@ -40,6 +41,7 @@ import type { LogConfig } from '@relevo/log/files/log-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import type { Refills } from './archive/refills.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
@@ -68,6 +70,7 @@ export interface ReconcilerDeps {
   readonly topicDefaults: TopicSettings;
   readonly producerIdExpirationMs: number;
   readonly strays: StrayDirectories;
+  readonly refills: Refills;
 }
 
 interface Key {
@@ -430,6 +433,7 @@ export class Reconciler {
         partition.applyLeaderState(wanted, minIsr);
         return;
       }
+      if (!this.#deps.refills.isReady(partition, leaderEpoch, () => this.review(partition))) return;
       partition.becomeLeader(wanted, minIsr);
       this.#count('leading', partition);
     } else if (leader === NO_BROKER) {

@@ -1,5 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { ArchiveControllerService } from '@relevo/rpc/gen/cluster/archive';
 import { LoadService } from '@relevo/rpc/gen/cluster/load';
 import type { Component } from './component.ts';
 import type { NodeConfig } from './config/node-config.ts';
@@ -15,7 +16,8 @@ import { LoadReporter } from '@relevo/replicas/load-reporter';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { PartitionManagerDeps } from '@relevo/replicas/partition-manager';
 
-type OfTheNode = 'alterPartitions' | 'reportReplicas' | 'brokerEpoch' | 'lease' | 'synced';
+type OfTheNode =
+  'commitPointers' | 'alterPartitions' | 'reportReplicas' | 'brokerEpoch' | 'lease' | 'synced';
 
 export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
   readonly client: ControllerClient;
@@ -35,6 +37,8 @@ export function createPartitions(
     {
       ...deps,
       alterPartitions: (request) => client.alterPartitions(request),
+      commitPointers: (request) =>
+        client.call(ArchiveControllerService.commitPointers, request, REPORT_LIMITS),
       reportReplicas: (request) => client.reportReplicas(request),
       brokerEpoch: () => lifecycle.brokerEpoch,
       lease: standing.leaseOf(lifecycle),
@@ -61,6 +65,13 @@ export function createPartitions(
       scrub: settings.view((current) => ({
         intervalMs: config['log.scrub.interval.ms'],
         bytesPerSecond: current['log.scrub.io.max.bytes.per.second'],
+      })),
+      archive: settings.view((current) => ({
+        backsUp: current['backup.interval.ms'] > 0,
+        rangeBytes: current['archive.range.bytes'],
+        rangeMs: current['archive.range.ms'],
+        cacheBytes: config['archive.cache.bytes'],
+        bytesPerSecond: current['remote.log.manager.copy.max.bytes.per.second'],
       })),
       clean: settings.view((current) => ({
         intervalMs: config['log.cleaner.backoff.ms'],

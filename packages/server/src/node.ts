@@ -2,9 +2,11 @@
  * One node, built on the ports: `main.ts` runs it on a machine, `simulation` in a seeded world.
  * This file creates the parts and puts them in order; their folders say what they do.
  */
+import { Objects } from '@relevo/archive/objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
+import { ArchiveController } from './archive/archive-controller.ts';
 import { clientServices } from './client-services.ts';
 import type { Component } from './component.ts';
 import { followDefaults } from './config/defaults.ts';
@@ -69,7 +71,7 @@ function assemble(config: NodeConfig, opened: Opened, options: StartOptions): As
   const transport = members?.transport ?? opened.transport;
   const supported = supportedFeatures(config, options.features);
   const ports = { ...opened, transport, localHealth: new LocalHealth(opened) };
-  const deps = { ...ports, publisher, image, supported, known };
+  const deps = { ...ports, publisher, image, supported, known, objects: new Objects(opened) };
   const measured = { ...deps, timers: deps.localHealth.timers };
 
   // Cluster metadata and membership.
@@ -155,6 +157,7 @@ function assemble(config: NodeConfig, opened: Opened, options: StartOptions): As
       ? [loadReportsComponent(config, partitions, { ...deps, client, lifecycle })]
       : []),
     brokerCalls,
+    ...(controller ? [new ArchiveController({ ...below, ...controller })] : []),
     auditLog,
     ...(services ?? []),
     clusterServices,

@@ -33,6 +33,8 @@ export interface PointChange {
   readonly id: string;
   readonly timeMs: number;
   readonly isRequested: boolean;
+  /** A `PointHead`. A copy of it is published in the store once this record is committed. */
+  readonly head: Extent | undefined;
   readonly removed: boolean;
 }
 

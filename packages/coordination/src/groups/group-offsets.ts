@@ -337,6 +337,7 @@ export class GroupOffsets {
     if (stored === undefined) return false;
     if (stored.expiresMs >= 0) return nowMs >= stored.expiresMs;
     const usedMs = Math.max(stored.committedMs, rules.stoppedMs(offsets.topicId, partition));
+    if (this.#settings.isExpiryPaused?.(nowMs) === true) return false;
     return nowMs - usedMs >= this.#settings.offsetsRetentionMs;
   }
 

@@ -40,6 +40,8 @@ export interface GroupSettings {
    * empty or has stopped reading the topic. Default: 7 days.
    */
   readonly offsetsRetentionMs: number;
+  /** After a restore, groups get time to come back before their old offsets expire. Default: never. */
+  readonly isExpiryPaused?: (wallMs: number) => boolean;
   /** `offsets.retention.check.interval.ms`: how often that is checked. Default: 600,000. */
   readonly offsetsRetentionCheckIntervalMs: number;
 }

@@ -291,6 +291,7 @@ export class ShareGroups {
       ({ members, changedMs, topicIds }) =>
         members.size === 0 &&
         now.wallMs - changedMs >= offsetsRetentionMs &&
+        this.#settings.isExpiryPaused?.(now.wallMs) !== true &&
         [...topicIds].every(
           (topicId) =>
             this.#deps.topics.byId(topicId) === undefined && !this.#deps.topics.isHidden(topicId),

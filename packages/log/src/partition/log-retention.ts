@@ -11,7 +11,7 @@ import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import type { LogParts } from './log-parts.ts';
 import { isDueToRoll, segmentsToDrop } from './retention.ts';
-import type { RetentionHold } from './retention.ts';
+import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
@@ -41,13 +41,18 @@ export class LogRetention {
     this.#advanceStart(offset);
   }
 
-  apply(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {
+  apply(
+    nowMs: number,
+    highWatermark: Offset,
+    hold?: RetentionHold,
+    local?: RetentionConfig,
+  ): number {
     const log = this.#log;
     log.health.assertOnline();
     this.#checkpoints.noteHighWatermark(highWatermark);
     log.producers.sweep();
     const count = log.health.reading(() => {
-      const config = log.config;
+      const config = local ? { ...log.config, ...local } : log.config;
       const limits = { config, nowMs, highWatermark, logStartOffset: log.startOffset, hold };
       if (isDueToRoll(log.segments.active, limits)) this.#roll();
       return segmentsToDrop(log.segments.all, limits);

@@ -42,7 +42,7 @@ import { encodeSnapshot, snapshotBelow } from '../producers/producer-snapshot.ts
 import { duplicateOf } from '../producers/producer-state.ts';
 import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
-import type { RetentionHold } from './retention.ts';
+import type { RetentionConfig, RetentionHold } from './retention.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import type { Urgency } from '../files/slots.ts';
 import { runNow, syncStep } from '../files/steps.ts';
@@ -437,11 +437,16 @@ export class PartitionLog {
 
   /**
    * Deletes the oldest segments that exceed the retention time or size or are below the log start,
-   * but none that reaches above the high watermark.
+   * but none that reaches above the high watermark. `local` replaces the configured limits.
    * Returns the number of deleted segments.
    */
-  applyRetention(nowMs: number, highWatermark: Offset, hold?: RetentionHold): number {
-    return this.#retention.apply(nowMs, highWatermark, hold);
+  applyRetention(
+    nowMs: number,
+    highWatermark: Offset,
+    hold?: RetentionHold,
+    local?: RetentionConfig,
+  ): number {
+    return this.#retention.apply(nowMs, highWatermark, hold, local);
   }
 
   // -------------------------------------------------------------------------- closing and deleting

@@ -17,6 +17,8 @@ export interface RetentionLimits {
   readonly hold: RetentionHold | undefined;
 }
 
+export type RetentionConfig = Pick<LogConfig, 'retentionMs' | 'retentionBytes'>;
+
 /** Keeps segments that exceed the retention time or size, because somebody still has to read them. */
 export interface RetentionHold {
   /** Records from this offset on are needed. */

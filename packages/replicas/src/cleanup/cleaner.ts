@@ -9,6 +9,7 @@
  *
  * A pass works for a few milliseconds, and then lets the event loop turn.
  */
+import type { Offset } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { SECRET_BYTES } from '@relevo/log/compaction/key-digest';
 import { LogError } from '@relevo/log/files/log-error';
@@ -16,6 +17,7 @@ import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
 import type { Dirt } from '@relevo/log/compaction/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
+import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -45,6 +47,7 @@ export interface CleanerDeps {
   readonly codecs: CompressionCodecs;
   readonly cleanerMetrics: CleanerMetrics;
   readonly table: PartitionTable;
+  readonly archive: Pick<BrokerArchive, 'readsUpTo' | 'startsInPointer'>;
   /** Whether all brokers accept logs with gaps. */
   readonly isAllowed: () => boolean;
   /** Whether all replicas of the partition are in sync. */
@@ -97,7 +100,7 @@ export class Cleaner {
 
   /** The log to compact next. */
   #next(): Candidate | undefined {
-    const { table, clock, cleanerMetrics, isComplete } = this.#deps;
+    const { table, clock, cleanerMetrics } = this.#deps;
     const nowMs = clock.wallMs();
     let next: Candidate | undefined;
     const totals = { dirtyShare: 0, uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
@@ -106,7 +109,7 @@ export class Cleaner {
       if (dirt === undefined) continue;
       totals.dirtyShare = Math.max(totals.dirtyShare, dirt.dirtyShare);
       totals.delayMs = Math.max(totals.delayMs, overdueMs(partition.log, dirt, nowMs));
-      const isDue = dirt.isDue || (dirt.areTombstonesDue && isComplete(partition));
+      const isDue = dirt.isDue || (dirt.areTombstonesDue && this.#dropsTombstones(partition));
       if (clock.monotonicMs() < (this.#retries.get(partition.log) ?? 0)) {
         totals.uncleanable += 1;
         totals.uncleanableBytes += dirt.dirtyBytes;
@@ -118,6 +121,16 @@ export class Cleaner {
     return next;
   }
 
+  /** Not while another copy, on a broker or in the store, may have the values without getting their tombstones. */
+  #dropsTombstones(partition: Partition): boolean {
+    const { isComplete, archive } = this.#deps;
+    return (
+      isComplete(partition) &&
+      archive.readsUpTo(partition) === Infinity &&
+      !archive.startsInPointer(partition)
+    );
+  }
+
   /** Undefined: the log is not compacted, or cannot be. */
   #dirtOf(partition: Partition, nowMs: number): Dirt | undefined {
     if (!partition.isOpen || partition.failure !== undefined) return undefined;
@@ -125,7 +138,8 @@ export class Cleaner {
     if (!log.config.isCompacted || log.state !== 'online') return undefined;
     try {
       log.compaction.rollIfOld(nowMs);
-      return log.compaction.dirt(highWatermark, nowMs);
+      const end = Math.min(highWatermark, this.#deps.archive.readsUpTo(partition));
+      return log.compaction.dirt(end as Offset, nowMs);
     } catch (error) {
       // If the log went offline, that was reported.
       if (error instanceof LogError) return undefined;
@@ -134,7 +148,7 @@ export class Cleaner {
   }
 
   async #compact({ partition, dirt }: Candidate): Promise<void> {
-    const { clock, random, codecs, isComplete, cleanerMetrics } = this.#deps;
+    const { clock, random, codecs, cleanerMetrics } = this.#deps;
     const { log } = partition;
     const startedMs = clock.monotonicMs();
     const pass = log.compaction.begin(dirt, {
@@ -142,7 +156,7 @@ export class Cleaner {
       secret: random.bytes(SECRET_BYTES),
       mapBytes: this.#options.mapBytes,
       nowMs: clock.wallMs(),
-      dropsTombstones: isComplete(partition),
+      dropsTombstones: this.#dropsTombstones(partition),
     });
     const pace = new TurnPace(this.#deps, CLEANER_SLICE_MS);
     const pieces = pass.run();

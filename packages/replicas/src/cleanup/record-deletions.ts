@@ -4,7 +4,7 @@
  *     the log start moves ──> durable here, and on all in-sync followers ──> answered
  *
  * Nobody can read the records from the first step on, and no failover brings them back after the last. Retention deletes
- * the files later.
+ * the files later. In a tiered log, the start moves in the metadata first.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, Offset } from '@relevo/base/ids';
@@ -13,6 +13,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
+import type { BrokerArchive } from '../archive/broker-archive.ts';
 import { leaseRefusal } from '../lease.ts';
 import type { Lease } from '../lease.ts';
 import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from '../partition-io.ts';
@@ -30,6 +31,7 @@ export interface RecordDeletionsDeps {
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
   readonly lease: Lease;
+  readonly archive: Pick<BrokerArchive, 'beforeDeleting'>;
   readonly directory: Pick<LogDirectory, 'saveStart'>;
   readonly topicDefaults: TopicSettings;
 }
@@ -59,27 +61,13 @@ export class RecordDeletions {
     timeoutMs: number,
     done: (outcome: DeletionOutcome) => void,
   ): void {
-    const { clock, directory } = this.#deps;
     try {
       const { partition, role } = this.#led(at);
       const offset = this.#offsetOf(partition, wanted);
-      if (offset > partition.logStartOffset) {
-        partition.log.deleteRecordsBefore(offset);
-        role.boundsMoved();
-      }
-      const deadlineMs = clock.monotonicMs() + timeoutMs;
+      const deadlineMs = this.#deps.clock.monotonicMs() + timeoutMs;
       const deletion = { partition, role, offset, deadlineMs, done, isSaved: false };
       this.#add(deletion);
-      directory.saveStart(partition.name).then(
-        () => {
-          deletion.isSaved = true;
-          this.#review(deletion);
-        },
-        (error: unknown) => {
-          const why = `the new log start could not be saved: ${messageOf(error)}`;
-          this.#refuse(deletion, { code: 'STORAGE_ERROR', message: `${partition.name}: ${why}` });
-        },
-      );
+      void this.#carryOut(deletion);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       done(refused(error));
@@ -109,6 +97,30 @@ export class RecordDeletions {
   close(): void {
     const message = 'this broker is stopping: use another broker';
     for (const deletion of this.#all()) this.#refuse(deletion, { code: 'SHUTTING_DOWN', message });
+  }
+
+  async #carryOut(deletion: Deletion): Promise<void> {
+    const { archive, directory } = this.#deps;
+    const { partition, role, offset } = deletion;
+    try {
+      for (let first; (first = archive.beforeDeleting(partition, offset));) {
+        await first;
+        if (partition.leader !== role) return this.#review(deletion);
+      }
+      if (offset > partition.logStartOffset) {
+        partition.log.deleteRecordsBefore(offset);
+        role.boundsMoved();
+      }
+      await directory.saveStart(partition.name).catch((error: unknown) => {
+        const why = `the new log start could not be saved: ${messageOf(error)}`;
+        throw new ApiError('STORAGE_ERROR', `${partition.name}: ${why}`);
+      });
+      deletion.isSaved = true;
+      this.#review(deletion);
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      this.#refuse(deletion, error);
+    }
   }
 
   #all(): readonly Deletion[] {
@@ -192,7 +204,7 @@ export class RecordDeletions {
       id === this.#deps.localId || (role.followerStarts.get(id) ?? 0) >= offset;
     if (!isSaved || !role.replica.isr.every(hasIt)) return;
     this.#remove(deletion);
-    done({ kind: 'deleted', logStartOffset: partition.logStartOffset });
+    done({ kind: 'deleted', logStartOffset: partition.firstOffset });
   }
 
   #refuse(deletion: Deletion, refusal: Refusal): void {

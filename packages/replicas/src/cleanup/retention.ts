@@ -8,6 +8,8 @@
  *
  * In all other topics, retention by time waits in the same way for share groups that have had delayed jobs.
  * When the disk is almost full, retention waits for no group.
+ *
+ * A log with a remote part loses records in `archive/remote-retention.ts`. Here it only deletes segments that are uploaded.
  */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Offset } from '@relevo/base/ids';
@@ -17,11 +19,14 @@ import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { LowestFloor } from '@relevo/broker/group-floors';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { localRetention } from '@relevo/controller/tiering';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { FreeSpace } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
+import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { FloorReports } from './floor-reports.ts';
 import type { Lease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
@@ -41,6 +46,7 @@ export interface RetentionDeps {
   readonly image: () => ClusterImage;
   readonly lease: Lease;
   readonly space: FreeSpace;
+  readonly archive: BrokerArchive;
   readonly floors: FloorReports;
   readonly topicDefaults: TopicSettings;
 }
@@ -72,6 +78,25 @@ export class Retention {
     this.#applySome([...this.#deps.table.values()], 0, 0);
   }
 
+  /** Returns how many bytes are kept only for groups. */
+  applyTo(partition: Partition): number {
+    // Nobody reports what groups and queues still need of a hidden topic.
+    if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return 0;
+    try {
+      const keptBytes = this.#apply(partition);
+      if (partition.isTiered) this.#applyLocal(partition);
+      return keptBytes;
+    } catch (error) {
+      // A disk error of one partition must not affect the others.
+      if (!(error instanceof LogError || error instanceof DiskError)) throw error;
+      this.#deps.logger.error('retention failed', {
+        partition: partition.name,
+        why: error.message,
+      });
+      return 0;
+    }
+  }
+
   /** Call it every few seconds: when the disk is almost full, whatever may go must go at once. */
   reviewSpace(): void {
     const { space, logger } = this.#deps;
@@ -97,21 +122,10 @@ export class Retention {
 
   #applySome(partitions: readonly Partition[], from: number, keptBefore: number): void {
     if (this.#closed) return;
-    const { timers, logger, metrics } = this.#deps;
+    const { timers, metrics } = this.#deps;
     const end = Math.min(from + PER_TURN, partitions.length);
     let keptBytes = keptBefore;
-    for (const partition of partitions.slice(from, end)) {
-      if (!partition.isOpen || partition.failure !== undefined) continue;
-      // Nobody reports what groups and queues still need of a hidden topic.
-      if (partition.isHidden) continue;
-      try {
-        keptBytes += this.#apply(partition);
-      } catch (error) {
-        // A disk error of one partition must not affect the others.
-        if (!(error instanceof LogError || error instanceof DiskError)) throw error;
-        logger.error('retention failed', { partition: partition.name, why: error.message });
-      }
-    }
+    for (const partition of partitions.slice(from, end)) keptBytes += this.applyTo(partition);
     if (end < partitions.length) {
       timers.soon(() => this.#applySome(partitions, end, keptBytes));
       return;
@@ -120,21 +134,66 @@ export class Retention {
     metrics.keptForGroups.set(keptBytes);
   }
 
-  /** Returns how many bytes are kept only for groups. */
   #apply(partition: Partition): number {
+    const { archive, clock } = this.#deps;
     const { log, leader: role, highWatermark, logStartOffset: before } = partition;
     let keptBytes = 0;
-    const hold = this.#holdOf(partition, (bytes) => (keptBytes = bytes));
-    log.applyRetention(this.#deps.clock.wallMs(), highWatermark, hold);
+    const holdNow = (): RetentionHold | undefined =>
+      this.#holdOf(partition, (bytes) => (keptBytes = bytes));
+    const isPaused = this.#isPaused(partition);
+    // Only the leader knows whether the records before this follower's start will be in the store.
+    const waits = isPaused || archive.startsInPointer(partition) || (!role && partition.isTiered);
+    const hold = waits ? keepFrom(before) : holdNow();
+    log.applyRetention(clock.wallMs(), highWatermark, hold);
     if (role === undefined) return keptBytes;
+    const deleted = (by: RetentionHold | undefined): void => this.#deleted(partition, role, by);
+    if (partition.logStartOffset > before) deleted(hold);
+    if (!isPaused) keptBytes += archive.expire(partition, { holdNow, deleted });
     this.#noteKept(role, keptBytes);
-    const start = partition.logStartOffset;
-    if (start === before) return keptBytes;
+    return keptBytes;
+  }
+
+  /** After a restore, and until a restore point has read the log. */
+  #isPaused(partition: Partition): boolean {
+    const { archive, clock, space } = this.#deps;
+    if (archive.points.limitOf(partition) < Infinity) {
+      if (space.isLow) void archive.points.makeWay(partition);
+      return true;
+    }
+    const { pausedUntilMs, seed } = partition.pointer;
+    return seed !== undefined || (clock.wallMs() < pausedUntilMs && !this.#needsRoom(partition));
+  }
+
+  /** A tiered log makes room without losing records. */
+  #needsRoom({ isTiered, pointer }: Partition): boolean {
+    return this.#deps.space.isLow && !(isTiered && hasRemotePart(pointer));
+  }
+
+  /** `local.retention.*`. Followers only roll their segments by it, and delete what their leader has deleted. */
+  #applyLocal(partition: Partition): void {
+    const { clock, space } = this.#deps;
+    const { log, leader: role, highWatermark, pointer, logStartOffset: before } = partition;
+    const settings = this.#settingsOf(partition);
+    if (settings === undefined) return;
+    const isUploaded = role !== undefined && hasRemotePart(pointer);
+    const uploadedTo = isMutated('local-retention-before-upload')
+      ? highWatermark
+      : pointer.endOffset;
+    const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
+    log.applyRetention(
+      clock.wallMs(),
+      highWatermark,
+      keepFrom(isUploaded ? uploadedTo : before),
+      limits,
+    );
+    if (partition.logStartOffset > before) role?.boundsMoved();
+  }
+
+  #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
-    if (hold === undefined || hold.from >= start) this.#gaveUp.delete(role);
+    if (hold === undefined || hold.from >= partition.firstOffset) this.#gaveUp.delete(role);
     // Share partitions report the loss of delayed jobs themselves.
     else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
-    return keptBytes;
   }
 
   #noteKept(role: LeaderRole, bytes: number): void {
@@ -149,9 +208,9 @@ export class Retention {
   /** Undefined: retention waits for nobody. */
   #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const settings = this.#settingsOf(partition);
-    if (settings === undefined || this.#deps.space.isLow) return undefined;
+    if (settings === undefined || this.#needsRoom(partition)) return undefined;
     if (!settings.groupProtectsRetention) return this.#holdForDelays(partition, kept);
-    const { leader: role, logStartOffset: start } = partition;
+    const { leader: role, firstOffset: start } = partition;
     if (role === undefined) {
       if (isMutated('followers-delete-alone')) return undefined;
       return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
@@ -170,7 +229,7 @@ export class Retention {
   /** Extends the retention time by the longest delay at most. */
   #holdForDelays(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const { image, floors, lease } = this.#deps;
-    const { leader: role, logStartOffset: start, log, topicId } = partition;
+    const { leader: role, firstOffset: start, log, topicId } = partition;
     const { topicsByName, topicsById } = image();
     if (!topicsByName.has(SHARE_STATE_TOPIC) || topicsById.get(topicId)?.internal) return undefined;
     const lowest = role && lease.isValid() ? floors.lowestOfShareGroups(role) : undefined;
@@ -194,7 +253,7 @@ export class Retention {
       partition: partition.name,
       group: lowest.kind === 'known' ? lowest.group : 'unknown: its coordinator has not reported',
       unreadFrom: from,
-      logStart: partition.logStartOffset,
+      logStart: partition.firstOffset,
       do:
         'start or reset the group, or delete it; group.protects.retention.bytes and ' +
         'group.protects.retention.ms of the topic limit how long retention waits',
@@ -212,5 +271,12 @@ export class Retention {
     return settings;
   }
 }
+
+const keepFrom = (from: number): RetentionHold => ({
+  from: from as Offset,
+  bytesMax: Infinity,
+  ageMaxMs: Infinity,
+  kept: () => undefined,
+});
 
 const limitOf = (setting: number): number => (setting < 0 ? Infinity : setting);

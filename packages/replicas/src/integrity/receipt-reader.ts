@@ -1,10 +1,13 @@
 /** Compares receipts with the files of this broker's replicas, leaders and followers alike. */
+import { isLost } from '@relevo/archive/objects';
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import { StoreError } from '@relevo/base/object-store';
 import type { Crc32c } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
@@ -13,6 +16,7 @@ import { recordCrcOf } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import { openRecords } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
+import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
@@ -38,6 +42,7 @@ export interface ReceiptCheck {
 
 export interface ReceiptReaderDeps {
   readonly table: PartitionTable;
+  readonly remote: RemoteReads;
   readonly crc32c: Crc32c;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   /** Lets other work run. */
@@ -77,6 +82,8 @@ export class ReceiptReader {
       return 'state' in batch ? batch : await this.#compare(batch, claim);
     } catch (error) {
       this.#last = undefined;
+      if (error instanceof StoreError)
+        return { state: isLost(error) ? 'DAMAGED' : 'UNAVAILABLE', message: error.message };
       if (!(error instanceof LogError || error instanceof BatchError)) throw error;
       const isDamage = error instanceof BatchError || error.kind === 'corrupt';
       const { message } = error;
@@ -94,14 +101,19 @@ export class ReceiptReader {
     const { log } = partition;
     // A young log is read from memory until it has its own files.
     if (log.isInJournal) await log.flush();
-    const bytes = await log.readStored(offset as Offset);
+    const isRemote = (): boolean => offset < log.logStartOffset && partition.pointer.isTiered;
+    const remote = isRemote() ? await this.#deps.remote.batchAt(partition, offset) : undefined;
+    const bytes = remote?.batches ?? (await log.readStored(offset as Offset));
     const meanwhile = withoutReading(partition, claim);
     if (meanwhile !== undefined) return meanwhile;
-    if (bytes.length === 0 || partition.log !== log) {
+    if (bytes.length === 0 || partition.log !== log || (!remote && isRemote())) {
       return { state: 'UNAVAILABLE', message: 'the log changed during the read: try again' };
     }
     const header = readBatchHeader(bytes);
-    const known = { ...outcomeOf(partition, header), leadsEpoch: epochLedBy(partition) };
+    const known = {
+      ...outcomeOf(partition, header, remote?.aborted),
+      leadsEpoch: epochLedBy(partition),
+    };
     const cursor = await openRecords(bytes, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
     this.bytes += cursor.bytes.length;
     this.#last = { ...known, partition, header, cursor, hasRecord: cursor.next(), sought: offset };
@@ -142,9 +154,9 @@ function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck
       message: failure.reason,
     };
   if (!partition.isOpen) return { state: 'UNAVAILABLE', message: 'the log is not open: try again' };
-  const { logStartOffset, syncedEndOffset, logEndOffset } = partition.log;
-  if (claim.offset < logStartOffset) {
-    return { state: 'DELETED', message: `the log starts at offset ${logStartOffset}` };
+  const { syncedEndOffset, logEndOffset } = partition.log;
+  if (claim.offset < partition.firstOffset) {
+    return { state: 'DELETED', message: `the log starts at offset ${partition.firstOffset}` };
   }
   if (claim.offset < syncedEndOffset) return undefined;
   return {
@@ -165,12 +177,15 @@ const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim):
 function outcomeOf(
   { log: { transactions }, highWatermark }: Partition,
   header: BatchHeader,
+  abortedInStore: readonly AbortedTransaction[] | undefined,
 ): Pick<ReceiptCheck, 'committed' | 'aborted'> {
   const { baseOffset, nextOffset, producerId, isTransactional } = header;
   const isReplicated = nextOffset <= highWatermark;
   if (!isTransactional) return { committed: isReplicated };
   const isOpen = (transactions.open.get(producerId)?.firstOffset ?? Infinity) <= baseOffset;
-  const filter = new BatchFilter(transactions.aborted.between(baseOffset, nextOffset));
+  const filter = new BatchFilter(
+    abortedInStore ?? transactions.aborted.between(baseOffset, nextOffset),
+  );
   const aborted = filter.isAborted(header);
   return { committed: isReplicated && !isOpen && !aborted, aborted };
 }

@@ -7,6 +7,7 @@ import { copiesLedBy } from '@relevo/controller/copy-limits';
 import type { LedCopies, ThrottleOf } from '@relevo/controller/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
+import { bytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
@@ -109,16 +110,6 @@ export class NewReplicas {
 
 const keyOf = (topicId: string, partition: number, target: BrokerId): string =>
   `${topicId}-${partition}-${target}`;
-
-/** Within a segment, records count as equally large. */
-function bytesFrom({ log }: Partition, offset: number): number {
-  let bytes = 0;
-  for (const { baseOffset, nextOffset, sizeBytes } of log.segments) {
-    if (nextOffset <= Math.max(offset, baseOffset)) continue;
-    bytes += sizeBytes * Math.min(1, (nextOffset - offset) / (nextOffset - baseOffset));
-  }
-  return Math.round(bytes);
-}
 
 function rateAfter(before: Seen, remainingBytes: number, atMs: number): number {
   const knownMs = Math.min(before.atMs - before.firstMs, RATE_WINDOW_MS);

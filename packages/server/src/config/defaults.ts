@@ -39,6 +39,8 @@ export const clusterDefaultsOf = (config: NodeConfig): ClusterDefaults => ({
     ...TOPIC_DEFAULTS,
     flushMode: config['flush.mode'],
     indexIntervalBytes: config['log.index.interval.bytes'],
+    localRetentionBytes: config['log.local.retention.bytes'],
+    localRetentionMs: config['log.local.retention.ms'],
     maxMessageBytes: config['message.max.bytes'],
     messageTimestampType: config['log.message.timestamp.type'],
     minInsyncReplicas: config['min.insync.replicas'],

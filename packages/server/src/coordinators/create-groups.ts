@@ -39,7 +39,12 @@ export function createGroups(
 ): { readonly groups: Groups; readonly component: Component } {
   const { image, random, mayDescribe } = deps;
   const topics = new ImageCatalog(image);
-  const settings = deps.settings.view(groupSettingsOf);
+  const isExpiryPaused = (wallMs: number): boolean =>
+    wallMs < (image().archive?.pausedUntilMs ?? 0);
+  const settings = deps.settings.view((current) => ({
+    ...groupSettingsOf(current),
+    isExpiryPaused,
+  }));
   const newMemberId = (): string => uuidFromBytes(random.bytes(16));
   const shareDefaults = shareDefaultsOf(config);
   const shareTimes = (group: string): ShareSettings =>

@@ -62,6 +62,7 @@ import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/pro
 import { alterPartitionsResponse } from '@relevo/rpc/gen/cluster/controller';
 import type { AlterPartitionsRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { Partition } from '@relevo/replicas/partition';
+import { Objects } from '@relevo/archive/objects';
 import { PartitionManager } from '@relevo/replicas/partition-manager';
 import { FetchDoor } from '#compiled/doors/grpc/fetch-door';
 import { ProduceDoor } from '#compiled/doors/grpc/produce-door';
@@ -311,6 +312,8 @@ export class PartitionWorld {
           ...ports,
           codecs,
           directory,
+          objects: new Objects(ports),
+          commitPointers: () => Promise.reject(new Error('this world has no store')),
           alterPartitions: (request) => this.#alter(broker, request),
           reportReplicas: async ({ brokerId: of, brokerEpoch: epoch, replicas }) => {
             await Promise.resolve();
@@ -339,6 +342,7 @@ export class PartitionWorld {
           topicDefaults: TOPIC_DEFAULTS,
           replicaLagMs: LAG_MS,
           topicMetricsMax: 2,
+          archive: { backsUp: false, rangeBytes: 0, rangeMs: 0, cacheBytes: 0, bytesPerSecond: 1 },
           retentionCheckMs: 1000,
           producerIdExpirationMs: 86_400_000,
           strayDelayMs: 60_000,

@@ -148,6 +148,7 @@ export class SimulatedCluster {
       ...(this.store !== undefined && { 'archive.store': STORE_LOCATION }),
       ...settings,
     };
+    if (flags['archive.store'] === '') delete flags['archive.store'];
     return (this.#broker(id).config = resolveConfig({ flags }));
   }
 

@@ -3280,6 +3280,7 @@ export interface PointChange {
   readonly timeMs: number;
   readonly isRequested: boolean;
   readonly removed: boolean;
+  readonly head: Extent | undefined;
 }
 
 /** Creates a PointChange. Missing fields get proto3's default. */
@@ -3288,6 +3289,7 @@ export const pointChange = (init: Partial<PointChange> = {}): PointChange => ({
   timeMs: init.timeMs ?? 0,
   isRequested: init.isRequested ?? false,
   removed: init.removed ?? false,
+  head: init.head,
 });
 
 export const PointChangeCodec: MessageCodec<PointChange> = messageCodec(
@@ -3302,6 +3304,8 @@ function sizePointChange(message: PointChange, encoder: Encoder): number {
   if (message.timeMs !== 0) size += 1 + int64Size(message.timeMs);
   if (message.isRequested) size += 1 + 1;
   if (message.removed) size += 1 + 1;
+  if (message.head !== undefined)
+    size += 1 + encoder.close(encoder.open(), ExtentCodec.size(message.head, encoder));
   return size;
 }
 
@@ -3322,6 +3326,11 @@ function writePointChange(message: PointChange, encoder: Encoder): void {
     encoder.byte(32);
     encoder.bool(message.removed);
   }
+  if (message.head !== undefined) {
+    encoder.byte(42);
+    encoder.nested();
+    ExtentCodec.write(message.head, encoder);
+  }
 }
 
 function readPointChange(decoder: Decoder, end: number): PointChange {
@@ -3329,6 +3338,7 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
   let timeMs: number = 0;
   let isRequested: boolean = false;
   let removed: boolean = false;
+  let head: Extent | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3344,12 +3354,15 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
       case 32:
         removed = decoder.bool();
         break;
+      case 42:
+        head = ExtentCodec.read(decoder, decoder.end());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { id, timeMs, isRequested, removed };
+  return { id, timeMs, isRequested, removed, head };
 }
 
 export interface PointerChange {

@@ -160,7 +160,12 @@ export class Admin {
     const answer = await access.audited(caller, 'createTopic', topic, creation);
     count(topic.validateOnly ? 0 : answer.partitions);
     if (!topic.validateOnly) await this.untilImage((image) => image.topicsById.has(topicId));
-    const warnings = settingWarnings(new Map(), { set: topic.config, unset: [] }, defaults.topic);
+    const warnings = settingWarnings(
+      new Map(),
+      { set: topic.config, unset: [] },
+      defaults.topic,
+      this.#hasStore,
+    );
     return { ...answer, settings: this.#visibleSettings(caller, topic), warnings };
   }
 
@@ -266,10 +271,15 @@ export class Admin {
     return [];
   }
 
+  get #hasStore(): boolean {
+    return this.#deps.image().archive !== undefined;
+  }
+
   async #warningsAfter(topic: string, change: WholeValues): Promise<string[]> {
     const { image, defaults } = this.#deps;
     const config = (): TopicImage['config'] => image().topicsByName.get(topic)?.config ?? new Map();
-    const warnings = (): string[] => settingWarnings(config(), change, defaults.topic);
+    const warnings = (): string[] =>
+      settingWarnings(config(), change, defaults.topic, this.#hasStore);
     // This broker may not have heard yet of an earlier change that gives these an effect.
     if (warnings().length > 0)
       await this.untilImage(() => [...change.set.keys()].every((name) => config().has(name)));

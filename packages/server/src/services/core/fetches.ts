@@ -8,6 +8,9 @@
  *
  * Each pass asks `Access`, so a request that has waited gets no records without the right.
  *
+ * Records in the store are loaded for all partitions at once, and hold up no others. A load goes on after the response, and
+ * serves the next request. A request that finds nothing else waits for it, also beyond its own deadline.
+ *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
  * Back-pressure: nothing is read for a client that does not accept its responses. A request that finds no
@@ -48,6 +51,13 @@ export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
 /** With read_committed. The list of aborted transactions needs room too, and its size is not known before. */
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
+/** After this time, partitions whose records are still being loaded get an error that clients retry. */
+const LOAD_WAIT_MS = 3000;
+const SLOW_STORE: ReadRefusal = {
+  kind: 'refused',
+  code: 'OFFSET_NOT_AVAILABLE',
+  message: 'the records are still being loaded from the store: try again',
+};
 /** The most that one aborted transaction adds to a response. */
 const ABORTED_BYTES = 32;
 
@@ -130,7 +140,9 @@ interface Fetch extends WaitingFetch<HeldPartition> {
    * always use up the limit.
    */
   readonly first: number;
-  readonly deadlineMs: number;
+  deadlineMs: number;
+  /** When it arrived. */
+  readonly sinceMs: number;
   readonly reply: FetchReply;
   readonly outlet: FetchOutlet | undefined;
   /** Counts the records until the reply. From then on, the client's protocol counts them. */
@@ -155,6 +167,8 @@ interface Gathered {
   /** The size of the read for which the budget had no room; 0: there was none. */
   lackedBytes: number;
   readonly bytesMax: number;
+  /** The partitions whose records are on their way from the store. */
+  loading?: Map<FetchTarget, Promise<void>>;
 }
 
 /** Ends a read from within: only the log knows how large the next batch is. */
@@ -247,12 +261,13 @@ export class Fetches {
     checkCount('partitions', request.partitions.length);
     this.#requests.add(1);
     const waitMs = Math.min(request.maxWaitMs, FETCH_WAIT_MAX_MS);
-    const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
+    const sinceMs = this.#deps.clock.monotonicMs();
     const fetch: Fetch = {
       caller,
       request,
       first: this.#count++,
-      deadlineMs,
+      sinceMs,
+      deadlineMs: sinceMs + waitMs,
       reply,
       outlet,
       claim: this.#deps.fetchBudget.responses.claim(),
@@ -315,6 +330,8 @@ export class Fetches {
     const isEnough =
       found.bytes >= Math.max(1, request.minBytes) ||
       (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
+    const loading = found.bytes === 0 ? found.loading : undefined;
+    if (loading) fetch.deadlineMs = Math.max(fetch.deadlineMs, fetch.sinceMs + LOAD_WAIT_MS);
     const isLate = fetch.isStarved || this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
@@ -322,7 +339,7 @@ export class Fetches {
         if (outcome.kind === 'records') outcome.held.traffic.fetched(outcome.batches);
       }
       try {
-        fetch.reply(found.parts, release);
+        fetch.reply(loading ? this.#refusing(loading, found.parts) : found.parts, release);
       } finally {
         fetch.claim.release();
       }
@@ -340,7 +357,22 @@ export class Fetches {
     fetch.missingBytes = Math.max(1, request.minBytes) - found.bytes;
     this.#purgatoryOf(request).add(fetch);
     this.#watchDeadlines();
+    if (loading)
+      void Promise.race(loading.values()).then(() => {
+        if (this.#purgatoryOf(request).remove(fetch)) this.#serve(fetch);
+      });
     return false;
+  }
+
+  /** A response without any records would look like the end of the log. */
+  #refusing(
+    loading: ReadonlyMap<FetchTarget, unknown>,
+    parts: readonly FetchedPart[],
+  ): FetchedPart[] {
+    return parts.map(({ target, outcome }) => ({
+      target,
+      outcome: loading.has(target) ? this.#withEnds(target, SLOW_STORE) : outcome,
+    }));
   }
 
   #purgatoryOf({ upTo = 'committed' }: FetchRequest): FetchPurgatory<HeldPartition, Fetch> {
@@ -432,6 +464,7 @@ export class Fetches {
       upTo,
       skipsEmpty,
       allocate,
+      onLoading: (loaded: Promise<void>) => void (found.loading ??= new Map()).set(target, loaded),
     };
     return this.#deps.partitions.read(target, options);
   }

@@ -41,6 +41,8 @@ export class ProducerIds {
   readonly #deps: ProducerIdsDeps;
   #next = 0;
   #end = 0;
+  /** A block from before a restore has serial numbers that the restored logs know. */
+  #restoredFrom = '';
   #asking: Promise<void> | undefined;
 
   constructor(deps: ProducerIdsDeps) {
@@ -60,6 +62,9 @@ export class ProducerIds {
 
   /** For services: an id that nobody else has, and its first epoch. */
   async take(): Promise<NewProducer> {
+    const { restoredFrom = '' } = this.#deps.image().archive ?? {};
+    if (restoredFrom !== this.#restoredFrom) this.#end = 0;
+    this.#restoredFrom = restoredFrom;
     while (this.#next >= this.#end) {
       this.#asking ??= this.#refill().finally(() => {
         this.#asking = undefined;

@@ -154,7 +154,7 @@ const NO_RULE: Verdict = { allowed: false, rule: undefined };
 
 /** Wills and retained messages of all topics are in MQTT's internal topics. */
 const needsOwnRule = (action: Action, topic: string): boolean =>
-  topic === AUDIT_TOPIC || (action === 'read' && topic.startsWith('__relevo_mqtt_'));
+  topic.startsWith(AUDIT_TOPIC) || (action === 'read' && topic.startsWith('__relevo_mqtt_'));
 
 const namesAll = (rule: string, filter: string): boolean => rule === '*' || covers(rule, filter);
 const namesSome = (rule: string, filter: string): boolean => rule === '*' || overlap(rule, filter);

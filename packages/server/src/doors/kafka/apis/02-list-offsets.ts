@@ -18,19 +18,15 @@ import { readEndOf } from '../isolation.ts';
 /** In `timestamp`. */
 const EARLIEST = -2;
 /** What other negative timestamps stand for, and the first version that may have them. */
-const SPECIAL: ReadonlyMap<
-  number,
-  { readonly spec: OffsetQuery['spec'] | 'none'; readonly from: number }
-> = new Map([
-  [-1, { spec: 'latest', from: 1 }],
-  [EARLIEST, { spec: 'earliest', from: 1 }],
-  [-3, { spec: 'latestTimestamp', from: 7 }],
-  // The first offset on the broker's own disk. There is no other storage.
-  [-4, { spec: 'earliest', from: 8 }],
-  // The last offset in other storage, and the first that is still to be copied there.
-  [-5, { spec: 'none', from: 9 }],
-  [-6, { spec: 'none', from: 11 }],
-]);
+const SPECIAL: ReadonlyMap<number, { readonly spec: OffsetQuery['spec']; readonly from: number }> =
+  new Map([
+    [-1, { spec: 'latest', from: 1 }],
+    [EARLIEST, { spec: 'earliest', from: 1 }],
+    [-3, { spec: 'latestTimestamp', from: 7 }],
+    [-4, { spec: 'earliestLocal', from: 8 }],
+    [-5, { spec: 'latestTiered', from: 9 }],
+    [-6, { spec: 'earliestPending', from: 11 }],
+  ]);
 /** Older versions do not have OFFSET_NOT_AVAILABLE. */
 const NOT_AVAILABLE_FROM = 5;
 
@@ -40,14 +36,13 @@ export const listOffsets = (deps: ApiDeps): KafkaApi =>
     ask: ({ topics, isolationLevel }, { caller, version }) => {
       const queries = topics.flatMap(({ name, partitions }) =>
         partitions.map((one): OffsetQuery & TopicRef => {
-          const { spec } = specOf(one, version);
           return {
             ...deps.topics.named(name),
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
             upTo: readEndOf(isolationLevel),
             // The partition must be led here also if there is nothing to look up.
-            spec: spec === 'none' ? 'earliest' : spec,
+            spec: specOf(one, version) ?? 'earliest',
           };
         }),
       );
@@ -65,11 +60,10 @@ export const listOffsets = (deps: ApiDeps): KafkaApi =>
 function specOf(
   { timestamp }: ListOffsetsPartition,
   version: number,
-): { readonly spec: OffsetQuery['spec'] | 'none'; readonly isKnown: boolean } {
-  if (timestamp >= 0) return { spec: timestamp, isKnown: true };
+): OffsetQuery['spec'] | undefined {
+  if (timestamp >= 0) return timestamp;
   const special = SPECIAL.get(timestamp);
-  const isKnown = special !== undefined && version >= special.from;
-  return { spec: isKnown ? special.spec : 'none', isKnown };
+  return special !== undefined && version >= special.from ? special.spec : undefined;
 }
 
 function answerOf(
@@ -78,18 +72,16 @@ function answerOf(
   outcome: FoundOffset | WireError,
 ): ListOffsetsPartitionResponse {
   const { partitionIndex } = one;
-  const { spec, isKnown } = specOf(one, version);
   if ('errorCode' in outcome) {
     const isTooNew =
       outcome.errorCode === errorNumber('OFFSET_NOT_AVAILABLE') && version < NOT_AVAILABLE_FROM;
     const errorCode = isTooNew ? errorNumber('LEADER_NOT_AVAILABLE') : outcome.errorCode;
     return listOffsetsPartitionResponse({ partitionIndex, errorCode });
   }
-  if (!isKnown) {
+  if (specOf(one, version) === undefined) {
     const errorCode = errorNumber('UNSUPPORTED_VERSION');
     return listOffsetsPartitionResponse({ partitionIndex, errorCode });
   }
-  if (spec === 'none') return listOffsetsPartitionResponse({ partitionIndex });
   const { offset, timestampMs: timestamp, recordEpoch: leaderEpoch } = outcome;
   return listOffsetsPartitionResponse({ partitionIndex, offset, timestamp, leaderEpoch });
 }

@@ -1,0 +1,44 @@
+/** Reads the partitions of a restore point, past the caches. */
+import { ManifestPageCodec, PartitionBackupsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  ManifestEntry,
+  PartitionBackup,
+  PointHead,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import { walk } from './manifest.ts';
+import type { ReadPage } from './manifest.ts';
+import type { Objects } from './objects.ts';
+import { sliceBatches } from './remote-logs.ts';
+
+const READ_AHEAD = 8;
+
+export async function partitionsOf(objects: Objects, head: PointHead): Promise<PartitionBackup[]> {
+  const lists = head.partitions.map((extent) => objects.decode(extent, PartitionBackupsCodec));
+  return (await Promise.all(lists)).flatMap(({ partitions }) => partitions);
+}
+
+/** The batches of a partition from the one with `from` on, a block at a time. */
+export async function* readBackup(
+  objects: Objects,
+  backup: PartitionBackup,
+  from: number,
+): AsyncGenerator<Uint8Array> {
+  const reading: Promise<Uint8Array>[] = [];
+  for await (const { extent } of blocksOf(objects, backup, from)) {
+    const read = objects.read(extent).then((bytes) => sliceBatches(bytes, from));
+    // The error is thrown when its turn comes.
+    read.catch(() => undefined);
+    if (reading.push(read) === READ_AHEAD) yield* reading.splice(0, 1);
+  }
+  yield* reading;
+}
+
+export async function* blocksOf(
+  objects: Objects,
+  { manifest, manifestEnd, tail }: PartitionBackup,
+  from: number,
+): AsyncGenerator<ManifestEntry> {
+  const read: ReadPage = (extent) => objects.decode(extent, ManifestPageCodec);
+  if (from < manifestEnd) yield* walk(read, manifest, from);
+  yield* tail.filter(({ endOffset }) => endOffset > from);
+}

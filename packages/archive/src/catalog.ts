@@ -1,0 +1,141 @@
+/** The few objects with fixed names, through which a cluster without metadata finds everything else. */
+import { ByteReader, ByteWriter, utf8Encode } from '@relevo/base/bytes';
+import { StoreError } from '@relevo/base/object-store';
+import type { Random } from '@relevo/base/ports';
+import type { RestorePoint } from '@relevo/rpc/gen/client/backups';
+import { PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
+import { CLUSTERS, PINS, erasedFolder, isPointId, pointsFolder, topicKey, uniqueKey } from './keys.ts';
+import type { Scope } from './keys.ts';
+import { inParallel, isLost } from './objects.ts';
+import type { Objects } from './objects.ts';
+
+const FORMAT = 1;
+/** The format and the checksum. */
+const PREFIX_BYTES = 5;
+
+export type PointSummary = RestorePoint;
+
+export interface Head extends PointHead {
+  readonly point: PointSummary;
+}
+
+export class Catalog {
+  readonly #objects: Objects;
+
+  constructor(objects: Objects) {
+    this.#objects = objects;
+  }
+
+  register(generation: string, clusterId: string): Promise<void> {
+    return this.#objects.put({ key: CLUSTERS + generation, parts: [utf8Encode(`${clusterId}\n`)] });
+  }
+
+  /** Rejects unless this node's store is that of its cluster. Otherwise its uploads would be lost to the others. */
+  async checkRegistered(generation: string): Promise<void> {
+    if ((await this.#objects.find(CLUSTERS + generation)) !== undefined) return;
+    throw new StoreError(
+      'REFUSED',
+      `${this.#objects.location} lacks ${CLUSTERS}${generation}, so it is not the store of this cluster: give all ` +
+        'nodes the same bucket or shared directory. If the old one is lost, run "relevo backup reset"',
+    );
+  }
+
+  publish(head: Head): Promise<void> {
+    return this.#write(pointsFolder(head.point.generation) + head.point.id, head);
+  }
+
+  withdraw(generation: string, id: string): Promise<void> {
+    return this.#objects.delete(pointsFolder(generation) + id);
+  }
+
+  published(generation: string, id: string): Promise<Head | undefined> {
+    return this.#read(pointsFolder(generation) + id);
+  }
+
+  /** The copy that the metadata names. */
+  async headAt(extent: Extent | undefined): Promise<Head> {
+    return this.#decode(extent?.key ?? '', await this.#objects.read(extent));
+  }
+
+  /** Among the points of all clusters. */
+  async find(id: string): Promise<Head | undefined> {
+    for (const generation of isPointId(id) ? await this.#objects.names(CLUSTERS) : []) {
+      const head = await this.published(generation, id);
+      if (head !== undefined) return head;
+    }
+    return undefined;
+  }
+
+  /** The points of all clusters, oldest first, and why some cannot be read. */
+  async list(): Promise<{ heads: Head[]; problems: string[] }> {
+    const heads: Head[] = [];
+    const problems: string[] = [];
+    for (const generation of await this.#objects.names(CLUSTERS)) {
+      await inParallel(await this.#objects.names(pointsFolder(generation)), async (id) => {
+        try {
+          const head = await this.published(generation, id);
+          if (head !== undefined) heads.push(head);
+        } catch (error) {
+          if (!isLost(error)) throw error;
+          problems.push(error.message);
+        }
+      });
+    }
+    return { heads: heads.sort((a, b) => a.point.timeMs - b.point.timeMs), problems };
+  }
+
+  /**
+   * Keeps the objects of another cluster's point. False: the point has expired. Its owner withdraws a
+   * point before it lists the pins, and this checks the point after it has pinned it, so one of them sees the other.
+   */
+  async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
+    await this.#write(uniqueKey(PINS + scope.generation, scope, random), head);
+    return (await this.published(head.point.generation, head.point.id)) !== undefined;
+  }
+
+  /** By their keys. */
+  async pins(): Promise<Map<string, Head>> {
+    const pins = new Map<string, Head>();
+    for (const name of await this.#objects.names(PINS)) {
+      const head = await this.#read(PINS + name);
+      if (head !== undefined) pins.set(PINS + name, head);
+    }
+    return pins;
+  }
+
+  markErased(generation: string, topicId: string): Promise<void> {
+    const key = erasedFolder(generation) + topicKey(topicId);
+    return this.#objects.put({ key, parts: [utf8Encode(`${topicId}\n`)] });
+  }
+
+  /** Tells which topics the points of a cluster no longer hold. */
+  async erasures(generation: string): Promise<(topicId: string) => boolean> {
+    const erased = new Set(await this.#objects.names(erasedFolder(generation)));
+    return (topicId) => erased.size > 0 && erased.has(topicKey(topicId));
+  }
+
+  #write(key: string, head: Head): Promise<void> {
+    const body = PointHeadCodec.encode(head);
+    const prefix = new ByteWriter(PREFIX_BYTES).int8(FORMAT).uint32(this.#objects.crc32c(body));
+    return this.#objects.put({ key, parts: [prefix.finish(), body] });
+  }
+
+  async #read(key: string): Promise<Head | undefined> {
+    const objects = this.#objects;
+    const bytes = await objects.find(key);
+    if (bytes === undefined) return undefined;
+    if (bytes.length < PREFIX_BYTES) throw objects.damaged(key, 'it is cut off');
+    const prefix = new ByteReader(bytes);
+    const body = bytes.subarray(PREFIX_BYTES);
+    if (prefix.int8() !== FORMAT) throw objects.damaged(key, 'or it is from a newer version');
+    if (prefix.uint32() !== objects.crc32c(body)) throw objects.damaged(key, 'its checksum is wrong');
+    return this.#decode(key, body);
+  }
+
+  #decode(key: string, bytes: Uint8Array): Head {
+    const { point, ...rest } = PointHeadCodec.decode(bytes);
+    if (point === undefined) throw this.#objects.damaged(key, 'it names no point');
+    return { point, ...rest };
+  }
+}

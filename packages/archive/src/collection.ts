@@ -1,0 +1,101 @@
+/**
+ * One round of garbage collection, by mark and sweep. It needs no clock and no lock, also if a former controller is still
+ * at it, because an object that it deletes can never be referred to again (B3):
+ *
+ *   - The round begins with a record in the metadata, and the roots are read after that.
+ *   - A key names the round in which its upload began. Objects of this round and the one before stay, and the controller
+ *     refuses a pointer to a new object that is older.
+ *   - A new pointer inherits only from the current one. A point or a restore must end in the round in which it began.
+ */
+import { isMutated } from '@relevo/base/mutations';
+import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
+import { Catalog } from './catalog.ts';
+import type { Head } from './catalog.ts';
+import { idOf } from './extent-cache.ts';
+import { PINS, metadataFolder, rangesFolder, stampOf, tailsFolder, topicKey } from './keys.ts';
+import type { Scope } from './keys.ts';
+import { inParallel, isLost, unlessMissing } from './objects.ts';
+import type { Objects } from './objects.ts';
+import { Reachable } from './reachable.ts';
+import type { Pointer } from './reachable.ts';
+import { eraseBlocks } from './tails.ts';
+
+/** As of the beginning of a round, or later. */
+export interface Roots extends Scope {
+  readonly pointers: readonly Pointer[];
+  /** The heads of the points in the metadata, oldest first. */
+  readonly points: readonly (Extent | undefined)[];
+  /** Published points that the metadata does not have. */
+  readonly strays: readonly Head[];
+}
+
+export interface Collected {
+  readonly deleted: number;
+  /** Some records of the topics to erase stay, because a restored topic or cluster uses them. */
+  readonly keepsErased: boolean;
+}
+
+/** `erased`: topics that were just marked. Their records go at once, also from the objects that they share. */
+export async function collectGarbage(
+  objects: Objects,
+  roots: Roots,
+  erased: readonly string[] = [],
+): Promise<Collected> {
+  const { generation, round } = roots;
+  const { reachable, isErased, unusedPins } = await mark(objects, roots);
+  const erasedFolders = erased.map((topicId) => rangesFolder(generation) + topicKey(topicId));
+  const isOld = (key: string): boolean =>
+    (stampOf(key)?.round ?? Infinity) < round + (isMutated('young-objects-collected') ? 1 : -1);
+  let deleted = 0;
+  let keepsErased = false;
+
+  const sweep = async (key: string): Promise<void> => {
+    const isOfErased = erasedFolders.some((folder) => key.startsWith(folder));
+    if ((isOld(key) || isOfErased) && !reachable.has(key)) {
+      deleted++;
+      return objects.delete(key);
+    }
+    keepsErased ||= isOfErased;
+    if (erased.length === 0 || !key.startsWith(tailsFolder(generation))) return;
+    await eraseBlocks(objects, key, ({ topicId, position }: TailBlock) => {
+      const isBorrowed = reachable.borrowed.has(idOf({ key, position }));
+      keepsErased ||= isBorrowed && erased.includes(topicId);
+      return isErased(topicId) && !isBorrowed;
+    });
+  };
+  for (const folderOf of [rangesFolder, tailsFolder, metadataFolder]) {
+    // To erase, it holds whole objects in memory.
+    for await (const keys of objects.list(folderOf(generation)))
+      await inParallel(keys, sweep, erased.length > 0 ? 4 : undefined);
+  }
+  for (const key of unusedPins.filter(isOld)) await objects.delete(key);
+  return { deleted, keepsErased };
+}
+
+async function mark(
+  objects: Objects,
+  { generation, pointers, points, strays }: Roots,
+): Promise<{ reachable: Reachable; isErased: (topicId: string) => boolean; unusedPins: string[] }> {
+  const catalog = new Catalog(objects);
+  const reachable = new Reachable(objects);
+  const isErased = await catalog.erasures(generation);
+  for (const extent of isMutated('points-keep-nothing') ? [] : points) {
+    reachable.add(extent);
+    try {
+      await reachable.addPoint(await catalog.headAt(extent), isErased);
+    } catch (error) {
+      // The next point takes over blocks from the last. Any other that has lost its lists cannot be restored, and needs nothing.
+      if (!isLost(error) || extent === points.at(-1)) throw error;
+    }
+  }
+  for (const head of strays) await unlessMissing(reachable.addPoint(head, isErased));
+  await inParallel(pointers, (pointer) => reachable.addPointer(pointer));
+
+  const borrows = [...reachable.generations].some((other) => other !== generation);
+  const unusedPins: string[] = [];
+  for (const [key, head] of isMutated('pins-ignored') ? [] : await catalog.pins()) {
+    if (!key.startsWith(PINS + generation)) await unlessMissing(reachable.addPoint(head));
+    else if (!borrows) unusedPins.push(key);
+  }
+  return { reachable, isErased, unusedPins };
+}

@@ -1,0 +1,151 @@
+/**
+ * Parts of objects in memory. They never change, so nothing is invalidated.
+ *
+ *     loading ──> unread ──is read, or has waited too long──> used ──is the least recently used──> gone
+ *
+ * Only used parts are evicted. Otherwise a reader of many partitions would evict its own blocks before it gets to them.
+ */
+import type { Ports } from '@relevo/base/ports';
+import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
+
+const UNREAD_MS = 2000;
+/** A failed load is not repeated for this long, and its readers get the error. */
+const FAILED_MS = 500;
+const ROOM_RETRY_MS = 20;
+/** What an entry costs besides its bytes. */
+const ENTRY_BYTES = 512;
+
+interface Entry<Value> {
+  readonly bytes: number;
+  /** Never rejects. */
+  readonly loaded: Promise<void>;
+  outcome?: { readonly value: Value } | { readonly error: unknown };
+  loadedMs: number;
+}
+
+export interface ExtentCacheDeps<Value> extends Pick<Ports, 'clock' | 'timers'> {
+  readonly load: (extent: Extent) => Promise<Value>;
+}
+
+export class ExtentCache<Value extends object> {
+  readonly #bytesMax: number;
+  readonly #deps: ExtentCacheDeps<Value>;
+  readonly #unread = new Map<string, Entry<Value>>();
+  readonly #used = new Map<string, Entry<Value>>();
+  #bytes = 0;
+  #unreadBytes = 0;
+  #pause: Promise<void> | undefined;
+
+  /** A single part may exceed `bytesMax`. */
+  constructor(bytesMax: number, deps: ExtentCacheDeps<Value>) {
+    this.#bytesMax = bytesMax;
+    this.#deps = deps;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Also while it loads. */
+  has(extent: Extent): boolean {
+    return this.#find(idOf(extent)) !== undefined;
+  }
+
+  /** The value, or a promise of the time to ask again. Throws if the load has just failed. */
+  peek(extent: Extent): Value | Promise<void> {
+    const id = idOf(extent);
+    const entry = this.#find(id) ?? this.#load(extent, this.#bytesMax);
+    if (entry === undefined) return this.#untilRoom();
+    if (entry.outcome === undefined) return entry.loaded;
+    this.#use(id, entry);
+    if ('error' in entry.outcome) throw entry.outcome.error;
+    return entry.outcome.value;
+  }
+
+  get(extent: Extent): Promise<Value> {
+    return untilLoaded(() => this.peek(extent));
+  }
+
+  /** False: there is no room for it. Half of the cache stays free for parts that somebody waits for. */
+  prefetch(extent: Extent): boolean {
+    return this.has(extent) || this.#load(extent, this.#bytesMax / 2) !== undefined;
+  }
+
+  #find(id: string): Entry<Value> | undefined {
+    const entry = this.#used.get(id) ?? this.#unread.get(id);
+    if (entry?.outcome === undefined || 'value' in entry.outcome) return entry;
+    if (this.#deps.clock.monotonicMs() < entry.loadedMs + FAILED_MS) return entry;
+    this.#evict(id, entry);
+    return undefined;
+  }
+
+  #load(extent: Extent, unreadMax: number): Entry<Value> | undefined {
+    const { clock, load } = this.#deps;
+    const bytes = extent.length + ENTRY_BYTES;
+    if (!this.#makeRoom(bytes, unreadMax)) return undefined;
+    const id = idOf(extent);
+    const settle = (outcome: NonNullable<Entry<Value>['outcome']>): void => {
+      entry.outcome = outcome;
+      entry.loadedMs = clock.monotonicMs();
+      if ('error' in outcome) this.#use(id, entry);
+    };
+    const loaded = load(extent).then(
+      (value) => settle({ value }),
+      (error: unknown) => settle({ error }),
+    );
+    const entry: Entry<Value> = { bytes, loaded, loadedMs: Infinity };
+    this.#unread.set(id, entry);
+    this.#unreadBytes += bytes;
+    this.#bytes += bytes;
+    return entry;
+  }
+
+  #makeRoom(bytes: number, unreadMax: number): boolean {
+    if (this.#unreadBytes + bytes > unreadMax) {
+      const limitMs = this.#deps.clock.monotonicMs() - UNREAD_MS;
+      for (const [id, entry] of this.#unread) if (entry.loadedMs < limitMs) this.#use(id, entry);
+      const isAlone = this.#unreadBytes === 0 && unreadMax === this.#bytesMax;
+      if (this.#unreadBytes + bytes > unreadMax && !isAlone) return false;
+    }
+    for (const [id, entry] of this.#used) {
+      if (this.#bytes + bytes <= this.#bytesMax) break;
+      this.#evict(id, entry);
+    }
+    return true;
+  }
+
+  #use(id: string, entry: Entry<Value>): void {
+    if (this.#unread.delete(id)) this.#unreadBytes -= entry.bytes;
+    else this.#used.delete(id);
+    this.#used.set(id, entry);
+  }
+
+  #evict(id: string, entry: Entry<Value>): void {
+    this.#used.delete(id);
+    this.#bytes -= entry.bytes;
+  }
+
+  #untilRoom(): Promise<void> {
+    this.#pause ??= new Promise((resume) => {
+      this.#deps.timers.after(ROOM_RETRY_MS, () => {
+        this.#pause = undefined;
+        resume();
+      });
+    });
+    return this.#pause;
+  }
+}
+
+/** Repeats a function like `ExtentCache.peek` until it has a value or throws. */
+export async function untilLoaded<Value extends object>(
+  peek: () => Value | Promise<void>,
+): Promise<Value> {
+  for (;;) {
+    const found = peek();
+    if (!(found instanceof Promise)) return found;
+    await found;
+  }
+}
+
+export const idOf = ({ key, position }: Pick<Extent, 'key' | 'position'>): string =>
+  `${key}@${position}`;

@@ -1,0 +1,62 @@
+/** The keys of all objects. README.md shows the layout. */
+import type { Random } from '@relevo/base/ports';
+
+/** The folder of a cluster, and its current round of garbage collection. */
+export interface Scope {
+  readonly generation: string;
+  readonly round: number;
+}
+
+export interface PartitionKey {
+  readonly topicId: string;
+  readonly partition: number;
+}
+
+export const CLUSTERS = 'clusters/';
+export const PINS = 'pins/';
+
+export const pointsFolder = (generation: string): string => `${generation}/points/`;
+export const erasedFolder = (generation: string): string => `${generation}/erased/`;
+export const tailsFolder = (generation: string): string => `${generation}/tails/`;
+export const metadataFolder = (generation: string): string => `${generation}/metadata/`;
+export const rangesFolder = (generation: string): string => `${generation}/ranges/`;
+
+export const randomHex = (random: Random, bytes: number): string =>
+  Array.from(random.bytes(bytes), (byte) => byte.toString(16).padStart(2, '0')).join('');
+
+const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+
+/** In hex, because some file systems ignore case. */
+export function topicKey(topicId: string): string {
+  let bits = 0n;
+  for (const digit of topicId) bits = (bits << 6n) | BigInt(BASE64URL.indexOf(digit));
+  return (bits >> 4n).toString(16).padStart(32, '0');
+}
+
+/** A key that no other attempt uses, so that a late write harms nothing. */
+export const uniqueKey = (prefix: string, { round }: Scope, random: Random): string =>
+  `${prefix}-${round}-${randomHex(random, 6)}`;
+
+export function rangeKey(
+  scope: Scope,
+  at: PartitionKey & { readonly offset: number; readonly leaderEpoch: number },
+  random: Random,
+): string {
+  const folder = `${rangesFolder(scope.generation)}${topicKey(at.topicId)}/${at.partition}`;
+  return uniqueKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
+}
+
+/** The end of a key from `uniqueKey`. Undefined: somebody else has put the object there. */
+export function stampOf(key: string): { round: number; random: number } | undefined {
+  const [, round, random] = /-(\d+)-([\da-f]{12})$/.exec(key) ?? [];
+  if (random === undefined) return undefined;
+  return { round: Number(round), random: Number.parseInt(random, 16) };
+}
+
+export function newPointId(wallMs: number, random: Random): string {
+  // oxlint-disable-next-line no-restricted-globals -- it only formats the given time
+  const time = new Date(wallMs).toISOString().slice(0, 19);
+  return `${time.replaceAll(/[-:]/g, '').replace('T', '-')}-${randomHex(random, 4)}`;
+}
+
+export const isPointId = (text: string): boolean => /^\d{8}-\d{6}-[\da-f]{8}$/.test(text);

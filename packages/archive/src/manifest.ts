@@ -1,0 +1,68 @@
+/**
+ * The manifest of a partition is a tree that grows only at its right edge:
+ *
+ *     root:  [ page of 4,096 ranges ][ page of 64 ranges ] … [ range ][ range ]
+ *                                                                └──> [ block ][ block ] …
+ *
+ * When the root ends with 64 entries of one height, they become a page. So an upload writes one root and rarely a page,
+ * and a lookup reads one page per height. Deleting records writes nothing: readers ignore what lies below their start.
+ */
+import { defined } from '@relevo/base/assert';
+import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Extent, ManifestEntry, ManifestPage } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ObjectBuilder } from './objects.ts';
+
+export const BLOCK = 0;
+export const RANGE = 1;
+const PAGE_ENTRIES = 64;
+
+export type ReadPage = (extent: Extent) => Promise<ManifestPage>;
+
+export const extentOf = ({ extent }: ManifestEntry): Extent =>
+  defined(extent, 'the extent of a manifest entry');
+
+export const bytesOf = (entries: readonly { readonly bytes: number }[]): number =>
+  entries.reduce((sum, { bytes }) => sum + bytes, 0);
+
+/** The entries of the next root. New pages go into `object`, which holds their last range and so is needed as long as they are. */
+export function withRange(
+  root: readonly ManifestEntry[],
+  blocks: readonly ManifestEntry[],
+  object: ObjectBuilder,
+): ManifestEntry[] {
+  const entries = [...root, addPage(blocks, object)];
+  while (entries.at(-PAGE_ENTRIES)?.height === entries.at(-1)?.height)
+    entries.push(addPage(entries.splice(-PAGE_ENTRIES), object));
+  return entries;
+}
+
+function addPage(entries: readonly ManifestEntry[], object: ObjectBuilder): ManifestEntry {
+  const { height, startOffset } = defined(entries[0], 'an entry of a page');
+  const highest = (field: 'endOffset' | 'maxTimestamp' | 'endsMs'): number =>
+    entries.reduce((most, entry) => Math.max(most, entry[field]), -1);
+  return {
+    height: height + 1,
+    extent: object.add(ManifestPageCodec.encode({ entries })),
+    startOffset,
+    endOffset: highest('endOffset'),
+    bytes: bytesOf(entries),
+    maxTimestamp: highest('maxTimestamp'),
+    endsMs: highest('endsMs'),
+    aborted: [],
+  };
+}
+
+/** The entries that reach beyond `from`, in order. Where `opens` says so, its children stand in the place of a page. */
+export async function* walk(
+  read: ReadPage,
+  page: Extent | undefined,
+  from: number,
+  opens: (entry: ManifestEntry) => boolean = () => true,
+): AsyncGenerator<ManifestEntry> {
+  if (page === undefined) return;
+  for (const entry of (await read(page)).entries) {
+    if (entry.endOffset <= from) continue;
+    if (entry.height > BLOCK && opens(entry)) yield* walk(read, entry.extent, from, opens);
+    else yield entry;
+  }
+}

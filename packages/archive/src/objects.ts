@@ -1,0 +1,194 @@
+/** A node's access to the store: it counts the requests, and checks all that it reads. */
+import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
+import { StoreError } from '@relevo/base/object-store';
+import type { ByteRange, ObjectStore } from '@relevo/base/object-store';
+import { RpcError } from '@relevo/base/ports';
+import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
+import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
+
+export interface ObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
+  /** Undefined: every request is refused. */
+  readonly objectStore?: ObjectStore | undefined;
+}
+
+type Operation = 'put' | 'get' | 'list' | 'delete';
+
+/** Collects the parts of an object that is not stored yet. */
+export class ObjectBuilder {
+  readonly key: string;
+  readonly parts: Uint8Array[] = [];
+  readonly #crc32c: Crc32c;
+  length = 0;
+
+  constructor(key: string, crc32c: Crc32c) {
+    this.key = key;
+    this.#crc32c = crc32c;
+  }
+
+  add(bytes: Uint8Array): Extent {
+    const position = this.length;
+    this.parts.push(bytes);
+    this.length += bytes.length;
+    return { key: this.key, position, length: bytes.length, crc: this.#crc32c(bytes) };
+  }
+}
+
+export class Objects {
+  /** Empty: this node has no store. */
+  readonly location: string;
+  readonly crc32c: Crc32c;
+  readonly #store: ObjectStore | undefined;
+  readonly #requests: Readonly<Record<Operation, Counter>>;
+  readonly #errors: Readonly<Record<StoreError['code'], Counter>>;
+  readonly #uploaded: Counter;
+  readonly #downloaded: Counter;
+
+  constructor({ objectStore, metrics, crc32c }: ObjectsDeps) {
+    this.location = objectStore?.location ?? '';
+    this.crc32c = crc32c;
+    this.#store = objectStore;
+    const requests = (operation: Operation): Counter =>
+      metrics.counter('relevo_archive_requests_total', 'Requests to the object store.', {
+        operation,
+      });
+    const errors = (code: string): Counter =>
+      metrics.counter(
+        'relevo_archive_errors_total',
+        'Failed requests to the object store, and objects that were damaged or missing.',
+        { code },
+      );
+    this.#requests = {
+      put: requests('put'),
+      get: requests('get'),
+      list: requests('list'),
+      delete: requests('delete'),
+    };
+    this.#errors = {
+      NOT_FOUND: errors('NOT_FOUND'),
+      REFUSED: errors('REFUSED'),
+      UNAVAILABLE: errors('UNAVAILABLE'),
+      DAMAGED: errors('DAMAGED'),
+    };
+    this.#uploaded = metrics.counter(
+      'relevo_archive_uploaded_bytes_total',
+      'Bytes written to the object store.',
+    );
+    this.#downloaded = metrics.counter(
+      'relevo_archive_downloaded_bytes_total',
+      'Bytes read from the object store.',
+    );
+  }
+
+  async put({ key, parts }: Pick<ObjectBuilder, 'key' | 'parts'>): Promise<void> {
+    await this.#request('put', (store) => store.put(key, parts));
+    for (const { length } of parts) this.#uploaded.add(length);
+  }
+
+  /** A whole object, unchecked. Undefined: there is none. */
+  find(key: string): Promise<Uint8Array | undefined> {
+    return this.#request('get', (store) => unlessMissing(this.#get(store, key)));
+  }
+
+  async read(extent: Extent | undefined): Promise<Uint8Array> {
+    if (extent === undefined || extent.length === 0) return new Uint8Array(0);
+    const { key, position, crc } = extent;
+    const bytes = await this.#request('get', (store) => this.#get(store, key, extent));
+    if (this.crc32c(bytes) === crc || isMutated('objects-unchecked')) return bytes;
+    throw this.damaged(key, `the checksum of the part at byte ${position} is wrong`);
+  }
+
+  async decode<Message>(extent: Extent | undefined, codec: Codec<Message>): Promise<Message> {
+    return codec.decode(await this.read(extent));
+  }
+
+  async *list(folder: string): AsyncGenerator<readonly string[]> {
+    let pages: AsyncIterator<readonly string[]> | undefined;
+    for (;;) {
+      const next = await this.#request('list', (store) =>
+        (pages ??= store.list(folder)[Symbol.asyncIterator]()).next(),
+      );
+      if (next.done === true) return;
+      yield next.value;
+    }
+  }
+
+  /** The sorted names in a small folder. */
+  async names(folder: string): Promise<string[]> {
+    const names: string[] = [];
+    for await (const keys of this.list(folder))
+      for (const key of keys) names.push(key.slice(folder.length));
+    // File managers and sync tools leave files of their own.
+    return names.filter((name) => /^[\da-f-]+$/.test(name)).sort();
+  }
+
+  delete(key: string): Promise<void> {
+    return this.#request('delete', (store) => store.delete(key));
+  }
+
+  damaged(key: string, why: string): StoreError {
+    this.#errors.DAMAGED.add(1);
+    const what = `the object ${key} in ${this.location} is damaged (${why})`;
+    return new StoreError('DAMAGED', `${what}: put an intact copy in its place`);
+  }
+
+  async #get(store: ObjectStore, key: string, range?: ByteRange): Promise<Uint8Array> {
+    const bytes = await store.get(key, range);
+    this.#downloaded.add(bytes.length);
+    return bytes;
+  }
+
+  async #request<Result>(
+    operation: Operation,
+    send: (store: ObjectStore) => Promise<Result>,
+  ): Promise<Result> {
+    try {
+      if (this.#store === undefined)
+        throw new StoreError(
+          'REFUSED',
+          'this node has no archive.store: set the same on all nodes',
+        );
+      this.#requests[operation].add(1);
+      return await send(this.#store);
+    } catch (error) {
+      if (error instanceof StoreError) this.#errors[error.code].add(1);
+      throw error;
+    }
+  }
+}
+
+/** Whether trying again cannot help, because an object is missing or damaged. */
+export const isLost = (error: unknown): error is StoreError =>
+  error instanceof StoreError && (error.code === 'NOT_FOUND' || error.code === 'DAMAGED');
+
+export const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+  work.catch((error: unknown) => {
+    if (error instanceof StoreError && error.code === 'NOT_FOUND') return undefined;
+    throw error;
+  });
+
+export const unavailable = (message: string): ApiError =>
+  new ApiError('ARCHIVE_UNAVAILABLE', message);
+
+/** The message of a failure of the store, a log or the cluster. Anything else is a bug, and is thrown again. */
+export function failureOf(error: unknown): string {
+  if (error instanceof StoreError || error instanceof ApiError || error instanceof RpcError)
+    return error.message;
+  throw error;
+}
+
+/** Runs `work` for at most `width` items at a time. After a failure it starts no more. */
+export async function inParallel<Item>(
+  items: Iterable<Item>,
+  work: (item: Item) => Promise<unknown>,
+  width = 16,
+): Promise<void> {
+  // All workers share the generator, which ends when one of them leaves its loop.
+  const shared = (function* (): Generator<Item> {
+    yield* items;
+  })();
+  const worker = async (): Promise<void> => {
+    for (const item of shared) await work(item);
+  };
+  await Promise.all(Array.from({ length: width }, worker));
+}

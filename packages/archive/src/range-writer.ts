@@ -1,0 +1,112 @@
+/**
+ * Builds the object of one range. Everything that changes with an upload is in it, so an upload is one request:
+ *
+ *     blocks of batches │ the page that lists them │ full pages │ producer snapshot │ root of the manifest
+ */
+import type { Offset, ProducerId } from '@relevo/base/ids';
+import type { Crc32c } from '@relevo/base/ports';
+import { decodeSnapshot, encodeSnapshot } from '@relevo/log/producers/producer-snapshot';
+import { ProducerState } from '@relevo/log/producers/producer-state';
+import { storedIn } from '@relevo/log/producers/transaction-state';
+import { markerOf } from '@relevo/log/segment/markers';
+import { maxTimestampAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
+import { batchesOf } from '@relevo/record/validate';
+import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  AbortedSpan,
+  EpochStart,
+  Extent,
+  Manifest,
+  ManifestEntry,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import { BLOCK, withRange } from './manifest.ts';
+import { ObjectBuilder } from './objects.ts';
+
+/** What one request reads. A larger batch is a block of its own. */
+export const BLOCK_BYTES: number = 1024 * 1024;
+
+/** Whole batches, as a log returns them for `startOffset`. */
+export interface Block {
+  readonly startOffset: number;
+  readonly batches: Uint8Array;
+  readonly aborted: readonly AbortedSpan[];
+}
+
+export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): ManifestEntry {
+  const { startOffset, batches, aborted } = block;
+  let endOffset = startOffset;
+  let maxTimestamp = -1;
+  for (const { at } of batchesOf(batches)) {
+    endOffset = nextOffsetAt(batches, at);
+    maxTimestamp = Math.max(maxTimestamp, maxTimestampAt(batches, at));
+  }
+  return {
+    ...{ height: BLOCK, extent: object.add(batches), bytes: batches.length },
+    ...{ startOffset, endOffset, maxTimestamp, aborted },
+    endsMs: maxTimestamp < 0 ? nowMs : maxTimestamp,
+  };
+}
+
+/** What the log says about itself when the range is complete. */
+export interface LogFacts {
+  readonly startOffset: number;
+  readonly gapsBelow: number;
+  readonly knowsProducer: (id: ProducerId) => boolean;
+}
+
+export class RangeWriter {
+  readonly object: ObjectBuilder;
+  readonly #before: Manifest;
+  readonly #crc32c: Crc32c;
+  readonly #blocks: ManifestEntry[] = [];
+  readonly #epochs: EpochStart[];
+  /** The log's own state is that of its end, so the state at the end of the range is rebuilt here. */
+  readonly #producers = new ProducerState(Infinity, () => 0);
+
+  /** `producers`: the snapshot that `before` names. */
+  constructor(key: string, before: Manifest, producers: Uint8Array, crc32c: Crc32c) {
+    this.object = new ObjectBuilder(key, crc32c);
+    this.#before = before;
+    this.#crc32c = crc32c;
+    this.#epochs = [...before.epochs];
+    this.#producers.restore(decodeSnapshot(producers, crc32c) ?? []);
+  }
+
+  get lastEpoch(): number {
+    return this.#epochs.at(-1)?.epoch ?? -1;
+  }
+
+  /** Returns the offset after the block. */
+  add(block: Block, nowMs: number): number {
+    const { batches } = block;
+    let offset = block.startOffset;
+    for (const { at } of batchesOf(batches)) {
+      const header = readBatchHeader(batches, at);
+      const epoch = header.partitionLeaderEpoch;
+      if (epoch !== this.lastEpoch) this.#epochs.push({ epoch, startOffset: offset });
+      this.#producers.note(header, storedIn(0 as Offset, markerOf(header, batches, at)));
+      offset = header.nextOffset;
+    }
+    this.#blocks.push(addBlock(this.object, block, nowMs));
+    return offset;
+  }
+
+  /** Completes the object, and returns the new root. */
+  finish({ startOffset, gapsBelow, knowsProducer }: LogFacts): Extent {
+    const { object } = this;
+    const kept = this.#before.entries.filter(({ endOffset }) => endOffset > startOffset);
+    const producers = this.#producers
+      .entriesBelow(Infinity)
+      .filter(({ producerId }) => knowsProducer(producerId));
+    const root: Manifest = {
+      entries: withRange(kept, this.#blocks, object),
+      epochs: this.#epochs.filter(
+        (_, at, all) => (all[at + 1]?.startOffset ?? Infinity) > startOffset,
+      ),
+      producers:
+        producers.length === 0 ? undefined : object.add(encodeSnapshot(producers, this.#crc32c)),
+      gapsBelow: Math.max(gapsBelow, this.#before.gapsBelow),
+    };
+    return object.add(ManifestCodec.encode(root));
+  }
+}

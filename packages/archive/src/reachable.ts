@@ -1,0 +1,89 @@
+/** The marking half of garbage collection: the objects that some pointers and points refer to. */
+import { ManifestPageCodec, PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import { partitionsOf } from './backups.ts';
+import type { Head } from './catalog.ts';
+import { idOf } from './extent-cache.ts';
+import { stampOf } from './keys.ts';
+import { RANGE } from './manifest.ts';
+import { inParallel, isLost } from './objects.ts';
+import type { Objects } from './objects.ts';
+import type { RemoteLog } from './remote-logs.ts';
+
+export interface Pointer extends RemoteLog {
+  readonly seed: Extent | undefined;
+}
+
+export class Reachable {
+  /** The generations that have reachable objects. */
+  readonly generations: Set<string> = new Set();
+  /** Blocks of tails that a seed or a pin needs, by `idOf`. */
+  readonly borrowed: Set<string> = new Set();
+  readonly #objects: Objects;
+  /** By folder, the random parts of the keys: 100 TB are 6 million objects. */
+  readonly #found = new Map<string, Set<number>>();
+  /** Folders with a page that cannot be read. What it lists is unknown, and a copy of it may come back. */
+  readonly #unknown = new Set<string>();
+  /** The lowest offset from which each page was visited. */
+  readonly #visited = new Map<string, number>();
+
+  constructor(objects: Objects) {
+    this.#objects = objects;
+  }
+
+  has(key: string): boolean {
+    const folder = folderOf(key);
+    return this.#unknown.has(folder) || this.#found.get(folder)?.has(randomOf(key)) === true;
+  }
+
+  add(extent: Extent | undefined): void {
+    if (extent === undefined) return;
+    const folder = folderOf(extent.key);
+    const found = this.#found.get(folder) ?? new Set();
+    this.#found.set(folder, found.add(randomOf(extent.key)));
+    this.generations.add(folder.slice(0, folder.indexOf('/')));
+  }
+
+  async addPointer({ manifest, startOffset, seed }: Pointer): Promise<void> {
+    await this.#addPage(manifest, startOffset);
+    this.add(seed);
+    const { backup } = await this.#objects.decode(seed, PartitionSeedCodec);
+    if (backup !== undefined) await this.#addBackup(backup, true);
+  }
+
+  /** `isErased` is undefined for a pin, which keeps everything. */
+  async addPoint(head: Head, isErased?: (topicId: string) => boolean): Promise<void> {
+    for (const extent of [head.metadata, head.topics, ...head.partitions]) this.add(extent);
+    await inParallel(await partitionsOf(this.#objects, head), async (backup) => {
+      if (isErased?.(backup.topicId) !== true) await this.#addBackup(backup, !isErased);
+    });
+  }
+
+  async #addBackup(backup: PartitionBackup, isBorrowed: boolean): Promise<void> {
+    for (const { extent } of backup.tail) {
+      this.add(extent);
+      if (isBorrowed && extent) this.borrowed.add(idOf(extent));
+    }
+    await this.#addPage(backup.manifest, backup.startOffset);
+  }
+
+  async #addPage(page: Extent | undefined, from: number): Promise<void> {
+    if (page === undefined || (this.#visited.get(idOf(page)) ?? Infinity) <= from) return;
+    this.#visited.set(idOf(page), from);
+    this.add(page);
+    try {
+      for (const entry of (await this.#objects.decode(page, ManifestPageCodec)).entries) {
+        if (entry.endOffset <= from) continue;
+        // The blocks of a range are in the object of its page.
+        if (entry.height === RANGE) this.add(entry.extent);
+        else await this.#addPage(entry.extent, Math.max(from, entry.startOffset));
+      }
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      this.#unknown.add(folderOf(page.key));
+    }
+  }
+}
+
+const folderOf = (key: string): string => key.slice(0, key.lastIndexOf('/'));
+const randomOf = (key: string): number => stampOf(key)?.random ?? -1;

@@ -1,0 +1,196 @@
+/** Reads the uploaded records of partitions, through one cache for blocks and one for the pages of manifests. */
+import type { Offset } from '@relevo/base/ids';
+import { StoreError } from '@relevo/base/object-store';
+import type { Ports } from '@relevo/base/ports';
+import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
+import { nextOffsetAt, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { openRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
+import { ExtentCache } from './extent-cache.ts';
+import { BLOCK, RANGE, extentOf, walk } from './manifest.ts';
+import type { Objects } from './objects.ts';
+import type { Block } from './range-writer.ts';
+
+/** Encoded. They take about three times as much. */
+const PAGE_CACHE_BYTES = 8 * 1024 * 1024;
+const READ_AHEAD_MAX = 32;
+
+/** The records of a manifest from an offset on. */
+export interface RemoteLog {
+  readonly manifest: Extent | undefined;
+  readonly startOffset: number;
+}
+
+export interface RemoteLogsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+  readonly objects: Objects;
+  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+}
+
+export class RemoteLogs {
+  readonly #deps: RemoteLogsDeps;
+  readonly #pages: ExtentCache<Manifest>;
+  readonly #blocks: ExtentCache<Uint8Array>;
+  /** How many blocks are read ahead. That doubles whenever the reader catches up with the loads. */
+  readonly #readAhead = new WeakMap<object, number>();
+
+  constructor(cacheBytes: number, deps: RemoteLogsDeps) {
+    const { clock, timers, objects, metrics } = deps;
+    this.#deps = deps;
+    this.#pages = new ExtentCache(PAGE_CACHE_BYTES, {
+      ...{ clock, timers },
+      load: (extent) => objects.decode(extent, ManifestCodec),
+    });
+    this.#blocks = new ExtentCache(cacheBytes, {
+      ...{ clock, timers },
+      load: (extent) => objects.read(extent),
+    });
+    metrics.measure(
+      'relevo_archive_cache_bytes',
+      'Memory that holds records from the object store.',
+      () => [{ value: this.#blocks.bytes }],
+    );
+  }
+
+  readonly page = (extent: Extent): Promise<Manifest> => this.#pages.get(extent);
+
+  /** See `ExtentCache.peek`. */
+  peekPage(extent: Extent): Manifest | Promise<void> {
+    return this.#pages.peek(extent);
+  }
+
+  /**
+   * The block with `offset`, whose bytes must not be changed; or a promise of the time to ask again. Throws a StoreError.
+   * `reader` stands for those who read this partition in order.
+   */
+  block(log: RemoteLog, offset: number, reader?: object): Block | Promise<void> {
+    const entry = this.#locate(log.manifest, offset);
+    if (entry instanceof Promise) return entry;
+    if (entry === undefined || entry.startOffset > offset) {
+      const what = `offset ${offset} is neither on the disk nor in ${this.#deps.objects.location}`;
+      throw new StoreError('NOT_FOUND', `${what}: continue at a later offset`);
+    }
+    const wasAsked = this.#blocks.has(extentOf(entry));
+    const batches = this.#blocks.peek(extentOf(entry));
+    if (reader !== undefined) {
+      const before = wasAsked ? (this.#readAhead.get(reader) ?? 1) : 1;
+      const count = Math.min(batches instanceof Promise ? 2 * before : before, READ_AHEAD_MAX);
+      this.#readAhead.set(reader, count);
+      this.#prefetch(log, entry.endOffset, count);
+    }
+    if (batches instanceof Promise) return batches;
+    return { startOffset: entry.startOffset, batches, aborted: entry.aborted };
+  }
+
+  /** Oldest first. */
+  ranges({ manifest, startOffset }: RemoteLog): AsyncGenerator<ManifestEntry> {
+    return walk(this.page, manifest, startOffset, ({ height }) => height > RANGE);
+  }
+
+  /** The size of all ranges. */
+  async sizeOf({ manifest, startOffset: from }: RemoteLog): Promise<number> {
+    const opens = ({ height, startOffset }: ManifestEntry): boolean =>
+      height > RANGE && startOffset < from;
+    let bytes = 0;
+    for await (const entry of walk(this.page, manifest, from, opens)) bytes += entry.bytes;
+    return bytes;
+  }
+
+  /** The first record with this timestamp or a later one. */
+  async firstSince(log: RemoteLog, timestampMs: number): Promise<TimestampedOffset | undefined> {
+    const reaches = ({ maxTimestamp }: ManifestEntry): boolean => maxTimestamp >= timestampMs;
+    for await (const entry of walk(this.page, log.manifest, log.startOffset, reaches)) {
+      if (!reaches(entry)) continue;
+      for await (const found of this.#rising(entry, log.startOffset, timestampMs)) return found;
+    }
+    return undefined;
+  }
+
+  /** -1: no record has one. */
+  async latestTimestamp({ manifest, startOffset: from }: RemoteLog): Promise<number> {
+    // Also a block that starts at `from` may have earlier records, in its first batch.
+    const isPartial = ({ startOffset }: ManifestEntry): boolean => startOffset <= from;
+    let latest = -1;
+    for await (const entry of walk(this.page, manifest, from, isPartial)) {
+      if (!isPartial(entry)) latest = Math.max(latest, entry.maxTimestamp);
+      else for await (const { timestamp } of this.#rising(entry, from, 0)) latest = timestamp;
+    }
+    return latest;
+  }
+
+  /** The records of a block, from an offset and a time on, that are later than all before them. */
+  async *#rising(
+    block: ManifestEntry,
+    from: number,
+    sinceMs: number,
+  ): AsyncGenerator<TimestampedOffset> {
+    const bytes = await this.#blocks.get(extentOf(block));
+    let wantedMs = sinceMs;
+    for (const { at } of batchesOf(bytes)) {
+      const header = readBatchHeader(bytes, at);
+      if (header.recordCount === 0 || header.nextOffset <= from || header.maxTimestamp < wantedMs)
+        continue;
+      const records = await openRecords(bytes, at, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+      while (records.next()) {
+        const { offset, timestamp } = records;
+        if (offset < from || timestamp < wantedMs) continue;
+        wantedMs = timestamp + 1;
+        yield { offset, timestamp, leaderEpoch: header.partitionLeaderEpoch };
+      }
+    }
+  }
+
+  /** The first block that ends above `offset`. */
+  #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | Promise<void> {
+    const page = extent && this.#pages.peek(extent);
+    if (page === undefined || page instanceof Promise) return page;
+    const at = page.entries.findIndex(({ endOffset }) => endOffset > offset);
+    const [entry, next] = at < 0 ? [] : page.entries.slice(at, at + 2);
+    if (entry?.height === BLOCK) return entry;
+    // Reading ahead would stop at each range until its page is there.
+    if (next?.height === RANGE) this.#pages.prefetch(extentOf(next));
+    return this.#locate(entry?.extent, offset);
+  }
+
+  #prefetch({ manifest }: RemoteLog, from: number, count: number): void {
+    try {
+      for (let offset = from, left = count; left > 0; left--) {
+        const entry = this.#locate(manifest, offset);
+        if (entry === undefined || entry instanceof Promise) return;
+        if (!this.#blocks.prefetch(extentOf(entry))) return;
+        offset = entry.endOffset;
+      }
+    } catch (error) {
+      // The reader gets the error when it comes that far.
+      if (!(error instanceof StoreError)) throw error;
+    }
+  }
+}
+
+export interface SliceLimits {
+  readonly upTo?: Offset;
+  readonly maxBytes?: number;
+  readonly atLeastOne?: boolean;
+}
+
+/** The batches from the one with `from` on, within the limits of `PartitionLog.read`. */
+export function sliceBatches(
+  bytes: Uint8Array,
+  from: number,
+  limits: SliceLimits = {},
+): Uint8Array {
+  const { upTo = Infinity, maxBytes = Infinity, atLeastOne = true } = limits;
+  let start = 0;
+  while (start < bytes.length && nextOffsetAt(bytes, start) <= from)
+    start += sizeInBytesAt(bytes, start);
+  let end = start;
+  while (end < bytes.length && nextOffsetAt(bytes, end) <= upTo) {
+    const next = end + sizeInBytesAt(bytes, end);
+    if (next - start > maxBytes && !(atLeastOne && end === start)) break;
+    end = next;
+  }
+  return bytes.subarray(start, end);
+}

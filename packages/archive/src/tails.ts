@@ -1,0 +1,94 @@
+/**
+ * The objects in which a broker stores the newest records of all its partitions, so that a restore point costs a few
+ * requests and not one per partition:
+ *
+ *     blocks │ PartitionBackups, in the last one │ TailDirectory │ its length int32 │ its CRC uint32
+ */
+import { ByteReader, ByteWriter } from '@relevo/base/bytes';
+import { PartitionBackupsCodec, TailDirectoryCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  Extent,
+  ManifestEntry,
+  PartitionBackup,
+  TailBlock,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import { ObjectBuilder } from './objects.ts';
+import type { Objects } from './objects.ts';
+import { BLOCK_BYTES, addBlock } from './range-writer.ts';
+import type { Block } from './range-writer.ts';
+
+const SUFFIX_BYTES = 8;
+
+export interface TailWriterDeps extends Pick<Objects, 'crc32c'> {
+  readonly newKey: () => string;
+  readonly put: (object: ObjectBuilder) => Promise<void>;
+}
+
+export class TailWriter {
+  readonly #bytesMax: number;
+  readonly #deps: TailWriterDeps;
+  #object: ObjectBuilder;
+  #blocks: TailBlock[] = [];
+
+  constructor(bytesMax: number, deps: TailWriterDeps) {
+    this.#bytesMax = bytesMax;
+    this.#deps = deps;
+    this.#object = new ObjectBuilder(deps.newKey(), deps.crc32c);
+  }
+
+  /** The block is stored when all calls, and then `finish`, have succeeded. */
+  async add(topicId: string, block: Block): Promise<ManifestEntry> {
+    this.#blocks.push({ topicId, position: this.#object.length, length: block.batches.length });
+    const entry = addBlock(this.#object, { ...block, aborted: [] }, 0);
+    if (this.#object.length >= this.#bytesMax) await this.#flush();
+    return entry;
+  }
+
+  async finish(partitions: readonly PartitionBackup[]): Promise<Extent> {
+    const extent = this.#object.add(PartitionBackupsCodec.encode({ partitions }));
+    await this.#flush();
+    return extent;
+  }
+
+  #flush(): Promise<void> {
+    const { newKey, crc32c, put } = this.#deps;
+    const object = this.#object;
+    const { length, crc } = object.add(TailDirectoryCodec.encode({ blocks: this.#blocks }));
+    object.add(new ByteWriter(SUFFIX_BYTES).int32(length).uint32(crc).finish());
+    this.#object = new ObjectBuilder(newKey(), crc32c);
+    this.#blocks = [];
+    return put(object);
+  }
+}
+
+/**
+ * The blocks of an earlier tail that one up to `endOffset` keeps. Small ones at the end are uploaded again with the new
+ * records. So after n points a tail has about log n small blocks, and each record was uploaded about log n times.
+ */
+export function reusedBlocks(earlier: readonly ManifestEntry[], endOffset: number): ManifestEntry[] {
+  const stays = (block: ManifestEntry): boolean =>
+    block.bytes >= BLOCK_BYTES / 4 ||
+    block.endOffset - block.startOffset > 2 * (endOffset - block.endOffset);
+  return earlier.slice(0, earlier.findLastIndex(stays) + 1);
+}
+
+/** Overwrites some blocks of an object with zeros. All other bytes keep their place, so their readers notice nothing. */
+export async function eraseBlocks(
+  objects: Objects,
+  key: string,
+  isErased: (block: TailBlock) => boolean,
+): Promise<void> {
+  const bytes = await objects.find(key);
+  if (bytes === undefined) return;
+  if (bytes.length < SUFFIX_BYTES) throw objects.damaged(key, 'it is cut off');
+  const suffix = new ByteReader(bytes.subarray(-SUFFIX_BYTES));
+  const directory = bytes.subarray(-SUFFIX_BYTES - suffix.int32(), -SUFFIX_BYTES);
+  if (objects.crc32c(directory) !== suffix.uint32())
+    throw objects.damaged(key, 'the checksum of its directory is wrong');
+  const erased = TailDirectoryCodec.decode(directory)
+    .blocks.filter(isErased)
+    .map(({ position, length }) => bytes.subarray(position, position + length))
+    .filter((block) => block.some((byte) => byte !== 0));
+  for (const block of erased) block.fill(0);
+  if (erased.length > 0) await objects.put({ key, parts: [bytes] });
+}

@@ -1,0 +1,89 @@
+/** Checks that a restore point can be read whole. It works in steps, so that the caller can show its progress. */
+import { ApiError } from '@relevo/base/errors';
+import { ManifestCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { ManifestEntry, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import { blocksOf, partitionsOf } from './backups.ts';
+import { Catalog } from './catalog.ts';
+import type { Head } from './catalog.ts';
+import { bytesOf } from './manifest.ts';
+import { inParallel, isLost } from './objects.ts';
+import type { Objects } from './objects.ts';
+
+const STEP_BLOCKS = 256;
+
+export interface VerifiedStep {
+  /** `PARTITION:OFFSET`, where the next step begins; empty: this was the last. */
+  readonly cursor: string;
+  readonly checkedBytes: number;
+  readonly problems: readonly string[];
+}
+
+/** `checkMetadata` runs in the first step. Rejects if the store fails. */
+export async function verifyStep(
+  objects: Objects,
+  head: Head,
+  cursor: string,
+  checkMetadata: () => Promise<unknown>,
+): Promise<VerifiedStep> {
+  if (!/^(\d+:\d+)?$/.test(cursor))
+    throw new ApiError('INVALID_REQUEST', 'the cursor is not one that a broker has returned');
+  const [first = 0, offset = 0] = cursor.split(':').map(Number);
+  const step = new Step(objects);
+  let next = '';
+  if (cursor === '') await step.check('the metadata', checkMetadata);
+  await step.check('the list of partitions', async () => {
+    const { names } = await objects.decode(head.topics, PointTopicsCodec);
+    const isErased = await new Catalog(objects).erasures(head.point.generation);
+    for (const [at, backup] of (await partitionsOf(objects, head)).entries()) {
+      const topic = names.get(backup.topicId);
+      if (at < first || topic === undefined || isErased(backup.topicId)) continue;
+      const name = `${topic}-${backup.partition}`;
+      const from = Math.max(backup.startOffset, at === first ? offset : 0);
+      const stop = await step.check(name, () => step.collect(name, backup, from));
+      if (stop === undefined) continue;
+      next = `${at}:${stop}`;
+      return;
+    }
+  });
+  const { blocks, problems } = step;
+  await inParallel(blocks, ({ name, extent }) => step.check(name, () => objects.read(extent)));
+  return { cursor: next, checkedBytes: bytesOf(blocks), problems: [...problems].sort() };
+}
+
+class Step {
+  readonly blocks: (ManifestEntry & { readonly name: string })[] = [];
+  readonly problems = new Set<string>();
+  readonly #objects: Objects;
+
+  constructor(objects: Objects) {
+    this.#objects = objects;
+  }
+
+  async check<Result>(name: string, read: () => Promise<Result>): Promise<Result | undefined> {
+    try {
+      return await read();
+    } catch (error) {
+      if (!isLost(error)) throw error;
+      this.problems.add(`${name}: ${error.message}`);
+      return undefined;
+    }
+  }
+
+  /** Notes the blocks of a partition. Returns the offset at which the step was full, if it was. */
+  async collect(name: string, backup: PartitionBackup, from: number): Promise<number | undefined> {
+    const objects = this.#objects;
+    await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);
+    let end = from;
+    const expect = (next: number): void => {
+      if (next > end) this.problems.add(`${name}: offsets ${end} to ${next - 1} are missing`);
+    };
+    for await (const block of blocksOf(objects, backup, from)) {
+      if (this.blocks.length === STEP_BLOCKS) return end;
+      expect(block.startOffset);
+      this.blocks.push({ ...block, name });
+      end = block.endOffset;
+    }
+    expect(backup.endOffset);
+    return undefined;
+  }
+}

@@ -1,0 +1,67 @@
+/** Changes of pointers, points and rounds. Each is based on a state that its sender has seen, and is refused in any other. */
+import { ApiError } from '@relevo/base/errors';
+import { isMutated } from '@relevo/base/mutations';
+import type {
+  ArchiveScope,
+  ChangeArchive,
+  CommitPointers,
+  Decision,
+  Nothing,
+  PointerProposal,
+} from './commands.ts';
+import type { ClusterImage } from './image.ts';
+import { storedPartition } from './partition-image.ts';
+import { NO_POINTER, flawOfPointer, hasRemotePart, pointerOf } from './parts/archive.ts';
+import type { PointerChange } from './parts/archive.ts';
+
+/** A proposal that is refused once is refused for ever, so a late copy of it does nothing. */
+export function decideCommitPointers(
+  image: ClusterImage,
+  { proposals }: CommitPointers,
+): Decision<Nothing> {
+  const records = proposals
+    .filter((proposal) => isCurrent(image, proposal))
+    .map(({ topicId, partition, pointer }): PointerChange => ({
+      kind: 'pointerChange',
+      ...{ topicId, partition, pointer },
+    }));
+  return { records, atomic: false, response: {} };
+}
+
+function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
+  const { topicId, partition, generation, round = Infinity, pointer = NO_POINTER } = proposal;
+  const known = storedPartition(image, topicId, partition);
+  if (known === undefined || flawOfPointer(pointer) !== undefined) return false;
+  if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
+  if (isMutated('old-leader-commits-upload')) return true;
+  return (
+    proposal.leaderEpoch === known.leaderEpoch &&
+    pointer.version === pointerOf(image, topicId, partition).version + 1
+  );
+}
+
+export function decideChangeArchive(
+  image: ClusterImage,
+  { scope, record }: ChangeArchive,
+): Decision<Nothing> {
+  checkScope(image, scope);
+  if (record.kind === 'archiveChange' && record.generation !== scope?.generation)
+    checkAllLocal(image);
+  return { records: [record], atomic: true, response: {} };
+}
+
+export function checkScope({ archive }: ClusterImage, scope: ArchiveScope | undefined): void {
+  if (archive?.generation === scope?.generation && archive?.round === scope?.round) return;
+  throw new ApiError('ARCHIVE_UNAVAILABLE', 'a garbage collection has begun meanwhile: try again');
+}
+
+export function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
+  for (const [topicId, ofTopic] of pointers) {
+    if (![...ofTopic.values()].some((one) => hasRemotePart(one) || one.seed)) continue;
+    throw new ApiError(
+      'POLICY_VIOLATION',
+      `topic "${storedTopics.get(topicId)?.name}" has records only in the present store: copy its objects to the ` +
+        'new one, or delete those records or purge the topic first',
+    );
+  }
+}

@@ -1,0 +1,26 @@
+/** Restore points are thinned out with age: of each period, the first stays. */
+import type { PointChange } from './parts/archive.ts';
+
+const HOUR_MS = 3_600_000;
+
+function periodMs(ageMs: number): number {
+  if (ageMs < HOUR_MS) return 1;
+  if (ageMs < 24 * HOUR_MS) return HOUR_MS;
+  return ageMs < 7 * 24 * HOUR_MS ? 6 * HOUR_MS : 24 * HOUR_MS;
+}
+
+/** `points`: oldest first. The last one never expires. */
+export function expiredPoints<Point extends Pick<PointChange, 'timeMs' | 'isRequested'>>(
+  points: readonly Point[],
+  nowMs: number,
+  retentionMs: number,
+): Point[] {
+  let keptMs = -Infinity;
+  return points.slice(0, -1).filter(({ timeMs, isRequested }) => {
+    if (nowMs - timeMs >= retentionMs) return true;
+    const period = periodMs(nowMs - timeMs);
+    if (!isRequested && Math.floor(timeMs / period) === Math.floor(keptMs / period)) return true;
+    keptMs = timeMs;
+    return false;
+  });
+}

@@ -1,0 +1,146 @@
+/**
+ * Creates topics, or the whole cluster, from the metadata of a restore point, in one log entry. Settings are taken as they
+ * were stored: a version that would refuse one today must still restore it.
+ */
+import { defined } from '@relevo/base/assert';
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import { ApiError } from '@relevo/base/errors';
+import { leaderEpoch, producerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { checkScope } from './archive-commands.ts';
+import type { Decision, Nothing, RestoreFromPoint, TopicFromPoint } from './commands.ts';
+import type { ClusterImage, TopicImage } from './image.ts';
+import { ALL_BROKERS } from './parts/broker-settings.ts';
+import { placeReplicas } from './placement.ts';
+import type { MetadataRecord, RecordKind } from './records.ts';
+import { imageToRecords } from './snapshot.ts';
+import {
+  checkNotReserved,
+  checkTopicId,
+  factorOfTopic,
+  liveBrokers,
+  newPartition,
+  storageNameFor,
+} from './topic-commands.ts';
+import { checkTopicName } from './topic-names.ts';
+
+/** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
+const EPOCHS_PASSED = 10_000;
+const PRODUCER_IDS_PASSED = 10_000_000;
+
+export function decideRestoreFromPoint(
+  image: ClusterImage,
+  { scope, topics, cluster, seed }: RestoreFromPoint,
+): Decision<Nothing> {
+  checkScope(image, scope);
+  if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
+  else checkEmpty(image);
+  const replicas = placement(image, topics, seed);
+  const records = topics.flatMap((topic) => topicRecords(image, topic, replicas));
+  if (cluster === undefined) return { records, atomic: true, response: {} };
+
+  const { source, ...restored } = cluster;
+  const next = Math.max(source.nextProducerId, image.nextProducerId) + PRODUCER_IDS_PASSED;
+  records.push(
+    { kind: 'producerIds', next: producerId(next) },
+    { ...defined(image.archive, 'the archive of a restore'), ...restored },
+  );
+  return { records: records.concat(restoredRecords(image, source)), atomic: true, response: {} };
+}
+
+export function checkEmpty({ storedTopics, archive }: ClusterImage): void {
+  const topic = [...storedTopics.values()].find(({ name }) => name !== AUDIT_TOPIC);
+  if (topic === undefined && !archive?.restoredFrom) return;
+  const what = topic === undefined ? 'was restored before' : `has the topic "${topic.name}"`;
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `a restore overwrites nothing, and this cluster ${what}: start one with empty data directories and keep clients ` +
+      'away from it until it is restored, or restore a single topic',
+  );
+}
+
+export function checkNew(image: ClusterImage, topic: Pick<TopicFromPoint, 'name' | 'topicId'>): void {
+  checkTopicName(topic.name);
+  checkNotReserved(topic.name);
+  checkTopicId(image, topic);
+  if (!image.topicsByName.has(topic.name)) return;
+  const message = `topic "${topic.name}" already exists: restore under another name, or delete that topic first`;
+  throw new ApiError('TOPIC_ALREADY_EXISTS', message);
+}
+
+export const restoredFactor = (image: ClusterImage, source: TopicImage): number =>
+  Math.min(factorOfTopic(source), liveBrokers(image).length);
+
+/** Which records of a snapshot a restored cluster takes as they are. The others are about nodes, or are made anew here. */
+const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
+  ...{ userCredential: true, userDeletion: true, accessRule: true, roleMember: true },
+  ...{ clientQuota: true, groupSetting: true, deadLetterOwner: true, brokerSetting: true },
+  ...{ clusterIdentity: false, featureLevel: false, undoDefault: false, producerIds: false },
+  ...{ brokerEpochs: false, brokerRegistration: false, brokerState: false, brokerRemoval: false },
+  ...{ balancerChange: false, brokerDecommission: false, directoryRetirement: false },
+  ...{ topicCreation: false, topicSetting: false, topicHiding: false, topicRestoration: false },
+  ...{ topicRemoval: false, deletedTopics: false, changeClaim: false, appliedChange: false },
+  ...{ partitionCreation: false, partitionsCreation: false, partitionChange: false },
+  ...{ archiveChange: false, pointChange: false, pointerChange: false },
+};
+
+/** Users, rights, quotas and settings. The users and settings that this cluster has already stay as they are. */
+export function restoredRecords(image: ClusterImage, source: ClusterImage): MetadataRecord[] {
+  const users = new Set([...image.credentials.values()].map(({ user }) => user));
+  const settings = image.brokerSettings.get(ALL_BROKERS);
+  return imageToRecords(source).filter((record) => {
+    if (record.kind === 'userCredential') return !users.has(record.user);
+    if (record.kind !== 'brokerSetting') return IS_RESTORED[record.kind];
+    return record.brokerId === ALL_BROKERS && settings?.has(record.name) !== true;
+  });
+}
+
+/** By replication factor. All topics are placed together, because one by one would take quadratic time. */
+function placement(
+  image: ClusterImage,
+  topics: readonly TopicFromPoint[],
+  seed: number,
+): Map<number, BrokerId[][]> {
+  const brokers = liveBrokers(image);
+  if (brokers.length === 0)
+    throw new ApiError('INVALID_REPLICATION_FACTOR', 'there is no live broker: start them first');
+  const counts = new Map<number, number>();
+  for (const { source } of topics) {
+    const factor = restoredFactor(image, source);
+    counts.set(factor, (counts.get(factor) ?? 0) + source.partitions.length);
+  }
+  return new Map(
+    [...counts].map(([replicationFactor, count]) => [
+      replicationFactor,
+      placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed }),
+    ]),
+  );
+}
+
+function topicRecords(
+  image: ClusterImage,
+  topic: TopicFromPoint,
+  placed: ReadonlyMap<number, BrokerId[][]>,
+): MetadataRecord[] {
+  const { source, topicId, name, pointers } = topic;
+  const { internal, config, partitions } = source;
+  const isCopy = topicId !== source.id || name !== source.name;
+  // Offsets and transactions of a restored cluster know the topic by its storage name.
+  const storage = isCopy ? storageNameFor(image, topic) : { storageName: source.storageName };
+  const records: MetadataRecord[] = [{ kind: 'topicCreation', topicId, name, internal, ...storage }];
+  for (const [setting, value] of config)
+    records.push({ kind: 'topicSetting', topicId, name: setting, value });
+  const free = placed.get(restoredFactor(image, source));
+  for (const [partition, before] of partitions.entries()) {
+    const replicas = defined(free?.pop(), 'the replicas of a restored partition');
+    const created = newPartition(image, { topicId, partition, replicas });
+    records.push(
+      { ...created, leaderEpoch: leaderEpoch(before.leaderEpoch + EPOCHS_PASSED) },
+      { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },
+    );
+  }
+  // A copy has the sequence numbers of producers that have never written to it.
+  const afterEpochs = isCopy ? partitions.map((one) => one.leaderEpoch) : source.restoredAfterEpochs;
+  if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
+  return records;
+}

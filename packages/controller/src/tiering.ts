@@ -1,0 +1,89 @@
+/** Which topics are tiered, and Kafka's rules for their settings (KIP-405, KIP-950). Without a store none of this applies. */
+import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterImage, TopicImage } from './image.ts';
+import { hasRemotePart } from './parts/archive.ts';
+import type { PointerChange } from './parts/archive.ts';
+import { hasRetention, isCompacted } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
+
+/** As a local retention: the same as the total one. */
+const AS_TOTAL = -2;
+
+/** Whether uploaded records may leave the disks. */
+export const isTiered = (
+  { archive }: ClusterImage,
+  { internal }: TopicImage,
+  settings: TopicSettings,
+): boolean =>
+  archive !== undefined &&
+  settings.remoteStorageEnable &&
+  !settings.remoteLogCopyDisable &&
+  !isCompacted(settings) &&
+  !internal;
+
+/** -1: no limit. */
+export function localRetention(settings: TopicSettings): {
+  readonly retentionMs: number;
+  readonly retentionBytes: number;
+} {
+  const limit = (local: number, total: number): number => {
+    if (local !== AS_TOTAL) return local;
+    return hasRetention(settings) ? total : -1;
+  };
+  return {
+    retentionMs: limit(settings.localRetentionMs, settings.retentionMs),
+    retentionBytes: limit(settings.localRetentionBytes, settings.retentionBytes),
+  };
+}
+
+/** Throws INVALID_CONFIG, or returns the changes of pointers that go with the new settings. */
+export function changeTiering(
+  image: ClusterImage,
+  topicId: Uuid,
+  { before, after }: Readonly<Record<'before' | 'after', TopicSettings>>,
+): PointerChange[] {
+  if (image.archive === undefined) return [];
+  const flaw = flawOf(after);
+  // Settings from a time without a store must not prevent other changes.
+  if (flaw !== undefined && flaw !== flawOf(before)) throw new ApiError('INVALID_CONFIG', flaw);
+  const pointers = [...(image.pointers.get(topicId) ?? [])];
+  if (before.remoteStorageEnable && !after.remoteStorageEnable) {
+    if (!after.remoteLogDeleteOnDisable) {
+      throw new ApiError(
+        'INVALID_CONFIG',
+        'without remote.storage.enable, the records that are only in the store are deleted: also set ' +
+          'remote.log.delete.on.disable=true, or keep them with remote.log.copy.disable=true',
+      );
+    }
+    return pointers.map(([partition, pointer]) => ({
+      ...{ kind: 'pointerChange', topicId, partition },
+      pointer: { ...pointer, version: pointer.version + 1, isTiered: false },
+    }));
+  }
+  const hasRemote = pointers.some(([, pointer]) => hasRemotePart(pointer));
+  if (!hasRemote || isCompacted(before) || !isCompacted(after)) return [];
+  throw new ApiError(
+    'INVALID_CONFIG',
+    'this topic has records only in the store, where they cannot be compacted: copy them into a compacted topic',
+  );
+}
+
+function flawOf(settings: TopicSettings): string | undefined {
+  if (!settings.remoteStorageEnable) return undefined;
+  if (isCompacted(settings))
+    return 'a compacted topic stays whole on the disks: leave out remote.storage.enable. Restore points include it anyway';
+  const limits = [
+    ['retention.ms', settings.localRetentionMs, settings.retentionMs],
+    ['retention.bytes', settings.localRetentionBytes, settings.retentionBytes],
+  ] as const;
+  for (const [name, local, total] of limits) {
+    if (local === AS_TOTAL || local === total) continue;
+    const both = `local.${name} is ${local} and ${name} is ${total}`;
+    if (settings.remoteLogCopyDisable)
+      return `${both}, but with remote.log.copy.disable they must be equal: set local.${name}=-2`;
+    if (total >= 0 && (local < 0 || local > total))
+      return `${both}, but the local limit cannot be above the total one: change one of them`;
+  }
+  return undefined;
+}

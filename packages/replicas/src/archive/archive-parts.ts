@@ -1,0 +1,60 @@
+/** What the files in this folder share. */
+import type { Catalog } from '@relevo/archive/catalog';
+import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
+import type { RemoteLogs } from '@relevo/archive/remote-logs';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Ports, Timers } from '@relevo/base/ports';
+import type { Semaphore } from '@relevo/base/semaphore';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
+import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
+
+export interface ArchiveOptions {
+  /** Restore points are made regularly, so all topics upload. */
+  readonly backsUp: boolean;
+  /** `archive.range.bytes`. */
+  readonly rangeBytes: number;
+  /** `archive.range.ms`. */
+  readonly rangeMs: number;
+  /** `archive.cache.bytes`. */
+  readonly cacheBytes: number;
+  /** `remote.log.manager.copy.max.bytes.per.second`. */
+  readonly bytesPerSecond: number;
+}
+
+export interface ArchiveEnvironment extends Pick<
+  Ports,
+  'clock' | 'timers' | 'random' | 'logger' | 'crc32c'
+> {
+  readonly localId: BrokerId;
+  readonly table: PartitionTable;
+  readonly objects: Objects;
+  readonly image: () => ClusterImage;
+  readonly settingsOf: (topic: TopicImage) => TopicSettings;
+}
+
+export interface ArchiveParts extends ArchiveEnvironment {
+  readonly options: ArchiveOptions;
+  readonly catalog: Catalog;
+  readonly remote: RemoteLogs;
+  /** One for each range in memory. */
+  readonly slots: Semaphore;
+  /** Within the broker's rate, and only into the store of its cluster. */
+  readonly put: (object: ObjectBuilder) => Promise<void>;
+  /** See `PointerCommits.propose`. */
+  readonly propose: (proposal: PointerProposal) => Promise<void>;
+}
+
+/** False: the log lacks records that are uploaded, or has others in their place, as after an unclean election. */
+export function continuesUploads(partition: Partition, pointer: ArchivePointer): boolean {
+  const { manifest, endOffset, lastEpoch } = pointer;
+  if (partition.logEndOffset < endOffset) return false;
+  if (manifest === undefined || endOffset <= partition.logStartOffset) return true;
+  return partition.epochAt(endOffset - 1) === lastEpoch;
+}
+
+export const sleep = (timers: Timers, delayMs: number): Promise<void> =>
+  new Promise((resume) => timers.after(delayMs, resume));

@@ -1,0 +1,298 @@
+/** Connects the parts in this folder, and gives each leader its next piece of work. See packages/archive/README.md. */
+import { Catalog } from '@relevo/archive/catalog';
+import { failureOf, unavailable } from '@relevo/archive/objects';
+import type { ObjectBuilder } from '@relevo/archive/objects';
+import { RemoteLogs } from '@relevo/archive/remote-logs';
+import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
+import { defined } from '@relevo/base/assert';
+import { limitedLogger } from '@relevo/base/limited-logger';
+import { isMutated } from '@relevo/base/mutations';
+import { route } from '@relevo/base/ports';
+import type { Route, TimerHandle } from '@relevo/base/ports';
+import { backoffMs } from '@relevo/base/retry';
+import { Semaphore } from '@relevo/base/semaphore';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
+import type { BrokerUploads, TopicUploads } from '@relevo/rpc/gen/cluster/archive';
+import type { LeaderRole } from '../leader-role.ts';
+import type { Partition } from '../partition.ts';
+import { sleep } from './archive-parts.ts';
+import type { ArchiveEnvironment, ArchiveOptions, ArchiveParts } from './archive-parts.ts';
+import { PointUploads } from './point-uploads.ts';
+import { PointerCommits } from './pointer-commits.ts';
+import type { PointerCommitsDeps } from './pointer-commits.ts';
+import { Refills } from './refills.ts';
+import { RemoteReads } from './remote-reads.ts';
+import { RemoteRetention } from './remote-retention.ts';
+import type { Expiry } from './remote-retention.ts';
+import { Uploader, startingAt } from './uploader.ts';
+
+const TICK_MS = 500;
+const RANGES_AT_ONCE = 4;
+/** Partitions that upload, apply retention or wait for the controller. */
+const JOBS_AT_ONCE = 32;
+const RETRY = { initialMs: 500, maxMs: 10_000 };
+const PROBLEMS_MAX = 5;
+
+export interface BrokerArchiveDeps extends ArchiveEnvironment, PointerCommitsDeps, RemoteLogsDeps {
+  /** Applies retention to one replica now. */
+  readonly applyRetention: (partition: Partition) => void;
+}
+
+interface Led {
+  readonly uploader: Uploader;
+  readonly retention: RemoteRetention;
+  /** Set while retention is to run. */
+  expiry?: Expiry | undefined;
+  /** Where the uploads ended when the topic was first seen not to be tiered. All replicas have the records from there on. */
+  localFrom?: number | undefined;
+  isBusy: boolean;
+  failure?: { count: number; message: string; retryMs: number } | undefined;
+}
+
+export class BrokerArchive {
+  readonly reads: RemoteReads;
+  readonly refills: Refills;
+  readonly points: PointUploads;
+  readonly #deps: BrokerArchiveDeps;
+  readonly #parts: ArchiveParts;
+  readonly #commits: PointerCommits;
+  readonly #jobs = new Semaphore(JOBS_AT_ONCE);
+  readonly #led = new WeakMap<LeaderRole, Led>();
+  /** The log start of each tiered follower when it last deleted segments. */
+  readonly #followed = new WeakMap<Partition, number>();
+  /** The generation that was found in this node's store. */
+  #registered = '';
+  #nextPutMs = 0;
+  #timer: TimerHandle | undefined;
+
+  constructor(deps: BrokerArchiveDeps, options: ArchiveOptions) {
+    this.#deps = deps;
+    this.#commits = new PointerCommits(deps);
+    this.#parts = {
+      ...deps,
+      options,
+      logger: limitedLogger(deps),
+      catalog: new Catalog(deps.objects),
+      remote: new RemoteLogs(options.cacheBytes, deps),
+      slots: new Semaphore(RANGES_AT_ONCE),
+      put: (object) => this.#put(object),
+      propose: (proposal) => this.#commits.propose(proposal),
+    };
+    this.reads = new RemoteReads(this.#parts.remote);
+    this.refills = new Refills(this.#parts);
+    this.points = new PointUploads(this.#parts, (partition) => this.#of(partition).uploader);
+    const measure = (name: string, help: string, of: (partition: Partition) => number): void =>
+      deps.metrics.measure(name, help, () => [
+        { value: this.#leaders().reduce((sum, partition) => sum + of(partition), 0) },
+      ]);
+    measure(
+      'relevo_archive_upload_lag_bytes',
+      'Records of the partitions led here that are due for upload.',
+      (one) => this.#dueBytes(one),
+    );
+    measure(
+      'relevo_archive_local_bytes',
+      'Records of the partitions led here on the disk; 0 without a store.',
+      ({ log }) => log.sizeBytes,
+    );
+    measure(
+      'relevo_archive_remote_bytes',
+      'Records of the partitions led here in the store, without the tails of restore points.',
+      ({ pointer }) => pointer.bytes,
+    );
+  }
+
+  routes(): Route[] {
+    const { points } = this;
+    const explain = (error: unknown): never => {
+      throw unavailable(failureOf(error));
+    };
+    return [
+      route(methods.preparePoint, (step) => points.prepare(step).then(() => ({}), explain)),
+      route(methods.holdWatermarks, async (step) => {
+        points.hold(step);
+        return {};
+      }),
+      route(methods.uploadPoint, (step) => points.upload(step).catch(explain)),
+      route(methods.cancelPoint, async ({ pointId }) => {
+        points.cancel(pointId);
+        return {};
+      }),
+      route(methods.describeUploads, async () => this.#describe()),
+    ];
+  }
+
+  /** Call it with each image. Nothing runs in a cluster without a store. */
+  imageChanged(): void {
+    if (this.#deps.image().archive === undefined) return;
+    this.#timer ??= this.#deps.timers.after(TICK_MS, this.#tick);
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.points.cancel();
+    this.refills.close();
+    this.#commits.close();
+  }
+
+  /** See `Uploader.startsInPointer`. */
+  startsInPointer(partition: Partition): boolean {
+    return this.#find(partition)?.uploader.startsInPointer ?? hasRemotePart(partition.pointer);
+  }
+
+  /** Compaction may not pass this offset, nor remove tombstones, while the log is read for an upload. Infinity: it is not. */
+  readsUpTo(partition: Partition): number {
+    if (isMutated('compaction-passes-point')) return Infinity;
+    const uploadsTo = this.#find(partition)?.uploader.uploadsTo ?? Infinity;
+    return Math.min(uploadsTo, this.points.limitOf(partition));
+  }
+
+  /** Has a leader apply retention to its uploads soon. Returns what the last run has kept for groups. */
+  expire(partition: Partition, expiry: Expiry): number {
+    if (partition.leader === undefined || partition.pointer.manifest === undefined) return 0;
+    const led = this.#of(partition);
+    led.expiry = led.retention.isDue ? expiry : undefined;
+    return led.retention.keptBytes;
+  }
+
+  /** What must happen before a leader deletes its records below `offset`. Ask again after it, until there is nothing. */
+  beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
+    if (offset <= partition.firstOffset) return undefined;
+    if (this.points.limitOf(partition) < Infinity) return this.points.makeWay(partition);
+    if (!this.startsInPointer(partition)) return undefined;
+    return this.#of(partition).uploader.commit((pointer) =>
+      hasRemotePart(pointer) ? startingAt(pointer, offset) : undefined,
+    );
+  }
+
+  readonly #tick = (): void => {
+    const { table, timers, applyRetention } = this.#deps;
+    this.#timer = timers.after(TICK_MS, this.#tick);
+    for (const partition of table.values()) {
+      if (partition.leader !== undefined) this.#review(this.#of(partition));
+      if (partition.follower === undefined || !partition.pointer.isTiered) continue;
+      // A fast producer fills a small disk between two regular runs of retention.
+      if (this.#followed.get(partition) !== partition.logStartOffset) applyRetention(partition);
+      this.#followed.set(partition, partition.logStartOffset);
+    }
+  };
+
+  #review(led: Led): void {
+    if (led.isBusy || this.#deps.clock.monotonicMs() < (led.failure?.retryMs ?? 0)) return;
+    if (this.#nextJob(led) === undefined) led.failure = undefined;
+    else void this.#work(led);
+  }
+
+  async #work(led: Led): Promise<void> {
+    const { clock, random, logger } = this.#parts;
+    const { uploader } = led;
+    led.isBusy = true;
+    try {
+      await this.#jobs.run(() => uploader.exclusively(async () => this.#nextJob(led)?.()));
+      led.failure = undefined;
+    } catch (error) {
+      const message = failureOf(error);
+      const count = (led.failure?.count ?? 0) + 1;
+      led.failure = {
+        count,
+        message,
+        retryMs: clock.monotonicMs() + backoffMs(RETRY, count, random),
+      };
+      const facts = { partition: uploader.partition.name, why: message };
+      if (uploader.leads) logger.warn('could not archive a partition; will retry', facts);
+    }
+    led.isBusy = false;
+    this.#deps.timers.soon(() => this.#review(led));
+  }
+
+  #nextJob(led: Led): (() => Promise<void> | void) | undefined {
+    const { uploader, retention, expiry } = led;
+    const { partition } = uploader;
+    if (!uploader.leads || !partition.knowsLatest || partition.isHidden) return undefined;
+    const { pointer, isTiered, firstOffset } = partition;
+    const isMarked = (): boolean => this.points.limitOf(partition) < Infinity;
+    // The point uploads what is due.
+    if (isMarked()) return undefined;
+    if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
+    if (firstOffset > partition.logStartOffset && firstOffset <= partition.highWatermark)
+      return () => uploader.followStart();
+    led.localFrom = isTiered ? undefined : (led.localFrom ?? pointer.endOffset);
+    if (pointer.isTiered && pointer.startOffset >= (led.localFrom ?? Infinity))
+      return () => uploader.commit(() => ({ isTiered: false }));
+    if (isTiered && !pointer.isTiered && uploader.uploaded.manifest !== undefined)
+      return () => uploader.commit(() => ({ ...uploader.uploaded, isTiered: partition.isTiered }));
+    if (expiry !== undefined) {
+      return () => {
+        led.expiry = undefined;
+        return retention.run(expiry, () => isMarked() || partition.isHidden);
+      };
+    }
+    if (this.#deps.objects.location === '' || this.#dueBytes(partition) === 0) return undefined;
+    return async () => {
+      await uploader.upload(stableEndOf(partition));
+      if (isTiered) this.#deps.applyRetention(partition);
+    };
+  }
+
+  #dueBytes(partition: Partition): number {
+    if (partition.isHidden || !(partition.isTiered || this.#parts.options.backsUp)) return 0;
+    return this.#of(partition).uploader.dueBytes(stableEndOf(partition));
+  }
+
+  async #put(object: ObjectBuilder): Promise<void> {
+    const { clock, timers, options, catalog, objects } = this.#parts;
+    const [generation = ''] = object.key.split('/');
+    if (generation !== this.#registered) await catalog.checkRegistered(generation);
+    this.#registered = generation;
+    const nowMs = clock.monotonicMs();
+    const waitMs = Math.max(0, this.#nextPutMs - nowMs);
+    this.#nextPutMs = nowMs + waitMs + (1000 * object.length) / options.bytesPerSecond;
+    if (waitMs >= 1) await sleep(timers, waitMs);
+    await objects.put(object);
+  }
+
+  #describe(): BrokerUploads {
+    const topics = new Map<string, TopicUploads>();
+    for (const partition of this.#leaders()) {
+      const { topicId, log } = partition;
+      const { localBytes = 0, lagBytes = 0 } = topics.get(topicId) ?? {};
+      topics.set(topicId, {
+        topicId,
+        localBytes: localBytes + log.sizeBytes,
+        lagBytes: lagBytes + this.#dueBytes(partition),
+      });
+    }
+    const problems = [...this.#deps.table.values()].flatMap((partition) => {
+      const failure = this.#find(partition)?.failure;
+      const ofUpload = failure && `${partition.name} cannot be archived: ${failure.message}`;
+      return this.refills.problemOf(partition) ?? ofUpload ?? [];
+    });
+    if (this.#deps.objects.location === '')
+      problems.unshift('it has no archive.store: set the same on all nodes');
+    return { topics: [...topics.values()], problems: problems.slice(0, PROBLEMS_MAX) };
+  }
+
+  #leaders(): Partition[] {
+    const { table, image } = this.#deps;
+    return image().archive ? [...table.values()].filter(({ leader }) => leader) : [];
+  }
+
+  #find({ leader }: Partition): Led | undefined {
+    return leader && this.#led.get(leader);
+  }
+
+  #of(partition: Partition): Led {
+    const known = this.#find(partition);
+    if (known !== undefined) return known;
+    const role = defined(partition.leader, 'the leadership of an upload');
+    const uploader = new Uploader(partition, role, this.#parts);
+    const led = { uploader, retention: new RemoteRetention(uploader, this.#parts), isBusy: false };
+    this.#led.set(role, led);
+    return led;
+  }
+}
+
+/** Only there is it known which transactions were aborted. */
+const stableEndOf = (partition: Partition): number =>
+  isMutated('uploads-pass-stable-offset') ? partition.highWatermark : partition.lastStableOffset;

@@ -1,0 +1,221 @@
+/**
+ * A broker's part of a restore point:
+ *
+ *     prepared ──hold──> high watermarks stand still ──upload──> tails are being uploaded ──> done
+ *
+ * The controller asks for the upload when all brokers hold. If each still holds then, all their marks were true at one
+ * moment (B2). Appends and replication go on meanwhile; only acknowledgements wait.
+ */
+import { tailsFolder, uniqueKey } from '@relevo/archive/keys';
+import { bytesOf } from '@relevo/archive/manifest';
+import { inParallel, unavailable } from '@relevo/archive/objects';
+import { TailWriter, reusedBlocks } from '@relevo/archive/tails';
+import { defined } from '@relevo/base/assert';
+import { isMutated } from '@relevo/base/mutations';
+import type { TimerHandle } from '@relevo/base/ports';
+import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
+import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Partition } from '../partition.ts';
+import { TurnPace } from '../turn-pace.ts';
+import { sleep } from './archive-parts.ts';
+import type { ArchiveParts } from './archive-parts.ts';
+import type { Uploader } from './uploader.ts';
+
+/** The longest that acknowledgements wait for a controller that has failed. */
+const HOLD_MS = 500;
+const IMAGE_POLL_MS = 10;
+const IMAGE_POLLS_MAX = 200;
+const PARTITIONS_AT_ONCE = 4;
+/** Computing time per event-loop turn. */
+const SLICE_MS = 1;
+/** How long a deletion of records waits for the point. After that, the point fails. */
+const YIELD_MS = 2000;
+
+/** A partition at the moment of the point. */
+interface Mark {
+  readonly uploader: Uploader;
+  readonly leaderEpoch: number;
+  readonly end: number;
+  readonly stable: number;
+  backup?: Promise<PartitionBackup>;
+}
+
+interface Attempt {
+  readonly id: string;
+  readonly all: readonly Mark[];
+  /** The partitions that are not read yet. */
+  readonly marks: Map<Partition, Mark>;
+  readonly tails: TailWriter;
+}
+
+interface EarlierTail extends PartitionBackup {
+  readonly pointId: string;
+  readonly removedBelow: number;
+}
+
+export class PointUploads {
+  readonly #parts: ArchiveParts;
+  readonly #uploaderOf: (partition: Partition) => Uploader;
+  /** That of the last attempt, and that of the last one before it that became a point. */
+  readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
+  #prepared = '';
+  #attempt: Attempt | undefined;
+  #hold: TimerHandle | undefined;
+
+  constructor(parts: ArchiveParts, uploaderOf: (partition: Partition) => Uploader) {
+    this.#parts = parts;
+    this.#uploaderOf = uploaderOf;
+  }
+
+  get holdsWatermarks(): boolean {
+    return this.#hold !== undefined && !isMutated('watermarks-not-held');
+  }
+
+  /** Until a point has read the partition, neither ranges nor compaction may pass this offset. Infinity: none waits. */
+  limitOf(partition: Partition): number {
+    return this.#attempt?.marks.get(partition)?.stable ?? Infinity;
+  }
+
+  /** Records of the partition are about to be deleted, so the point reads it now, or never. */
+  async makeWay(partition: Partition): Promise<void> {
+    const attempt = this.#attempt;
+    const mark = attempt?.marks.get(partition);
+    if (attempt === undefined || mark === undefined) return;
+    // `upload` reports the failure.
+    const read = this.#backupOf(attempt, mark).catch(() => undefined);
+    await Promise.race([read, sleep(this.#parts.timers, YIELD_MS)]);
+    attempt.marks.delete(partition);
+  }
+
+  /** Does all that may be slow or fail, so that the hold is short. */
+  async prepare({ pointId, metadataIndex }: PointStep): Promise<void> {
+    const { image, timers, catalog } = this.#parts;
+    for (let polls = 0; image().index < metadataIndex; polls++) {
+      if (polls === IMAGE_POLLS_MAX) throw unavailable('it does not have the latest metadata');
+      await sleep(timers, IMAGE_POLL_MS);
+    }
+    await catalog.checkRegistered(image().archive?.generation ?? 'none');
+    this.#marks();
+    this.#prepared = pointId;
+  }
+
+  hold({ pointId: id }: PointStep): void {
+    const { image, timers, options, random, crc32c, put, localId } = this.#parts;
+    if (id !== this.#prepared) throw unavailable('it is not prepared for this point');
+    this.#prepared = '';
+    this.cancel();
+    const scope = defined(image().archive, 'the archive of a point');
+    const newKey = (): string =>
+      uniqueKey(`${tailsFolder(scope.generation)}${id}-${localId}`, scope, random);
+    const tails = new TailWriter(options.rangeBytes, { newKey, crc32c, put });
+    const marks = this.#marks();
+    this.#attempt = { id, all: [...marks.values()], marks, tails };
+    this.#hold = timers.after(HOLD_MS, () => this.cancel());
+  }
+
+  async upload({ pointId }: PointStep): Promise<UploadedPoint> {
+    const attempt = this.#attempt;
+    if (attempt?.id !== pointId || this.#hold === undefined)
+      throw unavailable(`the brokers did not all answer within ${HOLD_MS} ms`);
+    this.#release();
+    try {
+      const backups: PartitionBackup[] = [];
+      const pace = new TurnPace(this.#parts, SLICE_MS);
+      const add = async (mark: Mark): Promise<void> => {
+        await pace.breathe();
+        backups.push(await this.#backupOf(attempt, mark));
+      };
+      await inParallel(attempt.all, add, PARTITIONS_AT_ONCE);
+      const bytes = backups.reduce((sum, one) => sum + one.manifestBytes + bytesOf(one.tail), 0);
+      return { partitions: await attempt.tails.finish(backups), bytes };
+    } finally {
+      this.cancel(pointId);
+    }
+  }
+
+  /** Default: any point. */
+  cancel(pointId: string | undefined = this.#attempt?.id): void {
+    if (pointId === this.#prepared) this.#prepared = '';
+    if (pointId !== this.#attempt?.id) return;
+    this.#attempt?.marks.clear();
+    this.#attempt = undefined;
+    this.#release();
+  }
+
+  #release(): void {
+    if (this.#hold === undefined) return;
+    this.#hold.cancel();
+    this.#hold = undefined;
+    for (const partition of this.#parts.table.values())
+      if (partition.leader?.replica.released() === true) partition.watermarkMoved();
+  }
+
+  /** Of all partitions that the image gives to this broker. */
+  #marks(): Map<Partition, Mark> {
+    const { image, table, localId } = this.#parts;
+    const marks = new Map<Partition, Mark>();
+    for (const { id, name, partitions } of image().topicsById.values()) {
+      partitions.forEach(({ leader, leaderEpoch }, number) => {
+        if (leader !== localId) return;
+        const partition = table.find(id, number);
+        if (partition?.leader?.replica.leaderEpoch !== leaderEpoch || !partition.knowsLatest)
+          throw unavailable(`it does not know yet what is committed in ${name}-${number}`);
+        const { highWatermark: end, lastStableOffset: stable } = partition;
+        marks.set(partition, { uploader: this.#uploaderOf(partition), leaderEpoch, end, stable });
+      });
+    }
+    return marks;
+  }
+
+  #backupOf(attempt: Attempt, mark: Mark): Promise<PartitionBackup> {
+    mark.backup ??= mark.uploader.exclusively(() => this.#read(attempt, mark));
+    return mark.backup;
+  }
+
+  async #read({ id, marks, tails }: Attempt, mark: Mark): Promise<PartitionBackup> {
+    const { uploader, leaderEpoch, end, stable } = mark;
+    const { partition } = uploader;
+    const { topicId, name, log } = partition;
+    const check = (): void => {
+      uploader.checkLeads();
+      if (!marks.has(partition)) throw unavailable(`the upload of ${name} was interrupted`);
+    };
+    for (check(); uploader.dueBytes(stable) > 0; check()) await uploader.upload(stable);
+
+    const { uploaded, removedBelow } = uploader;
+    const { manifest, startOffset, endOffset: manifestEnd } = uploaded;
+    // Only a point in the metadata keeps its blocks from garbage collection.
+    const { points } = this.#parts.image();
+    const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
+    const goesOn =
+      earlier?.removedBelow === removedBelow && earlier.manifest?.key === manifest?.key;
+    const usable = goesOn ? earlier.tail.filter(({ endOffset }) => endOffset > manifestEnd) : [];
+    const tail = reusedBlocks(usable, end);
+    const from = Math.max(tail.at(-1)?.endOffset ?? manifestEnd, log.logStartOffset);
+    for (let offset = from; offset < end; check()) {
+      const block = await tails.add(topicId, await uploader.read(offset, end));
+      tail.push(block);
+      offset = block.endOffset;
+    }
+    if (uploader.removedBelow !== removedBelow || manifestEnd > end)
+      throw unavailable(`${name} has changed during its upload`);
+    marks.delete(partition);
+
+    const backup: PartitionBackup = {
+      ...{ topicId, partition: partition.number, leaderEpoch, startOffset, endOffset: end, tail },
+      ...{
+        manifest,
+        manifestEnd,
+        manifestBytes: uploaded.bytes,
+        manifestEpoch: uploaded.lastEpoch,
+      },
+      gapsBelow: log.gapsBelow,
+      isCompacted: log.config.isCompacted && !partition.pointer.isTiered,
+    };
+    this.#earlier.set(uploader, [
+      { ...backup, pointId: id, removedBelow },
+      ...(earlier ? [earlier] : []),
+    ]);
+    return backup;
+  }
+}

@@ -1,0 +1,59 @@
+/** Sends the new pointers of all partitions to the controller, many in one request, until their outcome is known. */
+import type { Timers } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import type {
+  CommitPointersRequest,
+  CommitPointersResponse,
+  PointerProposal,
+} from '@relevo/rpc/gen/cluster/archive';
+import { sleep } from './archive-parts.ts';
+
+const REQUEST_PROPOSALS_MAX = 1000;
+const RETRY_MS = 200;
+const IMAGE_POLL_MS = 2;
+
+export interface PointerCommitsDeps {
+  readonly timers: Timers;
+  readonly image: () => ClusterImage;
+  /** Rejects if the outcome is unknown. */
+  readonly commitPointers: (request: CommitPointersRequest) => Promise<CommitPointersResponse>;
+}
+
+export class PointerCommits {
+  readonly #deps: PointerCommitsDeps;
+  /** At most one for each leadership. The first ones are being sent. */
+  readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
+  #closed = false;
+
+  constructor(deps: PointerCommitsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Resolves when the image shows whether it was accepted, or when the broker stops. */
+  propose(proposal: PointerProposal): Promise<void> {
+    return new Promise((settled) => {
+      if (this.#queue.push({ proposal, settled }) === 1) void this.#send();
+    });
+  }
+
+  close(): void {
+    this.#closed = true;
+  }
+
+  async #send(): Promise<void> {
+    const { timers, image, commitPointers } = this.#deps;
+    while (this.#queue.length > 0 && !this.#closed) {
+      const proposals = this.#queue.slice(0, REQUEST_PROPOSALS_MAX).map(({ proposal }) => proposal);
+      // The broker's session reports a controller that is away.
+      const answer = await commitPointers({ proposals }).catch(() => undefined);
+      if (answer === undefined) {
+        await sleep(timers, RETRY_MS);
+        continue;
+      }
+      for (let waitMs = IMAGE_POLL_MS; image().index < answer.index && !this.#closed; waitMs *= 2)
+        await sleep(timers, Math.min(waitMs, RETRY_MS));
+      for (const { settled } of this.#queue.splice(0, proposals.length)) settled();
+    }
+    for (const { settled } of this.#queue.splice(0)) settled();
+  }
+}

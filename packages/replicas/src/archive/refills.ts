@@ -1,0 +1,183 @@
+/**
+ * Brings a log up to what the store has, before it leads. That is needed in two cases:
+ *
+ *   - A restored partition gets the tail of its point, or all records if it is compacted. Followers then copy as usual. Any
+ *     replica has a prefix of the same batches, so the next leader goes on wherever its log ends.
+ *   - After an unclean election the store wins over a shorter log, which starts again at the end of the uploads.
+ */
+import { readBackup } from '@relevo/archive/backups';
+import { failureOf, unavailable } from '@relevo/archive/objects';
+import { defined } from '@relevo/base/assert';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { Semaphore } from '@relevo/base/semaphore';
+import { storedPartition } from '@relevo/controller/partition-image';
+import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import type { PartitionLog } from '@relevo/log/partition/partition-log';
+import { decodeSnapshot, encodeSnapshot } from '@relevo/log/producers/producer-snapshot';
+import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
+import { patchBatch } from '@relevo/record/batch-header';
+import { encodeControlBatch } from '@relevo/record/control-batch';
+import { ManifestCodec, PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  Extent,
+  PartitionBackup,
+  TransactionOutcomes,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import type { Partition } from '../partition.ts';
+import { appendFromLeader } from '../replication/leader-parts.ts';
+import { continuesUploads, sleep } from './archive-parts.ts';
+import type { ArchiveEnvironment } from './archive-parts.ts';
+
+const AT_ONCE = 8;
+const RETRY_MS = 1000;
+
+interface Refill {
+  readonly leaderEpoch: number;
+  isDone: boolean;
+  problem?: string;
+}
+
+/** Returns the log. Throws if the replica is no longer about to lead, so it is called after each wait. */
+type OwnLog = () => PartitionLog;
+
+export class Refills {
+  readonly #deps: ArchiveEnvironment;
+  readonly #refills = new WeakMap<Partition, Refill>();
+  readonly #slots = new Semaphore(AT_ONCE);
+  #closed = false;
+
+  constructor(deps: ArchiveEnvironment) {
+    this.#deps = deps;
+  }
+
+  /** False: the replica may not lead yet, and has no role until `ready` is called. */
+  isReady(partition: Partition, leaderEpoch: number, ready: () => void): boolean {
+    const known = this.#refills.get(partition);
+    if (known?.leaderEpoch === leaderEpoch) return known.isDone;
+    if (partition.pointer.seed === undefined && !lacksUploads(partition)) return true;
+    const refill = { leaderEpoch, isDone: false };
+    this.#refills.set(partition, refill);
+    partition.becomeIdle();
+    void this.#run(partition, refill, ready);
+    return false;
+  }
+
+  problemOf(partition: Partition): string | undefined {
+    return this.#refills.get(partition)?.problem;
+  }
+
+  close(): void {
+    this.#closed = true;
+  }
+
+  async #run(partition: Partition, refill: Refill, ready: () => void): Promise<void> {
+    const { image, timers, logger } = this.#deps;
+    const { topicId, number, name } = partition;
+    const isWanted = (): boolean =>
+      !this.#closed &&
+      partition.isOpen &&
+      partition.failure === undefined &&
+      storedPartition(image(), topicId, number)?.leaderEpoch === refill.leaderEpoch;
+    const log: OwnLog = () => {
+      if (isWanted()) return partition.log;
+      throw unavailable(`this broker is no longer to lead ${name}`);
+    };
+    while (isWanted() && !refill.isDone) {
+      try {
+        await this.#slots.run(() => this.#fill(partition, log));
+        refill.isDone = true;
+        ready();
+      } catch (error) {
+        const why = failureOf(error);
+        if (!isWanted()) break;
+        refill.problem = `${name} cannot be loaded: ${why}`;
+        logger.warn('could not load a partition from the store; will retry', {
+          partition: name,
+          why,
+        });
+        await sleep(timers, RETRY_MS);
+      }
+    }
+    delete refill.problem;
+  }
+
+  async #fill(partition: Partition, log: OwnLog): Promise<void> {
+    const { pointer } = partition;
+    // Drops an epoch of its own that has no records.
+    log().truncateTo(log().logEndOffset);
+    if (pointer.seed !== undefined) await this.#restore(partition, pointer.seed, log);
+    log();
+    if (lacksUploads(partition)) await this.#restartAfter(partition, pointer, log);
+    await log().sync();
+    log();
+    partition.refilled();
+  }
+
+  async #restore(partition: Partition, seed: Extent, log: OwnLog): Promise<void> {
+    const { objects, clock } = this.#deps;
+    const { backup: stored, outcomes } = await objects.decode(seed, PartitionSeedCodec);
+    const backup = defined(stored, 'the partition of a seed');
+    const { isCompacted, startOffset, manifestEnd, endOffset, leaderEpoch } = backup;
+    const root = await objects.decode(backup.manifest, ManifestCodec);
+    const producers = await objects.read(isCompacted ? undefined : root.producers);
+    const tailStart = Math.max(manifestEnd, backup.tail[0]?.startOffset ?? endOffset);
+    const start = (isCompacted ? startOffset : tailStart) as Offset;
+    if (log().lastRecordEpoch > leaderEpoch) return;
+    await log().make();
+    if (start > 0 && log().logEndOffset <= start) {
+      log().truncateFullyAndStartAt(start, producers);
+      partition.refilled();
+    }
+    const gapsBelow = Math.min(Math.max(backup.gapsBelow, root.gapsBelow), endOffset);
+    if (gapsBelow > start) await log().allowGapsBelow(gapsBelow as Offset);
+    for await (const batches of readBackup(objects, backup, log().logEndOffset))
+      appendFromLeader(log(), batches, clock.wallMs(), leaderEpoch as LeaderEpoch);
+    if (log().logEndOffset < endOffset)
+      throw unavailable(`its point ends at offset ${log().logEndOffset}, not ${endOffset}`);
+    log().deleteRecordsBefore(start);
+    if (outcomes !== undefined) this.#endTransactions(log(), backup, outcomes);
+  }
+
+  /** Each leader writes the same bytes, so the markers can have the epoch of the point. */
+  #endTransactions(
+    log: PartitionLog,
+    backup: PartitionBackup,
+    outcomes: TransactionOutcomes,
+  ): void {
+    const { crc32c, clock } = this.#deps;
+    const leaderEpoch = backup.leaderEpoch as LeaderEpoch;
+    for (const [producerId, { firstOffset }] of [...log.transactions.open]) {
+      if (firstOffset >= backup.endOffset) continue;
+      const type = outcomes.committed.includes(producerId) ? 'commit' : 'abort';
+      const { epoch } = defined(log.producers.entryOf(producerId), 'the producer of a transaction');
+      const marker = encodeControlBatch(
+        { type, coordinatorEpoch: NO_COORDINATOR_EPOCH },
+        { producerId, producerEpoch: epoch, timestampMs: outcomes.timeMs },
+        crc32c,
+      );
+      patchBatch(marker, 0, { baseOffset: log.logEndOffset, leaderEpoch });
+      log.appendAsFollower(marker, clock.wallMs());
+    }
+  }
+
+  async #restartAfter(partition: Partition, pointer: ArchivePointer, log: OwnLog): Promise<void> {
+    const { objects, crc32c, logger } = this.#deps;
+    const root = await objects.decode(pointer.manifest, ManifestCodec);
+    const known = decodeSnapshot(await objects.read(root.producers), crc32c) ?? [];
+    // The uploads know how their transactions ended, and nobody will write those markers again.
+    const producers = known.map((entry) => ({ ...entry, openFrom: undefined }));
+    logger.warn('the store has records that this leader lacks: its log starts again after them', {
+      partition: partition.name,
+      endedAt: log().logEndOffset,
+      startsAt: pointer.endOffset,
+    });
+    log().truncateFullyAndStartAt(pointer.endOffset as Offset, encodeSnapshot(producers, crc32c));
+    partition.refilled();
+  }
+}
+
+const lacksUploads = (partition: Partition): boolean =>
+  partition.pointer.isTiered &&
+  !continuesUploads(partition, partition.pointer) &&
+  !isMutated('short-log-wins');

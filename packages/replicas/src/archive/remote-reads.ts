@@ -1,0 +1,83 @@
+/** Answers about the offsets of a partition that lie below its local log. All may fail with a StoreError. */
+import { untilLoaded } from '@relevo/archive/extent-cache';
+import type { Block } from '@relevo/archive/range-writer';
+import { sliceBatches } from '@relevo/archive/remote-logs';
+import type { RemoteLogs } from '@relevo/archive/remote-logs';
+import { ApiError } from '@relevo/base/errors';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import type { EpochEnd } from '@relevo/broker/divergence';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { LeaderEpochCache } from '@relevo/log/files/leader-epoch-cache';
+import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
+import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
+import { endOffsetOf } from '@relevo/record/validate';
+import type { ReadOptions } from '../partition-io.ts';
+import type { Partition } from '../partition.ts';
+
+type Wanted = Pick<ReadOptions, 'offset' | 'maxBytes' | 'atLeastOne' | 'allocate'>;
+
+export class RemoteReads {
+  readonly #remote: RemoteLogs;
+
+  constructor(remote: RemoteLogs) {
+    this.#remote = remote;
+  }
+
+  /** Like `PartitionLog.read`, from one block; or a promise of the time to ask again. */
+  read(partition: Partition, wanted: Wanted, upTo: Offset): Block | Promise<void> {
+    const { offset, maxBytes, atLeastOne, allocate } = wanted;
+    const block = this.#remote.block(partition.pointer, offset, partition);
+    if (block instanceof Promise) return block;
+    const cached = sliceBatches(block.batches, offset, { upTo, maxBytes, atLeastOne });
+    const end = endOffsetOf(cached);
+    if (end === undefined) return { startOffset: offset, batches: cached, aborted: [] };
+    const batches = allocate?.(cached.length) ?? new Uint8Array(cached.length);
+    batches.set(cached);
+    const aborted = block.aborted.filter(
+      ({ firstOffset, lastOffset }) => firstOffset < end && lastOffset >= offset,
+    );
+    return { startOffset: offset, batches, aborted };
+  }
+
+  /** The batch with `offset`. */
+  async batchAt({ pointer }: Partition, offset: number): Promise<Block> {
+    const block = await untilLoaded(() => this.#remote.block(pointer, offset));
+    return { ...block, batches: sliceBatches(block.batches, offset, { maxBytes: 0 }) };
+  }
+
+  /** Like `PartitionLog.offsetForTimestamp`, for both parts of the log. */
+  async offsetForTimestamp(
+    partition: Partition,
+    wanted: number | 'latest',
+    upTo: Offset,
+  ): Promise<TimestampedOffset | undefined> {
+    const { log, pointer, logStartOffset, firstOffset, name } = partition;
+    const isRemote = firstOffset < logStartOffset;
+    let found = await log.offsetForTimestamp(wanted, upTo);
+    // Local retention may have deleted segments during the search.
+    const searchedBelow = isRemote ? Math.max(pointer.endOffset, logStartOffset) : logStartOffset;
+    const hasSkipped = hasRemotePart(partition.pointer) && log.logStartOffset > searchedBelow;
+    if (hasSkipped || (found?.offset ?? firstOffset) < firstOffset)
+      throw new ApiError('OFFSET_NOT_AVAILABLE', `${name} has changed during the search: try again`);
+    if (!isRemote) return found;
+    const sinceMs =
+      wanted === 'latest'
+        ? Math.max(await this.#remote.latestTimestamp(pointer), found?.timestamp ?? 0)
+        : wanted;
+    found = (await this.#remote.firstSince(pointer, sinceMs)) ?? found;
+    return found !== undefined && found.offset < upTo ? found : undefined;
+  }
+
+  /** Where an epoch ends; or a promise of the time to ask again. The local log has forgotten those before its start. */
+  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | Promise<void> {
+    const { manifest, isTiered, lastEpoch, endOffset } = partition.pointer;
+    const local = partition.endOffsetForEpoch(epoch);
+    if (!isTiered || !manifest || epoch >= lastEpoch || local.endOffset > partition.logStartOffset)
+      return local;
+    const root = this.#remote.peekPage(manifest);
+    if (root instanceof Promise) return root;
+    // They were taken from batches, and have passed their checksum.
+    const epochs = LeaderEpochCache.of(root.epochs as readonly EpochEntry[]);
+    return epochs.endOffset(epoch, endOffset as Offset);
+  }
+}

@@ -1,0 +1,24 @@
+import type { Catalog } from '@relevo/archive/catalog';
+import type { Objects } from '@relevo/archive/objects';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { TopicSettings } from '@relevo/controller/topic-config';
+import type { NodeSettings } from '../config/node-settings.ts';
+import type { ControllerService } from '../controller/controller-service.ts';
+import type { NodeDeps } from '../node-deps.ts';
+import type { Connections } from '../peers/connections.ts';
+
+export interface ArchiveControllerDeps extends Pick<
+  NodeDeps,
+  'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
+> {
+  readonly controller: Pick<ControllerService, 'execute' | 'confirmed' | 'isActive'>;
+  readonly brokerCalls: Pick<Connections, 'call'>;
+  readonly image: () => ClusterImage;
+  readonly settings: NodeSettings;
+  readonly topicDefaults: TopicSettings;
+  readonly objects: Objects;
+}
+
+export interface ArchiveDeps extends ArchiveControllerDeps {
+  readonly catalog: Catalog;
+}

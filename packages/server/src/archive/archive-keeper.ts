@@ -1,0 +1,340 @@
+/** The active controller's regular work in the store: it makes restore points, lets them expire, and collects garbage. */
+import type { Head } from '@relevo/archive/catalog';
+import { collectGarbage } from '@relevo/archive/collection';
+import type { Collected } from '@relevo/archive/collection';
+import { pointsFolder, randomHex } from '@relevo/archive/keys';
+import { failureOf, isLost, unavailable } from '@relevo/archive/objects';
+import { defined } from '@relevo/base/assert';
+import { ApiError } from '@relevo/base/errors';
+import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
+import { backoffMs } from '@relevo/base/retry';
+import { Semaphore } from '@relevo/base/semaphore';
+import { checkAllLocal } from '@relevo/controller/archive-commands';
+import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
+import { expiredPoints } from '@relevo/controller/point-expiry';
+import type { ArchiveDeps } from './archive-deps.ts';
+import { makePoint } from './make-point.ts';
+
+const TICK_MS = 100;
+const RETRY = { initialMs: 200, maxMs: 30_000 };
+/** A requested point waits this long for leaders that change. */
+const REQUEST_MS = 15_000;
+const REQUEST_RETRY_MS = 250;
+
+interface Task {
+  /** Completes "could not". */
+  readonly what: string;
+  readonly isDue: () => boolean;
+  readonly run: () => Promise<unknown>;
+  isRunning?: boolean;
+  failure?: { count: number; message: string; retryMs: number } | undefined;
+}
+
+export class ArchiveKeeper {
+  /** Points, restores and the beginnings of rounds take turns, because a new round makes the others fail. */
+  readonly turns: Semaphore = new Semaphore(1);
+  readonly #deps: ArchiveDeps;
+  readonly #collections = new Semaphore(1);
+  readonly #tasks: readonly Task[];
+  readonly #failures: Counter;
+  /** The last point that this node has published. A former controller may have failed before it did. */
+  #published = '';
+  /** Since when this node has expected points, in wall time. */
+  #expectedMs: number | undefined;
+  #isSwept = true;
+  #timer: TimerHandle | undefined;
+
+  constructor(deps: ArchiveDeps) {
+    this.#deps = deps;
+    const { metrics, image, controller } = deps;
+    this.#tasks = [
+      { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
+      {
+        what: 'make a restore point',
+        isDue: () => this.#isPointDue,
+        run: () => this.#point(false),
+      },
+      {
+        what: 'update the list of restore points',
+        isDue: () => this.#expired().length > 0 || this.#unpublished !== undefined,
+        run: () => this.turns.run(() => this.#updateList()),
+      },
+      { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
+    ];
+    this.#failures = metrics.counter(
+      'relevo_backup_failures_total',
+      'Attempts at a restore point that have failed.',
+    );
+    const measure = (name: string, help: string, read: () => number | undefined): void =>
+      metrics.measure(
+        name,
+        `${help} Only on the active controller of a cluster with a store.`,
+        (): Measured[] => {
+          const value = controller.isActive() && deps.objects.location ? read() : undefined;
+          return value === undefined ? [] : [{ value }];
+        },
+      );
+    measure('relevo_backup_points', 'Restore points of this cluster.', () => image().points.size);
+    measure(
+      'relevo_backup_interval_seconds',
+      '`backup.interval.ms`.',
+      () => this.#intervalMs / 1000,
+    );
+    measure(
+      'relevo_backup_last_point_age_seconds',
+      'The age of the last restore point, while regular ones are expected.',
+      () => this.#expectedMs && this.#ageMs(this.last?.timeMs ?? this.#expectedMs) / 1000,
+    );
+  }
+
+  get last(): PointChange | undefined {
+    return [...this.#deps.image().points.values()].at(-1);
+  }
+
+  get problems(): string[] {
+    return this.#tasks.flatMap(({ what, failure }) =>
+      failure === undefined ? [] : `could not ${what}: ${failure.message}`,
+    );
+  }
+
+  start(): void {
+    if (this.#deps.objects.location !== '') this.#tick();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Gives the cluster its folder in the store, unless it has one. */
+  async open(): Promise<ArchiveChange> {
+    const { image } = this.#deps;
+    return image().archive ?? this.turns.run(async () => image().archive ?? this.#newGeneration());
+  }
+
+  reset(): Promise<ArchiveChange> {
+    return this.turns.run(() => this.#newGeneration());
+  }
+
+  async requestPoint(): Promise<Head> {
+    const { clock, timers } = this.#deps;
+    for (const endMs = clock.monotonicMs() + REQUEST_MS; ;) {
+      try {
+        return await this.#point(true);
+      } catch (error) {
+        if (!(error instanceof ApiError) || error.code !== 'ARCHIVE_UNAVAILABLE') throw error;
+        if (clock.monotonicMs() > endMs)
+          throw unavailable(`no restore point was made: ${error.message}`);
+      }
+      await new Promise<void>((resume) => timers.after(REQUEST_RETRY_MS, resume));
+    }
+  }
+
+  /** Runs a round of garbage collection. See `collectGarbage`. */
+  collect(erased?: readonly string[]): Promise<Collected> {
+    const { objects, logger } = this.#deps;
+    return this.#collections.run(async () => {
+      const { image, strays } = await this.turns.run(() => this.#beginRound(erased !== undefined));
+      const roots = {
+        ...defined(image.archive, 'the archive of a round'),
+        pointers: [...image.pointers.values()].flatMap((ofTopic) => [...ofTopic.values()]),
+        points: [...image.points.values()].map(({ head }) => head),
+        strays,
+      };
+      const collected = await collectGarbage(objects, roots, erased);
+      this.#isSwept = true;
+      logger.info('collected garbage in the store', {
+        round: roots.round,
+        deleted: collected.deleted,
+      });
+      return collected;
+    });
+  }
+
+  readonly #tick = (): void => {
+    const { timers, clock, controller, image } = this.#deps;
+    this.#timer = timers.after(TICK_MS, this.#tick);
+    const isOn =
+      controller.isActive() && levelOf(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
+    // A cluster that waits for its restore must not put empty points beside the real ones.
+    const isExpected =
+      isOn && this.#intervalMs > 0 && (image().points.size > 0 || hasTopics(image()));
+    this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
+    for (const task of this.#tasks) {
+      if (task.isRunning === true) continue;
+      if (!isOn || !task.isDue()) task.failure = undefined;
+      else if (clock.monotonicMs() >= (task.failure?.retryMs ?? 0)) void this.#run(task);
+    }
+  };
+
+  async #run(task: Task): Promise<void> {
+    const { clock, random, logger } = this.#deps;
+    task.isRunning = true;
+    try {
+      await task.run();
+      task.failure = undefined;
+    } catch (error) {
+      const message = failureOf(error);
+      const count = (task.failure?.count ?? 0) + 1;
+      task.failure = {
+        count,
+        message,
+        retryMs: clock.monotonicMs() + backoffMs(RETRY, count, random),
+      };
+      logger.warn(`could not ${task.what}; will retry`, { why: message });
+    }
+    task.isRunning = false;
+  }
+
+  get #intervalMs(): number {
+    return this.#deps.settings.current['backup.interval.ms'];
+  }
+
+  /** A time in the future is from a wrong clock, and must not stop the work. */
+  #ageMs(wallMs: number): number {
+    return Math.abs(this.#deps.clock.wallMs() - wallMs);
+  }
+
+  get #isPointDue(): boolean {
+    if (this.#expectedMs === undefined || !this.#deps.image().archive) return false;
+    return this.#ageMs(this.last?.timeMs ?? -Infinity) >= this.#intervalMs;
+  }
+
+  get #isRoundDue(): boolean {
+    return this.#deps.image().archive !== undefined && (!this.#isSwept || this.#isRoundOver);
+  }
+
+  get #isRoundOver(): boolean {
+    const { image, settings } = this.#deps;
+    return this.#ageMs(image().archive?.roundMs ?? 0) >= settings.current['archive.gc.interval.ms'];
+  }
+
+  get #unpublished(): PointChange | undefined {
+    const { last } = this;
+    return last?.id === this.#published ? undefined : last;
+  }
+
+  #expired(): PointChange[] {
+    const { image, clock, settings } = this.#deps;
+    const points = [...image().points.values()];
+    return expiredPoints(points, clock.wallMs(), settings.current['backup.retention.ms']);
+  }
+
+  async #newGeneration(): Promise<ArchiveChange> {
+    const { image, clock, random, catalog, controller, logger, objects } = this.#deps;
+    const { archive: scope, clusterId = '' } = image();
+    checkAllLocal(image());
+    const generation = randomHex(random, 8);
+    await catalog.register(generation, clusterId);
+    const record: ArchiveChange = {
+      ...{ kind: 'archiveChange', restoredFrom: '', pausedUntilMs: 0, ...scope },
+      ...{ generation, round: 0, roundMs: clock.wallMs() },
+    };
+    await controller.execute({ kind: 'changeArchive', scope, record });
+    logger.info('the cluster has a new folder in the store', {
+      store: objects.location,
+      generation,
+    });
+    return record;
+  }
+
+  /** Fails unless this node is the active controller, and has the store of its cluster. */
+  async #checked(): Promise<ArchiveChange> {
+    const { controller, catalog, image } = this.#deps;
+    await controller.confirmed();
+    const archive = defined(image().archive, 'an opened archive');
+    await catalog.checkRegistered(archive.generation);
+    return archive;
+  }
+
+  #point(isRequested: boolean): Promise<Head> {
+    return this.turns.run(async () => {
+      try {
+        await this.#checked();
+        await this.#publishLast();
+        const head = await makePoint(this.#deps, isRequested);
+        await this.#deps.catalog.publish(head);
+        this.#published = head.point.id;
+        return head;
+      } catch (error) {
+        this.#failures.add(1);
+        throw error;
+      }
+    });
+  }
+
+  async #publishLast(): Promise<void> {
+    const { catalog } = this.#deps;
+    const last = this.#unpublished;
+    if (last === undefined) return;
+    try {
+      await catalog.publish(await catalog.headAt(last.head));
+    } catch (error) {
+      // A damaged point must not prevent the next one.
+      if (!isLost(error)) throw error;
+    }
+    this.#published = last.id;
+  }
+
+  /** A point is withdrawn before it leaves the metadata, so each published point has its objects. */
+  async #updateList(): Promise<void> {
+    const { catalog, controller } = this.#deps;
+    if (this.#unpublished === undefined && this.#expired().length === 0) return;
+    const scope = await this.#checked();
+    await this.#publishLast();
+    for (const point of this.#expired()) {
+      await catalog.withdraw(scope.generation, point.id);
+      await controller.execute({
+        kind: 'changeArchive',
+        scope,
+        record: { ...point, removed: true },
+      });
+    }
+  }
+
+  /** A round that has failed is repeated under its number, or slow uploads could never be committed. */
+  async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
+    const { controller, clock, image } = this.#deps;
+    const scope = await this.#checked();
+    const strays = await this.#strays(scope.generation);
+    const next =
+      isForced || this.#isRoundOver ? { round: scope.round + 1, roundMs: clock.wallMs() } : {};
+    await controller.execute({ kind: 'changeArchive', scope, record: { ...scope, ...next } });
+    this.#isSwept = false;
+    return { image: image(), strays };
+  }
+
+  /**
+   * Points in this cluster's folder that its metadata lacks. They come from a copy of its disks that runs as a second
+   * cluster, or from before the disks were set back. They are kept until they expire.
+   */
+  async #strays(generation: string): Promise<Head[]> {
+    const { objects, catalog, controller, image, settings } = this.#deps;
+    const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': roundMs } =
+      settings.current;
+    const ids = await objects.names(pointsFolder(generation));
+    await controller.confirmed();
+    const { points } = image();
+    const strays: Head[] = [];
+    for (const id of ids.filter((one) => !points.has(one))) {
+      const head = await catalog.published(generation, id);
+      if (head === undefined) continue;
+      const ageMs = this.#ageMs(head.point.timeMs);
+      if (ageMs < roundMs) {
+        throw unavailable(
+          `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +
+            'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
+        );
+      }
+      if (ageMs < retentionMs) strays.push(head);
+      else await catalog.withdraw(generation, id);
+    }
+    return strays;
+  }
+}
+
+function hasTopics({ topicsById }: ClusterImage): boolean {
+  for (const { internal } of topicsById.values()) if (!internal) return true;
+  return false;
+}

@@ -1,0 +1,123 @@
+/**
+ * Makes one restore point:
+ *
+ *     prepare ──> all brokers hold ──> take the image ──> they upload ──> write the head ──> commit it
+ *
+ * The high watermarks and the image are from one moment, so a restore is like a start after a power cut: coordinators
+ * finish the decided transactions and abort the others. The commit proves that this node was still the active controller.
+ */
+import type { Head } from '@relevo/archive/catalog';
+import { metadataFolder, newPointId, uniqueKey } from '@relevo/archive/keys';
+import { bytesOf } from '@relevo/archive/manifest';
+import { ObjectBuilder, unavailable } from '@relevo/archive/objects';
+import { defined } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Method } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
+import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
+import { PointHeadCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import { encodeSnapshot } from '../metadata/record-codec.ts';
+import type { ArchiveDeps } from './archive-deps.ts';
+
+const PREPARE_MS = 30_000;
+const HOLD_MS = 1000;
+/** The first point of a large cluster takes longer. Its ranges stay, so the next attempt goes on from there. */
+const UPLOAD_MS = 600_000;
+
+interface Cut {
+  readonly image: ClusterImage;
+  readonly timeMs: number;
+  readonly uploads: readonly UploadedPoint[];
+}
+
+/** The caller publishes the head. */
+export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promise<Head> {
+  const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
+  const scope = defined(deps.image().archive, 'the archive of a point');
+  const id = newPointId(clock.wallMs(), random);
+  const { image, timeMs, uploads } = await cut(deps, id);
+
+  const { generation } = scope;
+  const object = new ObjectBuilder(
+    uniqueKey(metadataFolder(generation) + id, scope, random),
+    crc32c,
+  );
+  const snapshot = encodeSnapshot({ ...image, points: new Map(), pointers: new Map() });
+  const all = [...image.topicsById.values()];
+  const topics = all.filter(({ internal }) => !internal);
+  const names = new Map(all.map((topic) => [topic.id, topic.name]));
+  const head: Head = {
+    point: {
+      ...{ id, timeMs, generation, isRequested, clusterId: image.clusterId ?? '' },
+      isEncrypted: cipher !== undefined,
+      topics: topics.length,
+      partitions: topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
+      bytes: bytesOf(uploads),
+    },
+    metadata: object.add(cipher?.encrypt(snapshot) ?? snapshot),
+    topics: object.add(PointTopicsCodec.encode({ names })),
+    partitions: uploads.flatMap(({ partitions }) => partitions ?? []),
+  };
+  const extent = object.add(PointHeadCodec.encode(head));
+  await objects.put(object);
+  await controller.execute({
+    kind: 'changeArchive',
+    scope,
+    record: { kind: 'pointChange', id, timeMs, isRequested, head: extent, removed: false },
+  });
+  return head;
+}
+
+async function cut(
+  { brokerCalls, clock, image: current }: ArchiveDeps,
+  pointId: string,
+): Promise<Cut> {
+  const before = current();
+  const brokers = leadersOf(before);
+  const step = { pointId, metadataIndex: before.index };
+  const askAll = <Answer>(
+    method: Method<PointStep, Answer, 'unary'>,
+    deadlineMs: number,
+  ): Promise<Answer[]> =>
+    Promise.all(
+      brokers.map((id) =>
+        brokerCalls.call(id, method, step, deadlineMs).catch((error: unknown) => {
+          throw unavailable(`broker ${id}: ${messageOf(error)}`);
+        }),
+      ),
+    );
+  try {
+    await askAll(methods.preparePoint, PREPARE_MS);
+    const timeMs = clock.wallMs();
+    await askAll(methods.holdWatermarks, HOLD_MS);
+    const image = current();
+    // Each broker has marked what it leads in an image between these two.
+    if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
+    return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
+  } catch (error) {
+    // A broker that misses this ends its hold by itself.
+    askAll(methods.cancelPoint, HOLD_MS).catch(() => undefined);
+    throw error;
+  }
+}
+
+function leadersOf({ topicsById }: ClusterImage): BrokerId[] {
+  const leaders = new Set<BrokerId>();
+  for (const { name, partitions } of topicsById.values()) {
+    for (const [number, { leader }] of partitions.entries()) {
+      if (leader === NO_BROKER) throw unavailable(`${name}-${number} has no leader`);
+      leaders.add(leader);
+    }
+  }
+  return [...leaders];
+}
+
+const hasSameLeaders = (before: ClusterImage, after: ClusterImage): boolean =>
+  before.topicsById === after.topicsById ||
+  [...after.topicsById.values()].every(({ id, partitions }) => {
+    const known = before.topicsById.get(id)?.partitions;
+    return partitions.every(({ leaderEpoch }, at) => leaderEpoch === known?.[at]?.leaderEpoch);
+  });

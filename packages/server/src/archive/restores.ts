@@ -1,0 +1,256 @@
+/** Restores a cluster or a topic. No records are copied: the new partitions point at the objects of the restore point. */
+import { partitionsOf } from '@relevo/archive/backups';
+import type { Head, PointSummary } from '@relevo/archive/catalog';
+import { metadataFolder, uniqueKey } from '@relevo/archive/keys';
+import { bytesOf } from '@relevo/archive/manifest';
+import { ObjectBuilder, unavailable } from '@relevo/archive/objects';
+import { defined } from '@relevo/base/assert';
+import { AUDIT_TOPIC } from '@relevo/base/audit-event';
+import { checkedUuid } from '@relevo/base/checked-ids';
+import { ApiError } from '@relevo/base/errors';
+import { uuid } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { Acl } from '@relevo/base/rights';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import type { RoleMember } from '@relevo/controller/parts/security';
+import {
+  checkEmpty,
+  checkNew,
+  decideRestoreFromPoint,
+  restoredFactor,
+} from '@relevo/controller/restore-commands';
+import { factorOfTopic } from '@relevo/controller/topic-commands';
+import { ENTRY_BYTES_LIMIT } from '@relevo/raft/limits';
+import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
+import { encodeRecords } from '../metadata/record-codec.ts';
+import type { ArchiveDeps } from './archive-deps.ts';
+import {
+  LATEST,
+  committingProducers,
+  findPoint,
+  imageAt,
+  notFound,
+  pointsWith,
+} from './stored-points.ts';
+
+export interface RestoredTopic {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly bytes: number;
+  readonly point: string;
+  readonly isInternal: boolean;
+}
+
+export interface RestoredCluster {
+  readonly point: PointSummary;
+  readonly topics: readonly RestoredTopic[];
+  readonly users: readonly string[];
+  readonly acls: readonly Acl[];
+  readonly roles: readonly RoleMember[];
+  readonly warnings: readonly string[];
+}
+
+export async function restoreCluster(
+  deps: ArchiveDeps,
+  request: { readonly point: string; readonly validateOnly: boolean },
+): Promise<RestoredCluster> {
+  const { catalog, random, logger } = deps;
+  const image = deps.image();
+  const scope = defined(image.archive, 'the archive of a restore');
+  // The caller may have missed the first answer.
+  const isRepeat =
+    scope.restoredFrom !== '' &&
+    !request.validateOnly &&
+    [LATEST, scope.restoredFrom].includes(request.point);
+  if (!isRepeat) checkEmpty(image);
+  const writes = !isRepeat && !request.validateOnly;
+  const head = await findPoint(deps, isRepeat ? scope.restoredFrom : request.point);
+  const { point } = head;
+  if (point.generation === scope.generation) {
+    const message = `the point ${point.id} is of this cluster: restore single topics, or start an empty cluster`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  if (writes && !(await catalog.pin(scope, head, random)))
+    throw notFound(`the point ${point.id} has just expired`);
+  const source = await imageAt(deps, head);
+  const level = levelOf(source.features, METADATA_VERSION);
+  if (level > levelOf(image.features, METADATA_VERSION))
+    throw new ApiError(
+      'UNSUPPORTED_VERSION',
+      `the point ${point.id} needs metadata.version ${level}: upgrade this cluster`,
+    );
+
+  const restore = new Restore(deps, scope, head, await partitionsOf(deps.objects, head));
+  const isErased = await catalog.erasures(point.generation);
+  const warnings = differences(image, source);
+  const topics = [...source.topicsById.values()].flatMap((topic) => {
+    if (isErased(topic.id)) {
+      warnings.push(`topic "${topic.name}" was erased, and does not come back`);
+      return [];
+    }
+    // This cluster has an audit log of its own, or may begin one at any moment.
+    const name = topic.name === AUDIT_TOPIC ? `${AUDIT_TOPIC}_${point.generation}` : topic.name;
+    return restore.add(topic, { topicId: topic.id, name });
+  });
+  if (writes) {
+    await restore.commit(source);
+    logger.info('restored the cluster', { point: point.id, topics: point.topics });
+  }
+  const ownUsers = ownUsersOf(image, source);
+  return {
+    ...{ point, topics, warnings },
+    users: [...usersOf(source)].filter((user) => !ownUsers.has(user)).sort(),
+    acls: [...source.acls.values()],
+    roles: [...source.roleMembers.values()],
+  };
+}
+
+export async function restoreTopic(
+  deps: ArchiveDeps,
+  request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId', string>>,
+): Promise<RestoredTopic> {
+  const image = deps.image();
+  const scope = defined(image.archive, 'the archive of a restore');
+  const target = { topicId: checkedUuid(request.topicId), name: request.newName };
+  const isRepeat = image.topicsByName.get(target.name)?.id === target.topicId;
+  if (!isRepeat) checkNew(image, target);
+  for await (const { head, topicId, isErased } of pointsWith(deps, request.topic, request.point)) {
+    if (isErased) continue;
+    const source = await imageAt(deps, head);
+    const topic = defined(source.topicsById.get(uuid(topicId)), 'a topic of a point');
+    if (topic.internal) {
+      const message = `"${topic.name}" is an internal topic: it can only be restored with its cluster`;
+      throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
+    }
+    const backups = await partitionsOf(deps.objects, head);
+    const statesId = source.topicsByName.get(TRANSACTIONS_TOPIC)?.id;
+    const committed = await committingProducers(
+      deps,
+      backups.filter((one) => one.topicId === statesId),
+    );
+    const restore = new Restore(deps, scope, head, backups);
+    const restored = restore.add(topic, target, { committed, timeMs: head.point.timeMs });
+    if (!isRepeat) await restore.commit();
+    return restored;
+  }
+  if (request.point !== LATEST && !image.points.has(request.point))
+    throw notFound('this cluster has no restore point with that id');
+  const where = request.point === LATEST ? 'any restore point' : `the point ${request.point}`;
+  throw notFound(`topic "${request.topic}" is not in ${where}`);
+}
+
+/** Collects the seeds of the new partitions in one object. */
+class Restore {
+  readonly #deps: ArchiveDeps;
+  readonly #scope: ArchiveChange;
+  readonly #pointId: string;
+  readonly #backups: ReadonlyMap<string, PartitionBackup>;
+  readonly #seeds: ObjectBuilder;
+  readonly #topics: TopicFromPoint[] = [];
+  readonly #pausedUntilMs: number;
+
+  constructor(
+    deps: ArchiveDeps,
+    scope: ArchiveChange,
+    head: Head,
+    backups: readonly PartitionBackup[],
+  ) {
+    const { random, crc32c, clock, settings } = deps;
+    this.#deps = deps;
+    this.#scope = scope;
+    this.#pointId = head.point.id;
+    this.#backups = new Map(backups.map((one) => [`${one.topicId}-${one.partition}`, one]));
+    this.#seeds = new ObjectBuilder(
+      uniqueKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
+      crc32c,
+    );
+    this.#pausedUntilMs = clock.wallMs() + settings.current['backup.restore.pause.ms'];
+  }
+
+  add(
+    source: TopicImage,
+    { topicId, name }: { readonly topicId: Uuid; readonly name: string },
+    outcomes?: TransactionOutcomes,
+  ): RestoredTopic {
+    let bytes = 0;
+    const pointers = source.partitions.map((_, number): ArchivePointer => {
+      const backup = this.#backups.get(`${source.id}-${number}`);
+      if (backup === undefined)
+        throw unavailable(`the point ${this.#pointId} lacks ${source.name}-${number}`);
+      const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
+      bytes += manifestBytes + bytesOf(backup.tail);
+      const seed = PartitionSeedCodec.encode({ backup, outcomes });
+      return {
+        ...{ version: 0, manifest, startOffset, endOffset: manifestEnd },
+        ...{ lastEpoch: manifestEpoch, bytes: manifestBytes, pausedUntilMs: this.#pausedUntilMs },
+        isTiered: manifest !== undefined && !backup.isCompacted,
+        seed: backup.endOffset === 0 ? undefined : this.#seeds.add(seed),
+      };
+    });
+    this.#topics.push({ source, topicId, name, pointers });
+    return {
+      ...{ topic: name, topicId, bytes, point: this.#pointId, isInternal: source.internal },
+      partitions: pointers.length,
+      replicationFactor: restoredFactor(this.#deps.image(), source),
+    };
+  }
+
+  /** With `source`, for the whole cluster. */
+  async commit(source?: ClusterImage): Promise<void> {
+    const { objects, controller, random, image } = this.#deps;
+    const command: RestoreFromPoint = {
+      kind: 'restoreFromPoint',
+      scope: this.#scope,
+      topics: this.#topics,
+      cluster: source && {
+        source,
+        restoredFrom: this.#pointId,
+        pausedUntilMs: this.#pausedUntilMs,
+      },
+      seed: Math.floor(random.float() * 2 ** 31),
+    };
+    const { length } = encodeRecords(decideRestoreFromPoint(image(), command).records);
+    if (length > ENTRY_BYTES_LIMIT) {
+      const message = `the metadata of this point has ${length} bytes, and a restore takes at most ${ENTRY_BYTES_LIMIT}`;
+      throw new ApiError('POLICY_VIOLATION', message);
+    }
+    if (this.#seeds.length > 0) await objects.put(this.#seeds);
+    await controller.execute(command);
+  }
+}
+
+const usersOf = ({ credentials }: ClusterImage): Set<string> =>
+  new Set([...credentials.values()].map(({ user }) => user));
+
+/** Users who have another password here than at the point. */
+const ownUsersOf = (image: ClusterImage, source: ClusterImage): Set<string> =>
+  new Set(
+    [...image.credentials].flatMap(([key, { user, salt }]) =>
+      source.credentials.get(key)?.salt === salt ? [] : user,
+    ),
+  );
+
+function differences(image: ClusterImage, source: ClusterImage): string[] {
+  const thinner = [...source.topicsById.values()].filter(
+    (topic) => restoredFactor(image, topic) < factorOfTopic(topic),
+  );
+  const users = usersOf(source);
+  const warnings = [...ownUsersOf(image, source)]
+    .filter((user) => users.has(user))
+    .map((user) => `user "${user}" keeps the password that it has in this cluster`);
+  if (thinner.length > 0)
+    warnings.push(
+      `${thinner.length} topic(s) get fewer replicas than they had, because too few brokers are up`,
+    );
+  if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
+    warnings.push('the settings of single brokers do not come back');
+  return warnings;
+}

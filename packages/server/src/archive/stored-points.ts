@@ -1,0 +1,104 @@
+/** Finds restore points, and reads what only a server understands: their metadata and their transactions. */
+import { readBackup } from '@relevo/archive/backups';
+import type { Head } from '@relevo/archive/catalog';
+import { unavailable } from '@relevo/archive/objects';
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { printable } from '@relevo/base/printable';
+import type { ClusterImage } from '@relevo/controller/image';
+import { TransactionTable } from '@relevo/coordination/transactions/transaction-table';
+import { recordCountAt } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { openRecords } from '@relevo/record/records';
+import { batchesOf } from '@relevo/record/validate';
+import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import { decodeSnapshot } from '../metadata/record-codec.ts';
+import type { ArchiveDeps } from './archive-deps.ts';
+
+export const LATEST = 'latest';
+
+export const notFound = (what: string): ApiError =>
+  new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
+
+/** A point of any cluster. `latest` is among those of the other clusters. */
+export async function findPoint(
+  { catalog, image, objects }: ArchiveDeps,
+  id: string,
+): Promise<Head> {
+  if (id !== LATEST) {
+    const head = await catalog.find(id);
+    if (head !== undefined) return head;
+    throw notFound(`${objects.location} has no restore point "${printable(id.slice(0, 100))}"`);
+  }
+  const { heads, problems } = await catalog.list();
+  // That one may be the latest.
+  if (problems.length > 0) throw unavailable(`${problems[0]}, or choose a point by its id`);
+  const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
+  const last = others.at(-1);
+  if (last === undefined)
+    throw notFound(`${objects.location} has no restore point of another cluster`);
+  if (others.every(({ point }) => point.generation === last.point.generation)) return last;
+  const message = `${objects.location} has points of several clusters: choose one by its id; see "relevo backup list"`;
+  throw new ApiError('INVALID_REQUEST', message);
+}
+
+/** The points of this cluster that hold a topic of this name, the latest first. */
+export async function* pointsWith(
+  { catalog, image, objects }: ArchiveDeps,
+  name: string,
+  id: string = LATEST,
+): AsyncGenerator<{ readonly head: Head; readonly topicId: string; readonly isErased: boolean }> {
+  const { archive, points } = image();
+  if (archive === undefined) return;
+  const isErased = await catalog.erasures(archive.generation);
+  for (const point of [...points.values()].reverse()) {
+    if (id !== LATEST && id !== point.id) continue;
+    const head = await catalog.headAt(point.head);
+    const { names } = await objects.decode(head.topics, PointTopicsCodec);
+    for (const [topicId, had] of names)
+      if (had === name) yield { head, topicId, isErased: isErased(topicId) };
+  }
+}
+
+export async function imageAt(
+  { objects, archiveCipher }: ArchiveDeps,
+  head: Head,
+): Promise<ClusterImage> {
+  const { id, isEncrypted } = head.point;
+  const stored = await objects.read(head.metadata);
+  const snapshot = isEncrypted ? archiveCipher?.decrypt(stored) : stored;
+  if (snapshot === undefined) {
+    const why = archiveCipher ? 'with another secret' : 'and this cluster has no secret';
+    const message = `the point ${id} is encrypted ${why}: add that of its cluster to archive.secret.file on the controllers`;
+    throw new ApiError('INVALID_CONFIG', message);
+  }
+  try {
+    return decodeSnapshot(snapshot);
+  } catch (error) {
+    const message = `the point ${id} needs the version of Relevo that made it, or a later one (${messageOf(error)})`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
+  }
+}
+
+/** The producers whose commit was decided, but whose markers may be missing. `states`: the partitions of `__transaction_state`. */
+export async function committingProducers(
+  { objects, codecs }: ArchiveDeps,
+  states: readonly PartitionBackup[],
+): Promise<number[]> {
+  const table = new TransactionTable();
+  for (const backup of states) {
+    for await (const batches of readBackup(objects, backup, backup.startOffset)) {
+      for (const { at } of batchesOf(batches)) {
+        if (recordCountAt(batches, at) === 0) continue;
+        const records = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+        while (records.next()) {
+          const { key, value } = records;
+          if (key !== null) table.replay({ key, value });
+        }
+      }
+    }
+  }
+  return [...table.open.values()]
+    .filter(({ state }) => state === 'PrepareCommit')
+    .map(({ producerId }) => producerId);
+}
