@@ -1,12 +1,20 @@
-/** What the configuration of a node asks of its machine: secrets from files, ports with TLS, and HTTP. */
+/** What the configuration of a node asks of its machine: secrets from files, the archive's store, ports with TLS, and HTTP. */
+import { createHash } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
+import { hostname } from 'node:os';
+import { resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
+import { StoreError, type ObjectStore } from '@relevo/base/object-store';
 import { savedText } from '@relevo/base/saved-text';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
 import type { NetworkOptions } from '@relevo/runtime/network';
 import type { ProcessPorts } from '@relevo/runtime/ports';
+import { createCipher } from '@relevo/runtime/stores/cipher';
+import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
+import { S3Store } from '@relevo/runtime/stores/s3-store';
+import { isBucket } from './config/archive-config.ts';
 import { CLIENT_PROTOCOLS } from './config/client-protocols.ts';
 import {
   clientListeners,
@@ -14,22 +22,36 @@ import {
   mechanismsOf,
   securityOf,
 } from './config/listener-security.ts';
-import type { NodeConfig } from './config/node-config.ts';
+import { ConfigError, parseSetting, type NodeConfig } from './config/node-config.ts';
+import { archiveDirectory } from './config/paths.ts';
 import { namesIn } from './config/security-config.ts';
 import type { NodeDeps } from './node-deps.ts';
 import type { Node } from './node-types.ts';
-import { SecretError, checkSecretMode, secretsIn } from './security/cluster-secret.ts';
+import { SecretError, checkSecretMode, secretsIn, secretsOf } from './security/cluster-secret.ts';
 
 /** Throws a SecretError. */
 export function readSecrets(
   config: NodeConfig,
   warn: (warning: string) => void,
-): Pick<NodeDeps, 'clusterSecrets' | 'adminPassword'> {
+): Pick<NodeDeps, 'clusterSecrets' | 'adminPassword' | 'archiveCipher'> {
   const secrets = readSecret(config, 'cluster.secret.file');
   return {
     clusterSecrets: secrets ? secretsIn(secrets, config['cluster.secret.file'], warn) : [],
     adminPassword: readPassword(config, 'sasl.admin.password.file'),
+    archiveCipher: readCipher(config),
   };
+}
+
+/** The secrets do not depend on how the file was saved: a restore may have only a copy from a password manager. */
+function readCipher(config: NodeConfig): NodeDeps['archiveCipher'] {
+  const file = config['archive.secret.file'];
+  const bytes = readSecret(config, 'archive.secret.file');
+  if (bytes === undefined) return undefined;
+  const text = savedText(bytes, { lenient: true }).normalize().replaceAll('\r', '\n');
+  if (/\uFFFD|[^\P{Cc}\s]/u.test(text.replaceAll(/^\s*#.*/gm, '')))
+    throw new SecretError(`${file} is not UTF-8 text; save it as that, with one secret per line`);
+  const [current, ...earlier] = secretsOf(text, file, { hasHistory: true });
+  return current && createCipher(current, earlier);
 }
 
 type PasswordFile = 'sasl.admin.password.file' | 'ssl.key.password.file';
@@ -43,7 +65,7 @@ function readPassword(config: NodeConfig, key: PasswordFile): string | undefined
 
 function readSecret(
   config: NodeConfig,
-  key: 'cluster.secret.file' | PasswordFile,
+  key: 'cluster.secret.file' | 'archive.secret.file' | PasswordFile,
 ): Buffer | undefined {
   const file = config[key];
   if (file === '') return undefined;
@@ -59,6 +81,52 @@ function readSecret(
   if (process.platform !== 'win32')
     checkSecretMode(mode, file, key === 'cluster.secret.file' ? undefined : 'a password');
   return bytes;
+}
+
+/** Amazon's variables, which count if the setting is empty. */
+const S3_VARIABLES = {
+  'archive.s3.endpoint': ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'],
+  'archive.s3.region': ['AWS_REGION', 'AWS_DEFAULT_REGION'],
+} as const;
+
+/** Makes no request. Throws a ConfigError. `signal` ends all calls of the store. */
+export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore | undefined {
+  const location = config['archive.store'];
+  if (location === '') return undefined;
+  if (!isBucket(location)) return new DirectoryStore(archiveDirectory(config), { signal });
+  const endpoint = s3Setting(config, 'archive.s3.endpoint');
+  const region = s3Setting(config, 'archive.s3.region') || 'us-east-1';
+  return new S3Store(location, { endpoint, region, signal });
+}
+
+function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
+  const variable = S3_VARIABLES[key].find((name) => process.env[name]);
+  if (config[key] !== '' || variable === undefined) return config[key];
+  const parsed = parseSetting(key, process.env[variable] ?? '');
+  if ('mistake' in parsed) throw new ConfigError(`${variable} stands for ${parsed.mistake}`);
+  return String(parsed.value);
+}
+
+/** Writes, reads, lists and deletes an object. Rejects with the first StoreError. */
+export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
+  // A node always uses the same key, so it removes the object that a crash has left.
+  const node = [config['cluster.id'], config['node.id'], hostname(), resolve(config['log.dir'])];
+  const content = createHash('sha256').update(node.join()).digest();
+  const key = `probes/${content.toString('hex', 0, 8)}`;
+  await store.put(key, [content]);
+  try {
+    const isEqual = content.equals(await store.get(key));
+    let isListed = false;
+    for await (const keys of store.list('probes/')) isListed ||= keys.includes(key);
+    if (isEqual && isListed) return;
+    throw new StoreError(
+      'REFUSED',
+      `${store.location} does not ${isEqual ? 'list' : 'return'} an object that was just written; ` +
+        'use a store with strong consistency, and no cache in front of it',
+    );
+  } finally {
+    await store.delete(key);
+  }
 }
 
 export const networkOptions = (config: NodeConfig): NetworkOptions => ({

@@ -13,7 +13,7 @@ import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
-import { networkOptions, readSecrets, serveHttp } from './machine-setup.ts';
+import { networkOptions, openStore, probeStore, readSecrets, serveHttp } from './machine-setup.ts';
 import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
 import { StartError } from './start-error.ts';
@@ -35,6 +35,7 @@ export async function runBroker(
 ): Promise<number> {
   let config: NodeConfig;
   let secrets: ReturnType<typeof readSecrets>;
+  let objectStore: ReturnType<typeof openStore>;
   let clientLimits: ClientLimits;
   let ports: ProcessPorts;
   const warnings: string[] = [];
@@ -42,6 +43,7 @@ export async function runBroker(
   try {
     config = readConfig(configFile, { environment: process.env, flags }, warn);
     secrets = readSecrets(config, warn);
+    objectStore = openStore(config);
     clientLimits = clientLimitsOf(config);
     ports = createPorts({
       logger: { level: config['log.level'], pretty: config['log.pretty'], to: 'stdout' },
@@ -68,7 +70,7 @@ export async function runBroker(
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
   const stop = stopSignal(ports);
-  const node = createNode(config, { ...ports, ...secrets, codecs }, options);
+  const node = createNode(config, { ...ports, ...secrets, objectStore, codecs }, options);
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));
   node.settings.onChange((current) => Object.assign(clientLimits, clientLimitsOf(current)));
   // Subscribed before the start, because the node can already fail while it starts: a peer may
@@ -82,6 +84,11 @@ export async function runBroker(
     await stopNode(node, ports);
     ports.logger.flush();
     return reportFailure('cannot start', error);
+  }
+  if (objectStore !== undefined) {
+    probeStore(objectStore, config).catch((error: unknown) =>
+      ports.logger.error('archive.store does not work', { reason: messageOf(error) }),
+    );
   }
   const cause = await Promise.race([stop, fatal]);
   const isFatal = cause instanceof StartError;

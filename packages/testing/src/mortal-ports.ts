@@ -2,6 +2,8 @@
  * The ports of a broker that can be killed although it shares its process with others. SIGKILL ends
  * a process between two instructions; here it ends a broker between two events.
  */
+import { setMaxListeners } from 'node:events';
+import type { ObjectStore } from '@relevo/base/object-store';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
@@ -13,7 +15,7 @@ import { PromMetrics } from '@relevo/runtime/metrics';
 import { createNetwork } from '@relevo/runtime/network';
 import type { Network } from '@relevo/runtime/network';
 import type { NodeConfig } from '@relevo/server/config/node-config';
-import { networkOptions, readSecrets } from '@relevo/server/machine-setup';
+import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
 import type { NodeDeps } from '@relevo/server/node-deps';
 import type { Life } from './life.ts';
 import { MortalDisk } from './mortal-disk.ts';
@@ -61,8 +63,29 @@ export function mortalPorts(
     tokens: tokens && { verify: (token) => life.outcome(tokens.verify(token)) },
     certificates,
     tlsRefusal,
+    objectStore: mortalStore(life, config),
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
+}
+
+function mortalStore(life: Life, config: NodeConfig): ObjectStore | undefined {
+  if (config['archive.store'] === '') return undefined;
+  const calls = new AbortController();
+  setMaxListeners(0, calls.signal);
+  life.atEnd(() => calls.abort());
+  const store = openStore(config, calls.signal);
+  return (
+    store && {
+      location: store.location,
+      put: (key, parts) => life.outcome(store.put(key, parts)),
+      get: (key, range) => life.outcome(store.get(key, range)),
+      delete: (key) => life.outcome(store.delete(key)),
+      list(folder) {
+        const pages = store.list(folder)[Symbol.asyncIterator]();
+        return { [Symbol.asyncIterator]: () => ({ next: () => life.outcome(pages.next()) }) };
+      },
+    }
+  );
 }
 
 class MortalTimers implements Timers {

@@ -7,6 +7,7 @@ import { installed } from '../../interop/install.ts';
 import { freePorts } from '../ports.ts';
 import { until } from '../wait.ts';
 import { startDaemon } from './daemon.ts';
+import { s3Environment } from './s3-environment.ts';
 
 export const MINIO = installed('minio', {
   needs: 'micromamba',
@@ -20,7 +21,7 @@ export const MINIO = installed('minio', {
   command: (folder) => [join(folder, 'env/bin/minio')],
 });
 
-export async function startMinio(directory: string) {
+export async function startMinio(directory: string, region = 'us-east-1') {
   if ('missing' in MINIO) throw new Error(`MinIO is missing: ${MINIO.missing}`);
   const [port] = await freePorts(1);
   const [endpoint, Bucket] = [`http://127.0.0.1:${port}`, 'archive'];
@@ -29,6 +30,7 @@ export async function startMinio(directory: string) {
   const daemon = await startDaemon(
     [
       ...['env', `HOME=${home}`, 'MINIO_UPDATE=off', 'MINIO_BROWSER=off'],
+      `MINIO_SITE_REGION=${region}`,
       `MINIO_KMS_SECRET_KEY=archive-key:${Buffer.alloc(32, 1).toString('base64')}`,
       `MINIO_ROOT_USER=${credentials.accessKeyId}`,
       `MINIO_ROOT_PASSWORD=${credentials.secretAccessKey}`,
@@ -44,7 +46,7 @@ export async function startMinio(directory: string) {
   const client = new S3({
     endpoint,
     credentials: { ...credentials },
-    region: 'us-east-1',
+    region,
     forcePathStyle: true,
   });
   await until('a bucket', () => client.createBucket({ Bucket }));
@@ -52,13 +54,14 @@ export async function startMinio(directory: string) {
     ...daemon,
     client,
     port,
+    environment: s3Environment(endpoint, credentials, region),
     /** Temporary credentials, limited to the statements of a policy. */
     assumeRole(...Statement) {
       const Policy = JSON.stringify({ Version: '2012-10-17', Statement });
       const form = new URLSearchParams({ Action: 'AssumeRole', Version: '2011-06-15', Policy });
       const login = [
         '--aws-sigv4',
-        'aws:amz:us-east-1:sts',
+        `aws:amz:${region}:sts`,
         '--user',
         Object.values(credentials).join(':'),
       ];

@@ -6,11 +6,35 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const SAFE_MAX = Number.MAX_SAFE_INTEGER;
 
+const BUCKET = /^s3:\/\/[a-z\d][\w.-]+(\/+(?!\.\.?(\/|$))[\w.-]+)*\/*$/i;
+/** A mistyped bucket must not become a local directory. A single letter before the colon is a drive. */
+const LIKE_URL = /^\W?(?!file:\/\/)([a-z][a-z\d+.-]+:|s3\W?\/\/)/i;
+
+export const isBucket = (store: string): boolean => BUCKET.test(store);
+
+const optionalText = (error: string, isValid: (given: string) => boolean): z.ZodType<string> =>
+  z
+    .string({ error })
+    .trim()
+    .refine((given) => given === '' || isValid(given), { error })
+    .default('');
+
 export const archiveFields: {
   readonly [Name in keyof ArchiveConfig]: z.ZodType<ArchiveConfig[Name]>;
 } = {
-  'archive.store': z.string().default(''),
-  'archive.secret.file': z.string().default(''),
+  'archive.store': optionalText(
+    'must be a directory, or s3://BUCKET/PREFIX with letters, digits, dots, hyphens and underscores',
+    (given) =>
+      isBucket(given) || !(LIKE_URL.test(given) || /^(none|true|false|on|off)$/i.test(given)),
+  ),
+  'archive.s3.endpoint': optionalText(
+    'must be a URL with http or https, without a login',
+    (given) => /^https?:\/\/[^@?#\s]+$/i.test(given) && URL.canParse(given),
+  ),
+  'archive.s3.region': optionalText('must be a name such as eu-west-1', (given) =>
+    /^[\w-]+$/.test(given),
+  ),
+  'archive.secret.file': z.string({ error: 'must be the path of a file' }).default(''),
   'archive.range.bytes': integer(KIB, 64 * MIB).default(16 * MIB),
   'archive.range.ms': integer(100, SAFE_MAX).default(6 * HOUR_MS),
   'archive.cache.bytes': integer(64 * KIB, SAFE_MAX).default(64 * MIB),
@@ -29,6 +53,13 @@ export interface ArchiveConfig {
    * Default: none.
    */
   readonly 'archive.store': string;
+  /**
+   * The server of the bucket, if it is not Amazon's. Without it, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` counts.
+   * Default: none.
+   */
+  readonly 'archive.s3.endpoint': string;
+  /** The region of the bucket. Without it, `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1` counts. Default: none. */
+  readonly 'archive.s3.region': string;
   /**
    * A file with a secret that encrypts the metadata of restore points, which has the password hashes. Further lines are
    * earlier secrets, for older points. Default: none.

@@ -11,7 +11,7 @@ import {
   type ConfigSources,
   type NodeConfig,
 } from './node-config.ts';
-import { dataDirectory, secretFile, type PathContext } from './paths.ts';
+import { dataDirectory, secretFile, storeLocation, type PathContext } from './paths.ts';
 import { SECURITY_FILES } from './security-config.ts';
 
 /** A `---` that only comments and blank lines follow. */
@@ -35,10 +35,11 @@ export function readConfig(
     environment,
     warn,
   });
-  const files = ['cluster.secret.file', ...SECURITY_FILES] as const;
+  const files = ['cluster.secret.file', 'archive.secret.file', ...SECURITY_FILES] as const;
   return {
     ...config,
     'log.dir': dataDirectory(config['log.dir'], contextOf('log.dir')),
+    'archive.store': storeLocation(config['archive.store'], contextOf('archive.store')),
     ...Object.fromEntries(files.map((key) => [key, secretFile(key, config[key], contextOf(key))])),
   };
 }

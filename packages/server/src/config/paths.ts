@@ -3,10 +3,12 @@
  * file are relative to the file, so that a directory with both can be moved or copied; others are relative to the working
  * directory. Earlier versions took a path letter for letter and from the working directory: data that lies there is used.
  */
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
-import { ConfigError } from './node-config.ts';
+import { basename, dirname, join, resolve, sep } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { isBucket } from './archive-config.ts';
+import { ConfigError, type NodeConfig } from './node-config.ts';
 
 export interface PathContext {
   /** The configuration file, if the path comes from it. */
@@ -45,6 +47,33 @@ export function secretFile(name: string, path: string, context: PathContext): st
   const literal = located(path, context);
   if (existsSync(literal)) return literal;
   return located(expandedPath(name, path, context.environment), context);
+}
+
+/** A bucket stays as it is, and a directory becomes a plain path. */
+export function storeLocation(store: string, context: PathContext): string {
+  if (store === '' || isBucket(store)) return store;
+  if (!/^file:/i.test(store))
+    return located(expandedPath('archive.store', store, context.environment), context);
+  try {
+    return fileURLToPath(store);
+  } catch {
+    throw new ConfigError(`archive.store (${store}): write file:///FULL/PATH, or only the path`);
+  }
+}
+
+/** The full path of a store that is a directory. */
+export function archiveDirectory(config: NodeConfig): string {
+  const { 'archive.store': store, 'log.dir': data } = config;
+  if (!join(realPath(store), sep).startsWith(join(realPath(data), sep))) return resolve(store);
+  throw new ConfigError(
+    `archive.store (${store}) is inside log.dir (${data}), and would be lost with it: set a directory that all nodes share`,
+  );
+}
+
+/** Follows the links in that part of the path which exists. */
+function realPath(path: string): string {
+  if (existsSync(path)) return realpathSync(path);
+  return dirname(path) === path ? path : join(realPath(dirname(path)), basename(path));
 }
 
 const located = (path: string, { file }: PathContext): string =>

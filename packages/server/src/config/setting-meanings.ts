@@ -95,6 +95,27 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'log.disk.reserve.bytes': 'Appends are refused if less than this is free on the disk.',
   'log.young.bytes.max':
     'How much new partitions together may keep in the journal before they get files of their own. Also the size of a journal file, up to 32 MiB, and the memory for appends that are not written to their segments yet, up to 24 MiB. 0: no journal; each partition syncs its own files.',
+  'archive.store':
+    'Where tiered records and restore points are kept: `s3://bucket/prefix`, or a directory that all nodes share.',
+  'archive.s3.endpoint':
+    "The server of the bucket, if it is not Amazon's. Without it, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` counts.",
+  'archive.s3.region':
+    'The region of the bucket. Without it, `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1` counts.',
+  'archive.secret.file':
+    'A file with a secret that encrypts the metadata of restore points, which has the password hashes. Further lines are earlier secrets, for older points.',
+  'archive.range.bytes':
+    'A partition uploads its new records as an object of its own when they have this size.',
+  'archive.range.ms':
+    'It also does so when they have waited this long. Restore points do not wait for that.',
+  'archive.cache.bytes': 'Memory for records that were read from the store.',
+  'archive.gc.interval.ms':
+    'How often objects are deleted that nothing refers to. An upload that takes longer may be repeated.',
+  'backup.interval.ms': 'How often a restore point is made. 0: only on request.',
+  'backup.retention.ms': 'Restore points expire at this age, but never the latest.',
+  'backup.restore.pause.ms': 'After a restore, retention and the expiry of offsets wait this long.',
+  'log.local.retention.ms': 'The default of `local.retention.ms`.',
+  'log.local.retention.bytes': 'The default of `local.retention.bytes`.',
+  'remote.log.manager.copy.max.bytes.per.second': 'Limits the uploads of a broker.',
   'offsets.topic.num.partitions':
     'Partitions of `__consumer_offsets`, the topic with the state of all groups. Only used when the topic is created, with the first group.',
   'offsets.topic.replication.factor':

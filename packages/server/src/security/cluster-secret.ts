@@ -40,16 +40,20 @@ export function secretsIn(
 
 /**
  * Parses the text of a secret file: one secret per line; empty lines and lines starting with # are
- * ignored.
+ * ignored. With `hasHistory`, it may have any number of earlier secrets.
  */
-export function secretsOf(text: string, file: string): readonly Uint8Array[] {
+export function secretsOf(
+  text: string,
+  file: string,
+  { hasHistory = false }: { readonly hasHistory?: boolean } = {},
+): readonly Uint8Array[] {
   const lines = text
     .split('\n')
     .map((line) => line.trim())
     .filter((line) => line !== '' && !line.startsWith('#'));
   const how = 'create one with `relevo secret create FILE`';
   if (lines.length === 0) throw new SecretError(`${file} contains no secret; ${how}`);
-  if (lines.length > SECRETS_MAX) {
+  if (lines.length > SECRETS_MAX && !hasHistory) {
     throw new SecretError(
       `${file} contains ${lines.length} secrets; at most two are allowed, one per line`,
     );

@@ -1,0 +1,55 @@
+/** What the calls of all stores have in common: valid keys, a deadline, and one type of error. */
+import { messageOf } from '@relevo/base/errors';
+import { StoreError } from '@relevo/base/object-store';
+import type { ByteRange } from '@relevo/base/object-store';
+
+export type Operation = 'write' | 'read' | 'list' | 'delete';
+
+export interface CallOptions {
+  readonly location: string;
+  readonly timeoutMs: number;
+  /** Ends all calls. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Listings leave out other names, such as those of a file manager's own files. */
+export const isKey = (key: string): boolean => /^[a-z\d-]+(\/[a-z\d-]+)*$/.test(key);
+
+/** Rejects at the deadline, even if `run` cannot be interrupted. */
+export async function storeCall<Result>(
+  { location, timeoutMs, signal }: CallOptions,
+  operation: Operation,
+  key: string,
+  run: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  const call = new AbortController();
+  const close = (): void => call.abort(new Error('the node is stopping'));
+  const timer = setTimeout(() => call.abort(new Error(`no answer in ${timeoutMs} ms`)), timeoutMs);
+  signal?.addEventListener('abort', close);
+  try {
+    signal?.throwIfAborted();
+    if (!isKey(operation === 'list' ? `${key}name` : key))
+      throw new StoreError('REFUSED', 'a key has only a-z, 0-9 and -, in folders');
+    return await new Promise<Result>((resolve, reject) => {
+      call.signal.addEventListener('abort', () => reject(call.signal.reason));
+      run(call.signal).then(resolve, reject);
+    });
+  } catch (error) {
+    const code = error instanceof StoreError ? error.code : 'UNAVAILABLE';
+    throw new StoreError(code, `cannot ${operation} ${location}/${key}: ${messageOf(error)}`);
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener('abort', close);
+  }
+}
+
+export const notFound = (): StoreError => new StoreError('NOT_FOUND', 'there is no such object');
+
+export const tooShort = ({ position, length }: ByteRange): StoreError =>
+  new StoreError(
+    'DAMAGED',
+    `the object has fewer than ${position + length} bytes; put back an intact copy of it`,
+  );
+
+export const lengthOf = (parts: readonly Uint8Array[]): number =>
+  parts.reduce((sum, { length }) => sum + length, 0);

@@ -1,0 +1,215 @@
+/**
+ * Objects as the files of a directory that several processes may share. A write goes to a file in `.tmp`, which is
+ * synced and renamed. A process creates `.tmp` only once: if it is gone later, the volume was unmounted, and objects
+ * must neither count as missing nor go to the disk below.
+ */
+import { randomUUID } from 'node:crypto';
+import { mkdir, open, readdir, rename, rm, rmdir, stat, unlink } from 'node:fs/promises';
+import type { FileHandle } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { messageOf } from '@relevo/base/errors';
+import { StoreError } from '@relevo/base/object-store';
+import type { ByteRange, ObjectStore } from '@relevo/base/object-store';
+import { newBytes } from '../memory.ts';
+import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
+import type { CallOptions, Operation } from './calls.ts';
+
+const TIMEOUT_MS = 60_000;
+/** A temporary file of this age belongs to a process that has died. */
+const STALE_MS = 3_600_000;
+/** A deletion may remove the empty folder that a write has just created. */
+const RENAME_ATTEMPTS_MAX = 10;
+/** A network volume that hangs must leave threads for the logs. */
+const CALLS_MAX = Math.ceil((Number(process.env['UV_THREADPOOL_SIZE']) || 4) / 2);
+const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
+
+export class DirectoryStore implements ObjectStore {
+  readonly location: string;
+  readonly #options: CallOptions;
+  readonly #temporary: string;
+  readonly #waiting = new Set<() => void>();
+  #running = 0;
+  #isCreated = false;
+  #sweptAtMs = -Infinity;
+
+  constructor(location: string, options: Partial<Omit<CallOptions, 'location'>> = {}) {
+    this.location = location;
+    this.#options = { location, timeoutMs: TIMEOUT_MS, ...options };
+    this.#temporary = join(location, '.tmp');
+  }
+
+  put(key: string, parts: readonly Uint8Array[]): Promise<void> {
+    return this.#call('write', key, async (signal) => {
+      await this.#prepare();
+      const path = join(this.#temporary, randomUUID());
+      try {
+        await withFile(path, 'wx', async (file) => {
+          const { bytesWritten } = await file.writev([...parts]);
+          if (bytesWritten < lengthOf(parts)) throw new Error('the volume is full: make room');
+          await file.datasync();
+        });
+        signal.throwIfAborted();
+        await moveFile(path, join(this.location, key));
+      } catch (error) {
+        await rm(path, { force: true });
+        throw error;
+      }
+      // Another write may have created one of the folders, and not synced it yet.
+      for (const folder of [...this.#foldersOf(key), this.location]) await syncFolder(folder);
+    });
+  }
+
+  get(key: string, range?: ByteRange): Promise<Uint8Array> {
+    const read = async (file: FileHandle): Promise<Uint8Array> => {
+      const { position, length } = range ?? { position: 0, length: (await file.stat()).size };
+      const bytes = newBytes(length);
+      for (let filled = 0; filled < length;) {
+        const { bytesRead } = await file.read(bytes, filled, length - filled, position + filled);
+        if (bytesRead === 0) throw tooShort({ position, length });
+        filled += bytesRead;
+      }
+      return bytes;
+    };
+    return this.#call('read', key, async () => {
+      const bytes = await this.#ifExists(withFile(join(this.location, key), 'r', read));
+      if (bytes === undefined) throw notFound();
+      return bytes;
+    });
+  }
+
+  async *list(folder: string): AsyncIterable<readonly string[]> {
+    const all = await this.#call('list', folder, () =>
+      this.#ifExists(readdir(join(this.location, folder), { withFileTypes: true })),
+    );
+    const entries = (all ?? []).filter(({ name }) => isKey(name));
+    const keys = entries.filter((entry) => !entry.isDirectory()).map(({ name }) => folder + name);
+    if (keys.length > 0) yield keys;
+    for (const entry of entries)
+      if (entry.isDirectory()) yield* this.list(`${folder}${entry.name}/`);
+  }
+
+  delete(key: string): Promise<void> {
+    return this.#call('delete', key, async () => {
+      await this.#ifExists(unlink(join(this.location, key)));
+      for (const folder of this.#foldersOf(key)) {
+        try {
+          await rmdir(folder).catch(unlessMissing);
+        } catch {
+          // It has other objects. Without the sync, a power cut could bring back a point whose records are gone.
+          return syncFolder(folder);
+        }
+      }
+      return syncFolder(this.location);
+    });
+  }
+
+  /** The folders between an object and the store's directory, the innermost first. */
+  #foldersOf(key: string): string[] {
+    return [...key.matchAll(/\//g)]
+      .map(({ index }) => join(this.location, key.slice(0, index)))
+      .toReversed();
+  }
+
+  async #prepare(): Promise<void> {
+    if (this.#isCreated) await this.#checkMounted();
+    else if (await mkdir(this.#temporary, { recursive: true }))
+      await syncFolder(dirname(this.location));
+    this.#isCreated = true;
+    if (performance.now() - this.#sweptAtMs < STALE_MS) return;
+    this.#sweptAtMs = performance.now();
+    for (const name of await readdir(this.#temporary)) {
+      const path = join(this.#temporary, name);
+      const file = await stat(path).catch(unlessMissing);
+      if (file && Date.now() - file.mtimeMs > STALE_MS) await rm(path, { force: true });
+    }
+  }
+
+  async #ifExists<Result>(result: Promise<Result>): Promise<Result | undefined> {
+    try {
+      return await result;
+    } catch (error) {
+      unlessMissing(error);
+      if (this.#isCreated) await this.#checkMounted();
+      return undefined;
+    }
+  }
+
+  async #checkMounted(): Promise<void> {
+    if (await stat(this.#temporary).catch(unlessMissing)) return;
+    throw new Error(`${this.#temporary} is gone: mount the volume again, or create that folder`);
+  }
+
+  #call<Result>(
+    operation: Operation,
+    key: string,
+    run: (signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
+    return storeCall(this.#options, operation, key, async (signal) => {
+      await this.#acquireThread(signal);
+      try {
+        return await run(signal);
+      } catch (error) {
+        if (!REFUSALS.has(codeOf(error))) throw error;
+        const advice = 'set archive.store to a directory that this user may read and write';
+        throw new StoreError('REFUSED', `${messageOf(error)}; ${advice}`);
+      } finally {
+        this.#running--;
+        this.#waiting.values().next().value?.();
+      }
+    });
+  }
+
+  /** Never resolves if the call is aborted while it waits. */
+  #acquireThread(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const start = (): void => {
+        this.#waiting.delete(start);
+        this.#running++;
+        resolve();
+      };
+      if (this.#running < CALLS_MAX) return start();
+      this.#waiting.add(start);
+      signal.addEventListener('abort', () => this.#waiting.delete(start));
+    });
+  }
+}
+
+async function withFile<Result>(
+  path: string,
+  flags: 'r' | 'wx',
+  use: (file: FileHandle) => Promise<Result>,
+): Promise<Result> {
+  const file = await open(path, flags);
+  try {
+    return await use(file);
+  } finally {
+    await file.close();
+  }
+}
+
+async function moveFile(from: string, to: string): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await mkdir(dirname(to), { recursive: true });
+      return await rename(from, to);
+    } catch (error) {
+      // Node.js reports a folder that vanishes during `mkdir` as ENOTDIR.
+      const isRace = ['ENOENT', 'ENOTDIR'].includes(codeOf(error));
+      if (!isRace || attempt === RENAME_ATTEMPTS_MAX) throw error;
+    }
+  }
+}
+
+/** Windows cannot sync a folder. NTFS records changes of names in its journal. */
+async function syncFolder(path: string): Promise<void> {
+  if (process.platform === 'win32') return;
+  await withFile(path, 'r', (folder) => folder.sync()).catch(unlessMissing);
+}
+
+/** Under jest, the errors of Node.js are no instances of `Error`. */
+const codeOf = (error: unknown): string =>
+  typeof error === 'object' && error !== null && 'code' in error ? String(error.code) : '';
+
+function unlessMissing(error: unknown): undefined {
+  if (codeOf(error) !== 'ENOENT') throw error;
+}

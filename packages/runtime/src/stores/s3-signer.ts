@@ -1,0 +1,31 @@
+/** Amazon's libraries for credentials and signatures. Only a node with a bucket loads this file. */
+import { defaultProvider } from '@aws-sdk/credential-provider-node';
+import { messageOf } from '@relevo/base/errors';
+import { StoreError } from '@relevo/base/object-store';
+import { Sha256 } from '@smithy/core/checksum';
+import { SignatureV4 } from '@smithy/signature-v4';
+
+const CREDENTIALS_TIMEOUT_MS = 10_000;
+
+export type Signer = Pick<SignatureV4, 'sign'>;
+
+/** The signer keeps its credentials, and renews those of a role before they expire. */
+export function createSigner(region: string): Signer {
+  const requestHandler = { requestTimeout: CREDENTIALS_TIMEOUT_MS, throwOnRequestTimeout: true };
+  const provider = defaultProvider({ ignoreCache: true, clientConfig: { requestHandler } });
+  const credentials = () =>
+    provider({ callerClientConfig: { region: async () => region } }).catch((error: unknown) => {
+      throw new StoreError(
+        'REFUSED',
+        `there are no credentials (${messageOf(error)}); set AWS_ACCESS_KEY_ID and ` +
+          'AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or give the machine or pod a role',
+      );
+    });
+  return new SignatureV4({
+    service: 's3',
+    region,
+    credentials,
+    sha256: Sha256,
+    uriEscapePath: false,
+  });
+}
