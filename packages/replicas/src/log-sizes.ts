@@ -1,7 +1,14 @@
 import type { Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { NOTHING_KEPT } from './cleanup/retention.ts';
-import type { Kept } from './cleanup/retention.ts';
+
+/** What the leader of a partition keeps only for groups. */
+export interface Kept {
+  readonly bytes: number;
+  /** The group that is furthest behind; empty: unknown, or nothing is kept. */
+  readonly group: string;
+}
+
+export const NOTHING_KEPT: Kept = { bytes: 0, group: '' };
 
 export interface LogSize {
   readonly partition: number;

@@ -30,6 +30,8 @@ import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { FloorReports } from './floor-reports.ts';
 import type { Lease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
+import { NOTHING_KEPT } from '../log-sizes.ts';
+import type { Kept } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -50,15 +52,6 @@ export interface RetentionDeps {
   readonly floors: FloorReports;
   readonly topicDefaults: TopicSettings;
 }
-
-/** What the leader of a partition keeps only for groups. */
-export interface Kept {
-  readonly bytes: number;
-  /** The group that is furthest behind; empty: unknown, or nothing is kept. */
-  readonly group: string;
-}
-
-export const NOTHING_KEPT: Kept = { bytes: 0, group: '' };
 
 export class Retention {
   readonly #deps: RetentionDeps;
