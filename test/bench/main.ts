@@ -25,6 +25,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['streams-merge', () => import('./streams-merge.ts')],
   ['failover', () => import('./failover.ts')],
   ['moves', () => import('./moves.ts')],
+  ['archive', () => import('./archive.ts')],
   ['security', () => import('./security.ts')],
   ['http', () => import('./http.ts')],
   ['mqtt', () => import('./mqtt/mqtt.ts')],

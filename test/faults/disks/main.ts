@@ -19,6 +19,7 @@ import { FaultyDisks } from './faulty-disks.ts';
 import { FULL_SETTINGS, fullDisks } from './full-disks.ts';
 import { ignoredSyncs, powerCuts } from './power-cuts.ts';
 import { Stage } from './stage.ts';
+import { TIERED_SETTINGS, tieredDisks } from './tiered-disks.ts';
 
 const PROBLEMS_SHOWN = 20;
 
@@ -51,6 +52,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     settings: FAILING_SETTINGS,
   },
   full: { run: fullDisks, settings: FULL_SETTINGS },
+  tiered: { run: tieredDisks, settings: TIERED_SETTINGS },
 };
 
 if (process.platform !== 'linux') refuse('these tests need Linux, for FUSE and mount namespaces');

@@ -294,6 +294,10 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'index.interval.bytes': 'Log bytes between two entries of the offset index.',
   'leader.replication.throttled.replicas':
     'The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or `PARTITION:BROKER` with commas between them.',
+  'local.retention.bytes':
+    'With `remote.storage.enable`: how much of a partition stays on the disks. -2: as `retention.bytes`.',
+  'local.retention.ms':
+    'With `remote.storage.enable`: how long records stay on the disks. -2: as `retention.ms`.',
   'max.compaction.lag.ms':
     'Records of a compacted topic are compacted at this age, even if only few are new.',
   'max.message.bytes':
@@ -309,6 +313,12 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'min.compaction.lag.ms': 'Records younger than this are not compacted.',
   'min.insync.replicas':
     'acks=all needs this many in-sync replicas, or all replicas if there are fewer.',
+  'remote.log.copy.disable':
+    'No more records leave the disks, but those in the store stay readable.',
+  'remote.log.delete.on.disable':
+    'Allows switching `remote.storage.enable` off, which deletes the records that are only in the store.',
+  'remote.storage.enable':
+    'Old records leave the disks, and are read from `archive.store`. Without a store it has no effect.',
   'retention.bytes': 'Maximum size of a partition; -1 for no limit.',
   'retention.ms': 'Maximum age of records; -1 to keep them forever.',
   'segment.bytes': 'A new segment starts when the current one has this size.',

@@ -1,0 +1,20 @@
+import { expect, test } from 'vitest';
+import { expiredPoints } from '../src/point-expiry.ts';
+
+const MINUTE_MS = 60_000;
+const WEEK = 7 * 24 * 60;
+
+test('points thin out with age, requested ones stay until they expire, and the last stays for ever', () => {
+  let points: { timeMs: number; isRequested: boolean }[] = [];
+  const end = WEEK + 1440;
+  for (let minute = 0; minute <= end; minute++) {
+    points.push({ timeMs: minute * MINUTE_MS, isRequested: minute === 7 || minute === 2007 });
+    const expired = expiredPoints(points, minute * MINUTE_MS, WEEK * MINUTE_MS);
+    points = points.filter((point) => !expired.includes(point));
+  }
+  const stays = (age: number) =>
+    age < 60 || age % (age < 1440 ? 60 : 360) === 0 || age === end - 2007;
+  const ages = points.map(({ timeMs }) => end - timeMs / MINUTE_MS).reverse();
+  expect(ages).toEqual([...Array(WEEK).keys()].filter(stays));
+  expect(expiredPoints(points, Infinity, WEEK)).toEqual(points.slice(0, -1));
+});
