@@ -22,6 +22,8 @@ import { eraseBlocks } from './tails.ts';
 
 /** As of the beginning of a round, or later. */
 export interface Roots extends Scope {
+  /** The id of a point, or empty. Pins of other points are from attempts that have failed. */
+  readonly restoredFrom: string;
   readonly pointers: readonly Pointer[];
   /** The heads of the points in the metadata, oldest first. */
   readonly points: readonly (Extent | undefined)[];
@@ -74,7 +76,7 @@ export async function collectGarbage(
 
 async function mark(
   objects: Objects,
-  { generation, pointers, points, strays }: Roots,
+  { generation, restoredFrom, pointers, points, strays }: Roots,
 ): Promise<{ reachable: Reachable; isErased: (topicId: string) => boolean; unusedPins: string[] }> {
   const catalog = new Catalog(objects);
   const reachable = new Reachable(objects);
@@ -95,7 +97,7 @@ async function mark(
   const unusedPins: string[] = [];
   for (const [key, head] of isMutated('pins-ignored') ? [] : await catalog.pins()) {
     if (!key.startsWith(PINS + generation)) await unlessMissing(reachable.addPoint(head));
-    else if (!borrows) unusedPins.push(key);
+    else if (!borrows || head.point.id !== restoredFrom) unusedPins.push(key);
   }
   return { reachable, isErased, unusedPins };
 }
