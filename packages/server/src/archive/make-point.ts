@@ -96,6 +96,9 @@ async function cut(
     const image = current();
     // Each broker has marked what it leads in an image between these two.
     if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
+    // The point would hold records of a topic that it does not name, and an erasure would miss them.
+    if (image.topicsById.size < before.topicsById.size)
+      throw unavailable('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
     // A broker that misses this ends its hold by itself.
