@@ -27,8 +27,10 @@ export function objectStoreContract(
     expect(await store.get('a/b')).toEqual(bytes());
   });
 
+  // A simulation has no real randomness.
+  const parts = [5_000_000, ...Array(3000).fill(1000)].map((size) => randomBytes(size));
+
   holds('a large object of thousands of parts is read whole and in ranges', async (store) => {
-    const parts = [5_000_000, ...Array(3000).fill(1000)].map((size) => randomBytes(size));
     const whole = Buffer.concat(parts);
     await store.put('a/large', parts);
     expect(whole.equals(await store.get('a/large'))).toBe(true);

@@ -104,6 +104,7 @@ describe('the partition checker', () => {
     const replicas = IDS.map((id) => replicaWith(log(first, id === 2 ? onFollower : next), id));
     const report = (lines) => found.push(...lines);
     const checker = new PartitionChecker({
+      nowMs: () => 0,
       replicas,
       report,
       damage: new Damage(),

@@ -5,6 +5,7 @@ import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';
 import { expect, test } from 'vitest';
+import { objectStoreContract } from '../../base/test/object-store-contract.ts';
 
 const BYTES = Uint8Array.of(1, 2, 3);
 const KEYS = Array.from({ length: 200 }, (_, n) => `a/${1000 + n}`);
@@ -19,6 +20,8 @@ function staged(
     await run(store.port('node'), store, world);
   });
 }
+
+objectStoreContract(staged);
 
 test('a listing has each key once, in pages and out of order', () =>
   staged(async (port, store) => {

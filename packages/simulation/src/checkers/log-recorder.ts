@@ -15,7 +15,7 @@ import { batchesOf } from '@relevo/record/validate';
 import { partsOf } from '../world/disk-paths.ts';
 import type { World } from '../world/world.ts';
 import type { Batch, CoordinatorState, Times } from './logged.ts';
-import { storedBatches } from './replica-checker.ts';
+import { logBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
 /** The first segment may have been opened in a directory with a temporary suffix. */
@@ -92,10 +92,8 @@ export class LogRecorder {
   }
 
   /** The log of a replica without compaction. That keeps the last batch of each leader epoch, so their ends are known. */
-  logOf({ disk, dataDir }: ReplicaOnDisk, partition: string): Appended[] {
-    const headers = storedBatches(disk, dataDir, partition).map(({ bytes }) =>
-      readBatchHeader(bytes, 0),
-    );
+  logOf(replica: ReplicaOnDisk, partition: string): Appended[] {
+    const headers = logBatches(replica, partition).map(({ bytes }) => readBatchHeader(bytes, 0));
     const ends = new Map<number, number>(
       headers.map((each) => [each.partitionLeaderEpoch, each.nextOffset]),
     );
@@ -186,8 +184,8 @@ export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void)
 }
 
 /** What a replica has now. Markers that compaction has emptied are left out. */
-export function storedLog({ disk, dataDir }: ReplicaOnDisk, partition: string): Batch[] {
-  const stored = storedBatches(disk, dataDir, partition);
+export function storedLog(replica: ReplicaOnDisk, partition: string): Batch[] {
+  const stored = logBatches(replica, partition);
   const files = [...new Set(stored.map(({ file }) => file))];
   return stored.flatMap(({ bytes, file, baseOffset }) => {
     // A compacted file overlaps the segments that it replaces until they are deleted. Recovery would keep those.
@@ -198,7 +196,7 @@ export function storedLog({ disk, dataDir }: ReplicaOnDisk, partition: string): 
   });
 }
 
-function decodeBatch(partition: string, bytes: Uint8Array): DecodedBatch {
+export function decodeBatch(partition: string, bytes: Uint8Array): DecodedBatch {
   const header = readBatchHeader(bytes, 0);
   const control = header.isControl ? decodeControlBatch(bytes) : undefined;
   const marker = control !== undefined && 'coordinatorEpoch' in control ? control : undefined;

@@ -1,11 +1,12 @@
 /**
  * Follows the high watermark of every partition, also of the internal topics. Each batch is checked when it is committed.
  * From then on, every replica that the controller could elect must have the last committed batch on disk.
- * Only an unclean election takes batches back: exactly those that the elected replica lacks.
+ * Only an unclean election takes batches back: exactly those that the elected replica and the tiered part lack.
  */
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
+import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { replicationFactorOf } from '@relevo/controller/moves';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
@@ -25,6 +26,7 @@ import type {
   PartitionAddress,
   PartitionIo,
 } from '@relevo/replicas/partition-io';
+import type { Commit } from './commits.ts';
 import type { Damage } from './damage.ts';
 import { holdsBatch } from './durable.ts';
 import { storedBatches } from './replica-checker.ts';
@@ -34,6 +36,7 @@ import { Sequences } from './sequences.ts';
 interface PartitionCheckerDeps {
   readonly replicas: readonly ReplicaOnDisk[];
   readonly damage: Damage;
+  readonly nowMs: () => number;
   readonly image: () => ClusterImage;
   readonly report: (anomalies: Iterable<string>) => void;
   readonly count: (what: string) => void;
@@ -50,8 +53,11 @@ interface Ledger extends PartitionAddress {
   readonly factors: Map<number, number>;
   end: number;
   isTrimmed: boolean;
-  /** Of the committed batches, in order. */
-  readonly headers: Uint8Array[];
+  commits: Commit[];
+  /** By the epoch of an unclean election: what was committed until then. */
+  readonly formerCommits: Map<number, readonly Commit[]>;
+  /** The batches of its restore point, until the replicas have committed them. */
+  seed?: readonly Commit[] | undefined;
   readonly uncleanElections: UncleanElection[];
 }
 
@@ -119,6 +125,27 @@ export class PartitionChecker {
     this.#inherited = new Set([...this.#written.keys()].map((key) => key.split(' ')[1]));
   }
 
+  /** A new partition begins with these batches of a restore point. */
+  restored(
+    at: Pick<HeldPartition, 'topicId' | 'topic' | 'number'>,
+    batches: readonly Uint8Array[],
+  ): void {
+    const ledger = this.#ledgerOf(at);
+    if (ledger.end === 0)
+      ledger.seed ??= batches.map((batch) => ({ batch, atMs: this.#deps.nowMs() }));
+  }
+
+  /** All committed batches, also deleted ones. With `leaderEpoch`: as they were before later unclean elections. */
+  commits(
+    { topicId, partition }: PartitionAddress,
+    leaderEpoch: number = Infinity,
+  ): readonly Commit[] {
+    const ledger = this.#ledgers.get(`${topicId}/${partition}`);
+    if (ledger === undefined) return [];
+    const former = [...ledger.formerCommits].find(([epoch]) => epoch > leaderEpoch);
+    return former?.[1] ?? ledger.seed ?? ledger.commits;
+  }
+
   isCommitted({ topicId, partition }: PartitionAddress, offset: number): boolean {
     return offset < (this.#ledgers.get(`${topicId}/${partition}`)?.end ?? 0);
   }
@@ -126,10 +153,10 @@ export class PartitionChecker {
   /** Whether the broker has the last committed batch on disk. */
   hasCommitted({ topicId, partition }: PartitionAddress, broker: number): boolean {
     const ledger = this.#ledgers.get(`${topicId}/${partition}`);
-    const last = ledger?.headers.at(-1);
+    const last = ledger?.commits.at(-1);
     if (ledger === undefined || last === undefined) return true;
     const replica = this.#deps.replicas[broker];
-    return replica !== undefined && holdsBatch(replica, ledger, last);
+    return replica !== undefined && holdsBatch(replica, ledger, headerOf(last));
   }
 
   uncleanElections({ topicId, partition }: PartitionAddress): readonly UncleanElection[] {
@@ -163,7 +190,8 @@ export class PartitionChecker {
       const led = this.#brokers.get(broker)?.ledForMarkers(ledger);
       if (led === undefined || led.leaderEpoch < uncleanEpochOf(ledger)) continue;
       this.#awaitingLeader.delete(ledger);
-      const kept = ledger.headers.findIndex((header) => {
+      const kept = ledger.commits.map(headerOf).findIndex((header) => {
+        if (this.#isTiered(ledger, header)) return false;
         const own = this.#batchAt(broker, ledger.name, baseOffsetAt(header)) ?? header;
         return (
           nextOffsetAt(header) > led.logEndOffset ||
@@ -176,13 +204,16 @@ export class PartitionChecker {
 
   #electedUncleanly(ledger: Ledger, state: PartitionImage): void {
     const { replicas, count } = this.#deps;
-    const { headers } = ledger;
+    const headers = ledger.commits.map(headerOf);
+    ledger.formerCommits.set(state.uncleanEpoch, this.commits(ledger));
     const heirs = replicas.filter(({ broker }) =>
       [...state.isr, ...state.elr].some((id) => id === broker),
     );
     const kept =
-      headers.findLastIndex((header) => heirs.every((heir) => holdsBatch(heir, ledger, header))) +
-      1;
+      headers.findLastIndex(
+        (header) =>
+          this.#isTiered(ledger, header) || heirs.every((heir) => holdsBatch(heir, ledger, header)),
+      ) + 1;
     count(
       `unclean election: ${kept < headers.length ? 'committed records are' : 'nothing is'} lost`,
     );
@@ -190,11 +221,20 @@ export class PartitionChecker {
     this.#awaitingLeader.add(ledger);
   }
 
+  #isTiered({ topicId, partition }: Ledger, header: Uint8Array): boolean {
+    const pointer = pointerOf(this.#deps.image(), topicId, partition);
+    return hasRemotePart(pointer) && nextOffsetAt(header) <= pointer.endOffset;
+  }
+
   /** The unclean election of `leaderEpoch` has lost all but the first `kept` batches. */
   #takeBack(ledger: Ledger, kept: number, leaderEpoch: number): void {
-    const headers = ledger.headers.splice(0).slice(0, kept);
-    Object.assign(ledger, { end: 0, sequences: new Sequences({ mayStartLate: true }) });
-    this.#deps.report(headers.flatMap((header) => [...this.#append(ledger, header)]));
+    const commits = ledger.commits.slice(0, kept);
+    Object.assign(ledger, {
+      end: 0,
+      commits: [],
+      sequences: new Sequences({ mayStartLate: true }),
+    });
+    this.#deps.report(commits.flatMap((commit) => [...this.#append(ledger, commit)]));
     if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
     ledger.uncleanElections.push({ leaderEpoch, keptEnd: ledger.end });
   }
@@ -259,23 +299,28 @@ export class PartitionChecker {
         yield `P3: the high watermark of ${name} rose to ${highWatermark} with only ${isr.join()} in sync`;
       ledger.isTrimmed ||= led.logStartOffset > 0;
     }
+    if (ledger.seed !== undefined) {
+      if (ledger.seed.some(({ batch }) => nextOffsetAt(batch) > highWatermark)) return;
+      for (const commit of ledger.seed) yield* this.#append(ledger, commit);
+      ledger.seed = undefined;
+    }
     while (ledger.end < highWatermark) {
       const batch = this.#batchAt(broker, name, ledger.end);
       if (batch === undefined) {
         yield `P6: ${name} was committed up to ${ledger.end}, but no batch of its leader ${broker} starts there`;
         return;
       }
-      yield* this.#append(ledger, batch);
+      yield* this.#append(ledger, { batch, atMs: this.#deps.nowMs() });
     }
     yield* this.#checkElectable(ledger, 'P3');
   }
 
-  *#append(ledger: Ledger, batch: Uint8Array): Generator<string> {
-    const header = readBatchHeader(batch);
+  *#append(ledger: Ledger, commit: Commit): Generator<string> {
+    const header = readBatchHeader(commit.batch);
     const { baseOffset: offset, baseSequence: sequence, producerId, partitionLeaderEpoch } = header;
     const place = `${ledger.name}@${offset}`;
     this.#deps.count('checked: committed batches');
-    const last = ledger.headers.at(-1);
+    const last = ledger.commits.at(-1)?.batch;
     if (last !== undefined && partitionLeaderEpoch < leaderEpochAt(last))
       yield `L1: the leader epoch falls at ${place}`;
     const needsId = producerId >= 0 && !this.#inherited.has(place);
@@ -284,23 +329,23 @@ export class PartitionChecker {
     // A log may forget the producers of deleted records.
     if (!ledger.isTrimmed) yield* ledger.sequences.next(place, { ...header, offset, sequence });
     ledger.end = header.nextOffset;
-    ledger.headers.push(batch.subarray(0, BATCH_OVERHEAD));
+    ledger.commits.push(commit);
   }
 
   *#checkElectable(
-    { topicId, partition, name, end, headers }: Ledger,
+    { topicId, partition, name, end, commits }: Ledger,
     rule: string,
   ): Generator<string> {
     const { replicas, damage } = this.#deps;
     const { storedTopics, brokers } = this.#deps.image();
     const state = storedTopics.get(topicId)?.partitions[partition];
-    const lastHeader = headers.at(-1);
-    if (state === undefined || lastHeader === undefined) return;
+    const last = commits.at(-1);
+    if (state === undefined || last === undefined) return;
     for (const id of [...state.isr, ...state.elr]) {
       const replica = replicas[id];
       if (replica === undefined || damage.excuses(replica, brokers.get(id)?.directoryId ?? ''))
         continue;
-      if (!holdsBatch(replica, { name, topicId }, lastHeader))
+      if (!holdsBatch(replica, { name, topicId }, headerOf(last)))
         yield `${rule}: ${name} is committed up to ${end}, but broker ${id} lacks that on disk: ${JSON.stringify(state)}`;
     }
   }
@@ -320,13 +365,16 @@ export class PartitionChecker {
       factors: new Map(),
       end: 0,
       isTrimmed: false,
-      headers: [],
+      commits: [],
+      formerCommits: new Map(),
       uncleanElections: [],
     };
     this.#ledgers.set(key, ledger);
     return ledger;
   }
 }
+
+const headerOf = ({ batch }: Commit): Uint8Array => batch.subarray(0, BATCH_OVERHEAD);
 
 const uncleanEpochOf = ({ uncleanElections }: Ledger): number =>
   uncleanElections.at(-1)?.leaderEpoch ?? -1;

@@ -91,6 +91,16 @@ export interface ReplicaOnDisk {
   readonly broker: number;
   readonly disk: SimulatedDisk;
   readonly dataDir: string;
+  /** The batches of a tiered partition that are in the store. */
+  readonly remote?: (name: string) => readonly Uint8Array[];
+}
+
+/** The batches on a replica's disk, and before them those that it leaves to the store. */
+export function logBatches({ disk, dataDir, remote }: ReplicaOnDisk, name: string): StoredBatch[] {
+  const local = storedBatches(disk, dataDir, name);
+  const localStart = local[0]?.baseOffset ?? Infinity;
+  const tiered = (remote?.(name) ?? []).flatMap((batch) => batchesIn(batch, ''));
+  return [...tiered.filter(({ baseOffset }) => baseOffset < localStart), ...local];
 }
 
 /**
@@ -106,11 +116,11 @@ export function compareReplicas(
 ): string[] {
   const name = partitionName(topic, partition);
   const differences: string[] = [];
-  const logs = replicas.map(({ broker, disk, dataDir }) => {
-    const all = storedBatches(disk, dataDir, name);
+  const logs = replicas.map((replica) => {
+    const all = logBatches(replica, name);
     const isMeant = ({ baseOffset, lastOffset }: StoredBatch): boolean =>
       lastOffset < highWatermark && baseOffset >= from;
-    return { broker, batches: all.filter(isMeant) };
+    return { broker: replica.broker, batches: all.filter(isMeant) };
   });
   for (const { broker, batches } of logs) {
     // A batch may begin before `from` and end after it.

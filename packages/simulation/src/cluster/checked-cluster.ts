@@ -2,10 +2,12 @@
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { parsePartitionName } from '@relevo/log/files/file-names';
 import type { StartOptions } from '@relevo/server/node-types';
 import type { LedPartition, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
+import { BucketWalk } from '../checkers/bucket.ts';
 import { Damage } from '../checkers/damage.ts';
 import { LogRecorder } from '../checkers/log-recorder.ts';
 import type { Appended } from '../checkers/log-recorder.ts';
@@ -70,6 +72,17 @@ export class CheckedCluster extends SimulatedCluster {
   /** In the newest metadata. */
   partitions(topic: string): readonly PartitionImage[] {
     return this.image.topicsByName.get(topic)?.partitions ?? [];
+  }
+
+  override replica(id: number): ReplicaOnDisk {
+    const remote = (name: string): Uint8Array[] => {
+      if (this.store === undefined) return [];
+      const { topic, partition } = addressIn(name);
+      const stored = this.image.topicsByStorageName.get(topic);
+      const pointer = stored && pointerOf(this.image, stored.id, partition);
+      return pointer && hasRemotePart(pointer) ? new BucketWalk(this.store).batches(pointer) : [];
+    };
+    return { ...super.replica(id), remote };
   }
 
   override boot(id: number): void {

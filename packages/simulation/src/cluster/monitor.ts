@@ -38,6 +38,7 @@ export class Monitor {
       replicas,
       damage,
       count: (what) => world.count(what),
+      nowMs: () => world.nowMs,
       image: () => this.images.newest,
       report: (anomalies) => this.#report(anomalies),
     });

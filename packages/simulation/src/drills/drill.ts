@@ -8,6 +8,7 @@ import type { Producer, Relevo } from '@relevo/client';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { QuorumView } from '@relevo/server/metadata/cluster-description';
 import type { BrokerParts } from '@relevo/server/node-types';
+import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { durableEnd } from '../checkers/durable.ts';
 import { storedBatches } from '../checkers/replica-checker.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
@@ -15,11 +16,14 @@ import { check, report } from '../cluster/run.ts';
 import { CLUSTER_SECRET, WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
+import { SimulatedStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
 
 export interface DrillScript {
   /** Broker 0 is the only controller, so both others can fail. Default: all three are voters. */
   readonly hasOneVoter?: boolean;
+  /** Default: false. */
+  readonly hasStore?: boolean;
   /** The brokers that run at the start. Default: all. */
   readonly booted?: readonly number[];
   readonly settings?: Readonly<Record<string, string>>;
@@ -56,7 +60,9 @@ export class Drill {
     this.world = world;
     this.prng = world.prng.split('drill');
     this.#script = script;
+    const store = script.hasStore === true ? new SimulatedStore(world) : undefined;
     this.cluster = new CheckedCluster(world, {
+      store,
       ...(script.hasOneVoter === true && { voters: [0] }),
       secrets: () => script.secrets ?? [CLUSTER_SECRET],
       snapshotEntries: script.snapshotEntries,
@@ -66,6 +72,7 @@ export class Drill {
         ...this.#changedSettings.get(id),
       }),
     });
+    if (store !== undefined) new ArchiveChecker(world, store).watch(this.cluster);
   }
 
   async run(): Promise<void> {

@@ -6,6 +6,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import type { Scenario } from '../cluster/run.ts';
 import { simulate } from '../cluster/run.ts';
+import { ARCHIVE_DRILLS } from './archive-drills.ts';
 import { CLIENT_DRILLS } from './client-drills.ts';
 import { DAMAGE_DRILLS } from './damage-drills.ts';
 import { Drill } from './drill.ts';
@@ -26,6 +27,7 @@ const SCRIPTS = [
   MOVE_DRILLS,
   MQTT_DRILLS,
   MQTT_TAKEOVER_DRILLS,
+  ARCHIVE_DRILLS,
 ].flatMap((drills) => Object.entries(drills));
 
 export const DRILLS: Readonly<Record<string, DrillScript>> = Object.fromEntries(SCRIPTS);

@@ -4,6 +4,7 @@ import {
   BALANCER_STEPS,
   LAYOUTS,
   MOVE_STEPS,
+  STORE_FAULTS,
   TRIGGERS,
   VOTER_CHANGES,
   categoryOf,
@@ -11,11 +12,19 @@ import {
 } from './swarm-plan.ts';
 
 export const EXPECTED_COVERAGE: readonly string[] = [
-  ...[...PROFILES.mixed.kinds, ...VOTER_CHANGES, ...MOVE_STEPS, ...BALANCER_STEPS].map(
-    (kind) => `${categoryOf(kind)}: ${kind}`,
-  ),
+  ...[
+    ...PROFILES.mixed.kinds,
+    ...STORE_FAULTS,
+    ...VOTER_CHANGES,
+    ...MOVE_STEPS,
+    ...BALANCER_STEPS,
+  ].map((kind) => `${categoryOf(kind)}: ${kind}`),
   'checked: removals of replicas',
   'kills and power cuts: with tails',
+  'archive: remote records read',
+  'archive: points checked',
+  'archive: restored topics checked',
+  'archive: clusters restored',
   'moves cancelled',
   'balancer: auto',
   'broker decommissioned: live',

@@ -10,6 +10,7 @@ import {
   LAYOUTS,
   MOVE_STEPS,
   RECORDED_LAYOUT,
+  STORE_FAULTS,
   VOTER_CHANGES,
   WORKLOADS,
   categoryOf,
@@ -22,6 +23,8 @@ const DAY_MS = 24 * HOUR_MS;
 const KIB = 1024;
 /** Only records below a checkpoint are compacted, and the first checkpoint comes after 5 s. */
 const COMPACTION_MS = 6_000;
+/** Segments roll after a second at the earliest, and only then can they leave the disk. */
+const TIERING_MS = 3_000;
 /** About what a change of the voters takes, with its rolling restart. */
 const VOTER_CHANGE_MS = 4_000;
 /** Faults that take effect at once, and so can hit a short moment. */
@@ -55,9 +58,11 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     if (kind === 'slowCpu' || kind === 'rollingUpgrade') return !isTimed;
     return kind !== 'clientFault' || isTimed || workloads.includes('groups');
   });
-  const durationMs =
+  const hasArchive = workloads.includes('archive');
+  const drawnMs =
     profile.durationMs ??
     (workloads.includes('compaction') ? COMPACTION_MS : prng.pick([1_000, 2_000, 3_000]));
+  const durationMs = Math.max(drawnMs, hasArchive ? TIERING_MS : 0);
   const steps =
     kinds.length === 0 ? [] : drawSteps(prng.split('steps'), kinds, workloads, durationMs);
   const voters = prng.split('voters');
@@ -81,6 +86,8 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
         seed: lossy.uint32(),
       });
   }
+  const archive = prng.split('store');
+  if (hasArchive) steps.push(...drawStoreSteps(archive, durationMs));
   steps.sort((one, other) => one.atMs - other.atMs);
   const drawnLayout = prng.pick(
     profile.layouts ?? (prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS),
@@ -115,7 +122,13 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     clockDrift: isTimed ? 1e-4 : prng.pick([0, 1e-4, 5e-3]),
     clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
     snapshotEntries: prng.pick([3, 3, 15, 10_000]),
-    settings: { ...drawSettings(prng.split('settings')), ...balancer, ...journal, ...undo },
+    settings: {
+      ...drawSettings(prng.split('settings')),
+      ...balancer,
+      ...journal,
+      ...undo,
+      ...(hasArchive && drawArchiveSettings(archive)),
+    },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
@@ -149,7 +162,7 @@ export function drawReplicatedTopic(
 function drawWorkloads(prng: Prng, profile: Profile): WorkloadName[] {
   // A workload with a stream of its own leaves the rest of each plan as it is.
   const drawn = WORKLOADS.filter((each) =>
-    (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo'].includes(each)
+    (['receipts', 'lossy', 'security', 'mqtt', 'http', 'undo', 'archive'].includes(each)
       ? prng.split(each)
       : prng
     ).chance(profile.workloads[each] ?? 0),
@@ -249,6 +262,34 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
   const added: Step = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
   return [...(prng.chance(0.85) ? [added] : []), ...moves, ...aimed];
 }
+
+/** Faults of the store, and faults of a node that is just using it. */
+function drawStoreSteps(prng: Prng, durationMs: number): Step[] {
+  const draw = (kinds: readonly StepKind[]): Step => ({
+    kind: prng.pick(kinds),
+    atMs: prng.integer(0, durationMs),
+    lastsMs: Math.round(prng.pick([100, 500, 2_000]) * prng.between(0.5, 1.5)),
+    node: prng.pick(['leader', 'controller']),
+    seed: prng.uint32(),
+  });
+  return [
+    ...(prng.chance(0.5) ? [{ ...draw(['flakyStore']), atMs: 0, lastsMs: durationMs }] : []),
+    ...Array.from({ length: prng.integer(0, 2) }, () => draw(STORE_FAULTS)),
+    ...(['upload', 'pointUpload', 'collection'] as const)
+      .filter(() => prng.chance(0.25))
+      .map((trigger) => ({ ...draw(SUDDEN), trigger })),
+  ];
+}
+
+const drawArchiveSettings = (prng: Prng): Record<string, string> => ({
+  'archive.range.bytes': String(prng.pick([1, 4, 64]) * KIB),
+  'archive.range.ms': String(prng.pick([300, 2_000, HOUR_MS])),
+  'archive.cache.bytes': String(64 * KIB),
+  'archive.gc.interval.ms': '1000',
+  'backup.interval.ms': String(prng.pick([300, 1_000, 1_000])),
+  'backup.retention.ms': String(prng.pick([1_000, 1_000, 3_000])),
+  'log.retention.check.interval.ms': '200',
+});
 
 /** A run in mode `auto` takes several seconds longer. */
 const drawBalancer = (prng: Prng): Record<string, string> => ({

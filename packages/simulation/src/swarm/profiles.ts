@@ -31,6 +31,7 @@ export type ProfileName =
   | 'security'
   | 'mqtt'
   | 'undo'
+  | 'archive'
   | 'hostile'
   | 'idle';
 
@@ -79,6 +80,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       mqtt: 0.08,
       http: 0.05,
       undo: 0.05,
+      archive: 0.05,
     },
     settled: 0.2,
     voterChanges: 0.05,
@@ -208,6 +210,25 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     kinds: ALL,
     workloads: { undo: 1, transactions: 0.15, queues: 0.15, mqtt: 0.15 },
     moves: 0.25,
+  },
+  archive: {
+    description:
+      'tiered topics, restore points and restores, under all faults and those of the store',
+    kinds: [...ALL, 'deleteRecords', 'alter'],
+    workloads: {
+      ...RECORDS,
+      archive: 1,
+      compaction: 0.15,
+      groups: 0.1,
+      transactions: 0.3,
+      queues: 0.12,
+      receipts: 0.1,
+      lossy: 0.25,
+      mqtt: 0.1,
+      undo: 0.1,
+    },
+    moves: 0.25,
+    layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

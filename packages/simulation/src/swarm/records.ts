@@ -1,6 +1,6 @@
 /** The workloads `sdk`, `kafka` and `plain`: they write and read the topics of the plan, into one history per topic. */
 import { partitionName } from '@relevo/base/ids';
-import { compareReplicas, storedBatches } from '../checkers/replica-checker.ts';
+import { compareReplicas, logBatches } from '../checkers/replica-checker.ts';
 import { report } from '../cluster/run.ts';
 import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import { checkTidy } from '../workloads/check-tidy.ts';
@@ -94,9 +94,7 @@ function differences(
   const name = partitionName(stored, partition);
   const replicas = cluster.intactReplicas(name);
   // Each replica deletes old segments by itself.
-  const starts = replicas.map(
-    ({ disk, dataDir }) => storedBatches(disk, dataDir, name)[0]?.baseOffset ?? end,
-  );
+  const starts = replicas.map((replica) => logBatches(replica, name)[0]?.baseOffset ?? end);
   const from = topic.isTrimmed ? Math.max(start, ...starts) : 0;
   return compareReplicas(replicas, stored, partition, end, from).map((text) => `P1: ${text}`);
 }

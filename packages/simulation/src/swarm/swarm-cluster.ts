@@ -2,6 +2,7 @@
 import { messageOf } from '@relevo/base/errors';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import { StartError } from '@relevo/server/start-error';
+import { ArchiveChecker } from '../checkers/archive-checker.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { simulatedDoor } from '../workloads/http/simulated-door.ts';
@@ -9,6 +10,7 @@ import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { secureSettings } from '../workloads/security/secure-listeners.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
+import { HEALTHY_STORE, SimulatedStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
 import { isDecommission, isVoterChange } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
@@ -24,7 +26,7 @@ const RECORDED_SETTINGS = {
   'offsets.retention.minutes': String(2 ** 31 - 1),
 };
 /** The topics of the other workloads are not recorded. */
-const RECORDED = /^(?!topic-|lossy|prices|events|again|signed)/;
+const RECORDED = /^(?!topic-|lossy|prices|events|again|signed|copy-)/;
 
 export class SwarmCluster extends CheckedCluster {
   /** Where clients connect first. */
@@ -43,6 +45,8 @@ export class SwarmCluster extends CheckedCluster {
   readonly unsureLimits: Set<string> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
+  /** Undefined: the cluster has no store. */
+  readonly archive: ArchiveChecker | undefined;
   readonly #plan: SwarmPlan;
   readonly #settings: Readonly<Record<string, string>>;
   /** By node: how many steps keep it down. */
@@ -57,6 +61,7 @@ export class SwarmCluster extends CheckedCluster {
     super(world, {
       brokers: plan.nodes + (plan.steps.some(({ kind }) => isVoterChange(kind)) ? 2 : 1),
       voters: ids.slice(-plan.voters),
+      store: plan.workloads.includes('archive') ? new SimulatedStore(world) : undefined,
       secrets: () => [CLUSTER_SECRET],
       snapshotEntries: plan.snapshotEntries,
       startOptions: (id) => (this.outdated.has(id) ? { features: OLD_FEATURES } : {}),
@@ -83,6 +88,13 @@ export class SwarmCluster extends CheckedCluster {
     this.spareVoter = plan.nodes + 1;
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
     this.absent.add(this.spare).add(this.spareVoter);
+    if (this.store === undefined) return;
+    this.store.faults = {
+      ...HEALTHY_STORE,
+      latencyMs: world.prng.split('latency').pick([1, 3, 10]),
+    };
+    this.archive = new ArchiveChecker(world, this.store);
+    this.archive.watch(this);
   }
 
   /** Starts a member, unless it runs or a step keeps it down. */

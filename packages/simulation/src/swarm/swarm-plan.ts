@@ -26,6 +26,7 @@ export const NETWORK_FAULTS = [
   'brokenConnections',
 ] as const;
 export const DISK_FAULTS = ['slowDisk', 'hungDisk', 'fullDisk'] as const;
+export const STORE_FAULTS = ['storeOutage', 'flakyStore', 'garbledReads'] as const;
 /** These destroy data. In one run they hit at most `damagedMax` nodes, so an intact copy always remains. */
 export const DAMAGE = [
   'bitFlip',
@@ -79,6 +80,9 @@ export const TRIGGERS = [
   'voterChange',
   'coordinatorWrite',
   'logDeletion',
+  'upload',
+  'pointUpload',
+  'collection',
 ] as const;
 export const WORKLOADS = [
   'sdk',
@@ -96,11 +100,13 @@ export const WORKLOADS = [
   'mqtt',
   'http',
   'undo',
+  'archive',
 ] as const;
 
 export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number] | 'stalledMetadata';
 export type DiskFault = (typeof DISK_FAULTS)[number] | (typeof DAMAGE)[number] | 'damagedRestart';
+export type StoreFault = (typeof STORE_FAULTS)[number];
 export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
 export type MoveStep = (typeof MOVE_STEPS)[number];
@@ -109,6 +115,7 @@ export type StepKind =
   | ProcessFault
   | NetworkFault
   | DiskFault
+  | StoreFault
   | Operation
   | VoterChange
   | MoveStep

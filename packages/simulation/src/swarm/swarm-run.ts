@@ -5,6 +5,7 @@ import { simulate } from '../cluster/run.ts';
 import type { RunOptions, Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
 import { connectClient } from '../workloads/workload.ts';
+import { ArchiveWorkload } from './archive.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { profileNamed } from './profiles.ts';
@@ -44,7 +45,7 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
   return simulate(worldOptions, async (world) => {
     for (const name of EXPECTED_COVERAGE) world.count(name, 0);
     const cluster = new SwarmCluster(world, plan);
-    const moments = new Moments(world, cluster.replicas());
+    const moments = new Moments(world, cluster);
     if (recording !== undefined) unpack(world, recording, cluster);
     cluster.bootAll();
     if (recording === undefined) await cluster.untilWhole();
@@ -88,14 +89,16 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
     const start = STARTERS[name];
     if (start !== undefined) finishes.push(await start(swarm));
   }
+  const archive = cluster.archive && new ArchiveWorkload(swarm, cluster.archive);
   if (plan.isSettled === true) await world.sleep(YOUNG_MS);
   world.note('phase', 'scenario', 'the steps begin');
   await runSteps(swarm, moments);
-  // Older nodes refuse all devices.
-  if (plan.workloads.includes('mqtt')) await cluster.finishUpgrade();
+  // Older nodes refuse all devices, and make no points.
+  if (plan.workloads.includes('mqtt') || archive !== undefined) await cluster.finishUpgrade();
   await cluster.untilFeatures();
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');
-  await Promise.all(finishes.map((finish) => finish()));
+  const finished = Promise.all(finishes.map((finish) => finish()));
+  await (archive?.finish(finished) ?? finished);
   world.count('broker decommissioned: dead', cluster.dead.size);
   const intact = cluster.members.filter((id) => !cluster.damage.injured.has(id));
   await cluster.until(() => intact.flatMap((id) => movedLogs(cluster.image, cluster.replica(id))));

@@ -27,6 +27,8 @@ export interface Fate {
   readonly effectMs?: number;
   readonly answerMs: number;
   readonly error?: StoreErrorCode;
+  /** A read returns one wrong bit. */
+  readonly isGarbled?: boolean;
 }
 
 export interface StoreFaults {
@@ -38,6 +40,8 @@ export interface StoreFaults {
   readonly lostAnswerChance: number;
   /** The request succeeds late. */
   readonly stallChance: number;
+  /** A read returns one wrong bit. Default: 0. */
+  readonly garbleChance?: number;
   /** The limit of stalls and of late effects. */
   readonly lateMaxMs: number;
 }
@@ -49,6 +53,14 @@ export const HEALTHY_STORE: StoreFaults = {
   stallChance: 0,
   lateMaxMs: 5_000,
 };
+
+export const drawStoreFaults = (prng: Prng): StoreFaults => ({
+  latencyMs: prng.pick([2, 10, 100]),
+  failureChance: prng.pick([0, 0.02, 0.2]),
+  lostAnswerChance: prng.pick([0.02, 0.2]),
+  stallChance: prng.pick([0, 0.02, 0.1]),
+  lateMaxMs: prng.pick([300, 5_000]),
+});
 
 export class SimulatedStore {
   readonly objects: Map<string, Uint8Array> = new Map();
@@ -81,8 +93,7 @@ export class SimulatedStore {
   /** Flips a bit of an object. A negative position counts from its end. */
   damage(key: string, position: number): void {
     const bytes = defined(this.objects.get(key), 'only an object that exists can be damaged');
-    const byte = defined(bytes.at(position), 'the damage is inside the object');
-    this.objects.set(key, bytes.with(position, byte ^ 1));
+    this.objects.set(key, flipped(bytes, position));
   }
 
   /** Lets `rule` decide the fate of new requests, until the returned function is called. */
@@ -100,6 +111,11 @@ export class SimulatedStore {
     );
   }
 
+  /** Applies other faults to some requests, until the returned function is called. */
+  degrade(faults: StoreFaults, isHit: (request: StoreRequest) => boolean): () => void {
+    return this.intercept((request) => (isHit(request) ? this.#drawFate(faults) : undefined));
+  }
+
   /** The store as the running process of this host sees it. */
   port(host: string): ObjectStore {
     const owner = defined(this.#world.process(host).owner, 'the process has booted');
@@ -112,8 +128,16 @@ export class SimulatedStore {
         const bytes = (): Uint8Array => (copy ??= new Uint8Array(concatBytes(parts)));
         await this.#call(owner, 'put', key, () => this.objects.set(key, bytes())).finally(bytes);
       },
-      get: async (key, range) =>
-        read(key, await this.#call(owner, 'get', key, () => this.objects.get(key)), range),
+      get: async (key, range) => {
+        const found = await this.#call(owner, 'get', key, (fate) => ({
+          ...fate,
+          object: this.objects.get(key),
+        }));
+        const bytes = read(key, found?.object, range);
+        return found?.isGarbled === true
+          ? flipped(bytes, this.#prng.integer(0, bytes.length - 1))
+          : bytes;
+      },
       list: (folder) => this.#list(owner, folder),
       delete: (key) => this.#call(owner, 'delete', key, () => void this.objects.delete(key)),
     };
@@ -141,11 +165,12 @@ export class SimulatedStore {
     owner: EventOwner,
     operation: StoreRequest['operation'],
     key: string,
-    effect: () => Result,
+    effect: (fate: Fate) => Result,
   ): Promise<Result | undefined> {
     const { scheduler } = this.#world;
     const request = { host: owner.host, operation, key };
-    const { effectMs, answerMs, error } = this.#fateOf(request);
+    const fate = this.#fateOf(request);
+    const { effectMs, answerMs, error } = fate;
     assert(error !== undefined || (effectMs ?? Infinity) <= answerMs, 'success needs an effect');
     this.requests[operation]++;
     let result: Result | undefined;
@@ -156,7 +181,7 @@ export class SimulatedStore {
         if (operation === 'put' || operation === 'delete')
           this.#world.note('store', owner.host, `${operation} ${key}`);
         for (const listener of this.listeners) listener(request);
-        result = effect();
+        result = effect(fate);
       });
     }
     return new Promise((resolve, reject) => {
@@ -171,14 +196,19 @@ export class SimulatedStore {
       const fate = rule(request);
       if (fate !== undefined) return fate;
     }
-    const { latencyMs, failureChance, lostAnswerChance, stallChance, lateMaxMs } = this.faults;
+    return this.#drawFate(this.faults);
+  }
+
+  #drawFate(faults: StoreFaults): Fate {
+    const { latencyMs, failureChance, lostAnswerChance, stallChance, lateMaxMs } = faults;
     const prng = this.#prng;
     const lateMs = (chance: number): number =>
       prng.chance(chance) ? prng.between(0, lateMaxMs) : 0;
     const answerMs = prng.exponential(latencyMs) + lateMs(stallChance);
     const effectMs = prng.between(0, answerMs);
     if (prng.chance(failureChance)) return { answerMs, error: 'UNAVAILABLE' };
-    if (!prng.chance(lostAnswerChance)) return { effectMs, answerMs };
+    if (!prng.chance(lostAnswerChance))
+      return { effectMs, answerMs, isGarbled: prng.chance(faults.garbleChance ?? 0) };
     return { effectMs: effectMs + lateMs(0.5), answerMs, error: 'UNAVAILABLE' };
   }
 }
@@ -191,6 +221,9 @@ function read(key: string, bytes: Uint8Array | undefined, range?: ByteRange): Ui
   if (position + length > bytes.length) throw failure('DAMAGED', key, 'the object is too short');
   return bytes.slice(position, position + length);
 }
+
+const flipped = (bytes: Uint8Array, position: number): Uint8Array =>
+  bytes.with(position, defined(bytes.at(position), 'the damage is inside the object') ^ 1);
 
 const failure = (code: StoreErrorCode, key: string, what: string): StoreError =>
   new StoreError(code, `${STORE_LOCATION}/${key}: ${what}`);

@@ -1,6 +1,6 @@
-/** Recognises the moments that faults wait for, by log lines and by disk operations. */
+/** Recognises the moments that faults wait for, by log lines, disk operations and requests to the store. */
 import { watchAppends } from '../../checkers/log-recorder.ts';
-import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
+import type { SimulatedCluster } from '../../cluster/simulated-cluster.ts';
 import type { DiskOperation } from '../../world/simulated-disk-port.ts';
 import type { LogLine, World } from '../../world/world.ts';
 import type { Trigger } from '../swarm-plan.ts';
@@ -29,9 +29,16 @@ const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
 export class Moments {
   readonly #waiting = new Map<Trigger, ((node: number | undefined) => void)[]>();
 
-  constructor(world: World, replicas: readonly ReplicaOnDisk[]) {
+  constructor(world: World, cluster: SimulatedCluster) {
     world.logListeners.add((line) => this.#logged(line));
-    for (const { broker, disk } of replicas) {
+    cluster.store?.listeners.add(({ host, operation, key }) => {
+      const node = cluster.hosts.indexOf(host);
+      if (node < 0) return;
+      if (operation === 'list') this.#reached('collection', node);
+      if (operation === 'put')
+        this.#reached(key.includes('/ranges/') ? 'upload' : 'pointUpload', node);
+    });
+    for (const { broker, disk } of cluster.replicas()) {
       disk.operationListeners.add((operation, path) => {
         for (const [trigger, wanted, paths] of OPERATIONS) {
           if (operation === wanted && this.#waiting.has(trigger) && paths.test(path))

@@ -12,12 +12,14 @@ import { NETWORK_ACTIONS } from './network-faults.ts';
 import { OPERATION_ACTIONS } from './operations.ts';
 import { PROCESS_ACTIONS } from './process-faults.ts';
 import type { Action, Swarm } from './step-context.ts';
+import { STORE_ACTIONS } from './store-faults.ts';
 import { VOTER_ACTIONS } from './voter-changes.ts';
 
 const ACTIONS: Readonly<Record<StepKind, Action>> = {
   ...PROCESS_ACTIONS,
   ...NETWORK_ACTIONS,
   ...DISK_ACTIONS,
+  ...STORE_ACTIONS,
   ...OPERATION_ACTIONS,
   ...VOTER_ACTIONS,
   ...MOVE_ACTIONS,

@@ -1,0 +1,289 @@
+/**
+ * Watches a store and the clusters that use it. The roots are the committed pointers, the listed points and the pins. Each new
+ * root is compared with the committed batches (B1, B2), and each write and deletion with what the roots reach (B3).
+ */
+import { Buffer } from 'node:buffer';
+import { bytesEqual } from '@relevo/base/bytes';
+import { partitionName } from '@relevo/base/ids';
+import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
+import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
+import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
+import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
+import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import type { SimulatedStore, StoreRequest } from '../world/simulated-store.ts';
+import type { World } from '../world/world.ts';
+import { BucketWalk } from './bucket.ts';
+import { difference, lastValues, visibleRecords } from './commits.ts';
+import type { Commit, PlainRecord } from './commits.ts';
+import { decodeBatch } from './log-recorder.ts';
+import type { PartitionChecker } from './partition-checker.ts';
+
+interface Watched {
+  readonly hosts: readonly string[];
+  readonly image: ClusterImage;
+  readonly monitor: {
+    readonly partitions: PartitionChecker;
+    readonly imageListeners: Set<(id: number, image: ClusterImage) => void>;
+  };
+}
+
+export interface ModelPartition extends PartitionBackup {
+  readonly topic: string;
+  /** All that was committed below the end offset. */
+  readonly batches: readonly Uint8Array[];
+}
+
+export interface ModelPoint {
+  readonly id: string;
+  readonly partitions: readonly ModelPartition[];
+  /** The producers whose commit was decided, but not complete. */
+  readonly decided: ReadonlySet<number>;
+  /** The point has all that was committed before this time. */
+  readonly completeUntilMs: number;
+}
+
+/** By the name of a root: the keys that it reaches. */
+type Roots = Map<string, ReadonlySet<string>>;
+
+export class ArchiveChecker {
+  /** All points that were ever listed. */
+  readonly points: Map<string, ModelPoint> = new Map();
+  readonly store: SimulatedStore;
+  readonly #world: World;
+  readonly #clusters = new Map<Watched, Roots>();
+  readonly #pins: Roots = new Map();
+  /** The generations and ids of the topics that points no longer hold. */
+  readonly #erased = new Set<string>();
+
+  constructor(world: World, store: SimulatedStore) {
+    this.#world = world;
+    this.store = store;
+    store.listeners.add((request) => this.#requested(request));
+  }
+
+  /** Clusters are restored only from the first one that is watched. */
+  watch(cluster: Watched): void {
+    let checked = cluster.image;
+    this.#clusters.set(cluster, new Map());
+    cluster.monitor.imageListeners.add(() => {
+      if (cluster.image === checked) return;
+      try {
+        this.#imageChanged(cluster, checked);
+        checked = cluster.image;
+      } catch (error) {
+        this.#world.fail(error);
+      }
+    });
+  }
+
+  /** The objects in the cluster's folder that no root reaches. The marks of erased topics stay for ever. */
+  garbage({ image }: Watched): string[] {
+    return this.store
+      .keys(`${image.archive?.generation}/`)
+      .filter(
+        (key) =>
+          !key.includes('/erased/') &&
+          this.#rootOf(key) === undefined &&
+          !image.points.has(key.split('/points/')[1] ?? ''),
+      );
+  }
+
+  /** The pins that failed attempts to restore other points have left. */
+  strayPins({ image: { archive } }: Watched): string[] {
+    const walk = new BucketWalk(this.store);
+    return this.store
+      .keys(`pins/${archive?.generation}`)
+      .filter((key) => walk.pin(key).point?.id !== archive?.restoredFrom);
+  }
+
+  #rootOf(key: string): string | undefined {
+    for (const roots of [...this.#clusters.values(), this.#pins])
+      for (const [name, keys] of roots) if (keys.has(key)) return name;
+    return undefined;
+  }
+
+  #requested({ host, operation, key }: StoreRequest): void {
+    if (operation === 'get' || operation === 'list') return;
+    const own = [...this.#clusters.keys()].find(({ hosts }) => hosts.includes(host))?.image.archive
+      ?.generation;
+    const [folder, name, topicKey = ''] = key.split(/[/-]/);
+    // A new cluster writes its identity before it commits its generation.
+    const isOwn =
+      folder === 'clusters'
+        ? [...this.#clusters.keys()].every(
+            ({ image }) => name === own || name !== image.archive?.generation,
+          )
+        : (folder === 'pins' ? name : folder) === own;
+    if (!isOwn)
+      throw new Error(`B3: ${host} of generation ${own} has made a ${operation} of ${key}`);
+    if (folder === 'pins') {
+      this.#pins.delete(key);
+      if (operation === 'put') void Promise.resolve().then(() => this.#pinned(key));
+    } else if (name === 'erased' && operation === 'put') {
+      this.#erased.add(`${own} ${Buffer.from(topicKey, 'hex').toString('base64url')}`);
+      for (const cluster of this.#clusters.keys()) this.#imageChanged(cluster, cluster.image);
+    } else if (operation === 'delete') {
+      const root = this.#rootOf(key);
+      if (root !== undefined) throw new Error(`B3: ${host} deletes ${key}, which ${root} needs`);
+      this.#world.count('archive: objects deleted');
+    }
+  }
+
+  /** A pin that arrives after the deletion of its point protects nothing, and the restore must fail. */
+  #pinned(key: string): void {
+    const walk = new BucketWalk(this.store);
+    const head = walk.pin(key);
+    if (!this.store.objects.has(`${head.point?.generation}/points/${head.point?.id}`)) return;
+    for (const backup of walk.partitions(head)) walk.blocks(backup);
+    this.#pins.set(key, walk.keys);
+  }
+
+  #imageChanged(cluster: Watched, previous: ClusterImage): void {
+    const { archive, storedTopics, pointers, points } = cluster.image;
+    const before = this.#clusters.get(cluster);
+    const roots: Roots = new Map();
+    const add = (name: string, check: (walk: BucketWalk) => void): void => {
+      const walk = new BucketWalk(this.store);
+      if (before?.has(name) !== true) check(walk);
+      roots.set(name, before?.get(name) ?? walk.keys);
+    };
+    for (const topic of storedTopics.values()) {
+      for (const [partition, pointer] of pointers.get(topic.id) ?? []) {
+        const was = pointerOf(previous, topic.id, partition);
+        if (
+          hasRemotePart(was) &&
+          (pointer.startOffset < was.startOffset || pointer.endOffset < was.endOffset)
+        )
+          throw new Error(`B1: the pointer of ${partitionName(topic.name, partition)} goes back`);
+        add(`pointer ${pointer.version} of ${topic.id}/${partition}`, (walk) =>
+          this.#checkPointer(cluster, walk, topic, partition, pointer),
+        );
+      }
+    }
+    for (const [id, point] of points) {
+      if (!this.points.has(id)) this.#checkPoint(cluster, point);
+      add(`point ${id} after ${this.#erased.size} erasures`, (walk) => {
+        for (const backup of walk.partitions(walk.head(point.head)))
+          if (!this.#erased.has(`${archive?.generation} ${backup.topicId}`)) walk.blocks(backup);
+      });
+    }
+    this.#clusters.set(cluster, roots);
+  }
+
+  #checkPointer(
+    cluster: Watched,
+    walk: BucketWalk,
+    topic: TopicImage,
+    partition: number,
+    pointer: ArchivePointer,
+  ): void {
+    const { partitions } = cluster.monitor;
+    const at = { topicId: topic.id, topic: topic.storageName, partition, number: partition };
+    const seed = walk.seed(pointer);
+    if (seed !== undefined) {
+      const [first = cluster] = this.#clusters.keys();
+      walk.blocks(seed);
+      partitions.restored(
+        at,
+        below(first.monitor.partitions.commits(seed, seed.leaderEpoch), seed.endOffset),
+      );
+    }
+    if (pointer.manifest === undefined) return;
+    const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
+    const what = `the upload of ${partitionName(topic.name, partition)}`;
+    checkCopy(what, walk.batches(pointer), below(partitions.commits(at), pointer.endOffset), {
+      ...pointer,
+      isCompacted,
+    });
+    this.#world.count('archive: pointers checked');
+  }
+
+  #checkPoint({ image, monitor }: Watched, { id, head }: PointChange): void {
+    const walk = new BucketWalk(this.store);
+    let newest = { atMs: -Infinity, name: '' };
+    let lacking = { atMs: Infinity, name: '' };
+    const note = (name: string, commits: readonly Commit[], count: number): void => {
+      const [last, next] = [commits[count - 1], commits[count]];
+      if (last !== undefined && last.atMs > newest.atMs) newest = { ...last, name };
+      if (next !== undefined && next.atMs < lacking.atMs) lacking = { ...next, name };
+    };
+    const partitions = walk.partitions(walk.head(head)).map((backup): ModelPartition => {
+      const commits = monitor.partitions.commits(backup, backup.leaderEpoch);
+      const batches = below(commits, backup.endOffset);
+      const name = partitionName(backup.topic, backup.partition);
+      note(name, commits, batches.length);
+      checkCopy(`${name} in point ${id}`, walk.batches(backup), batches, backup);
+      return { ...backup, batches };
+    });
+    for (const topic of image.topicsById.values()) {
+      // It may have been hidden at the point.
+      if (topic.restoredAfterEpochs !== undefined) continue;
+      for (const partition of topic.partitions.keys()) {
+        if (partitions.some((each) => each.topicId === topic.id && each.partition === partition))
+          continue;
+        note(
+          partitionName(topic.name, partition),
+          monitor.partitions.commits({ topicId: topic.id, partition }),
+          0,
+        );
+      }
+    }
+    if (lacking.atMs < newest.atMs)
+      throw new Error(
+        `B2: point ${id} has what ${newest.name} committed at ${newest.atMs} ms, but not what ${lacking.name} did at ${lacking.atMs} ms`,
+      );
+    this.points.set(id, {
+      id,
+      partitions,
+      decided: decidedIn(partitions),
+      completeUntilMs: lacking.atMs,
+    });
+    this.#world.count('archive: points checked');
+  }
+}
+
+const below = (commits: readonly Commit[], end: number): Uint8Array[] =>
+  commits.map(({ batch }) => batch).filter((batch) => baseOffsetAt(batch) < end);
+
+/** Throws unless the store has the committed batches, or the same last values if the topic is compacted. */
+function checkCopy(
+  what: string,
+  stored: readonly Uint8Array[],
+  committed: readonly Uint8Array[],
+  {
+    startOffset,
+    endOffset,
+    isCompacted,
+  }: Pick<PartitionBackup, 'startOffset' | 'endOffset' | 'isCompacted'>,
+): void {
+  const last = committed.at(-1);
+  if (endOffset > (last === undefined ? 0 : nextOffsetAt(last)))
+    throw new Error(`wrong-upload: ${what} ends at ${endOffset}, which is not committed`);
+  if (startOffset >= endOffset) return;
+  const expected = committed.filter((batch) => nextOffsetAt(batch) > startOffset);
+  if (isCompacted) {
+    const valuesOf = (batches: readonly Uint8Array[]): PlainRecord[] =>
+      lastValues(visibleRecords(batches));
+    const found = difference(valuesOf(stored), valuesOf(expected));
+    if (found !== undefined) throw new Error(`wrong-upload: ${what} ${found}`);
+    return;
+  }
+  const wrong =
+    expected.find((batch, at) => !bytesEqual(batch, stored[at] ?? new Uint8Array())) ??
+    stored[expected.length];
+  if (wrong !== undefined)
+    throw new Error(`wrong-upload: ${what} differs from the log at offset ${baseOffsetAt(wrong)}`);
+}
+
+function decidedIn(partitions: readonly ModelPartition[]): Set<number> {
+  const states = partitions
+    .filter(({ topic }) => topic === TRANSACTIONS_TOPIC)
+    .flatMap(({ topic, batches }) => batches.flatMap((batch) => decodeBatch(topic, batch).states));
+  const latest = new Map(states.map((state) => [state.transactionalId, state]));
+  return new Set(
+    [...latest.values()].flatMap(({ state, producerId }) =>
+      state === 'PrepareCommit' ? producerId : [],
+    ),
+  );
+}

@@ -1,0 +1,101 @@
+/** Reads the archive straight from the store. It shares only the generated codecs with the product. */
+import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { nextOffsetAt } from '@relevo/record/batch-header';
+import { crc32c } from '@relevo/record/crc32c';
+import {
+  ManifestCodec,
+  PartitionBackupsCodec,
+  PartitionSeedCodec,
+  PointHeadCodec,
+  PointTopicsCodec,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import type {
+  Extent,
+  ManifestEntry,
+  PartitionBackup,
+  PointHead,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import type { SimulatedStore } from '../world/simulated-store.ts';
+import { batchesIn } from './replica-checker.ts';
+
+/** The format number and the CRC. */
+const HEAD_PREFIX_BYTES = 5;
+
+type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
+  Partial<Pick<PartitionBackup, 'tail'>>;
+
+/** One walk through the objects. It throws if it meets one that is missing or damaged. */
+export class BucketWalk {
+  /** The keys of all objects that it has reached. */
+  readonly keys: Set<string> = new Set();
+  readonly #store: SimulatedStore;
+
+  constructor(store: SimulatedStore) {
+    this.#store = store;
+  }
+
+  /** The blocks with records from the start offset on, in order. */
+  blocks({ manifest, startOffset, tail = [] }: Uploads): ManifestEntry[] {
+    const page = manifest && ManifestCodec.decode(this.#read(manifest));
+    if (page?.producers !== undefined) this.#read(page.producers);
+    const listed = (page?.entries ?? [])
+      .filter(({ endOffset }) => endOffset > startOffset)
+      .flatMap((entry) =>
+        entry.height === 0 ? entry : this.blocks({ manifest: entry.extent, startOffset }),
+      );
+    const blocks = [...listed, ...tail];
+    for (const { extent } of blocks) this.#object(extent?.key ?? '');
+    return blocks;
+  }
+
+  batches(uploads: Uploads): Uint8Array[] {
+    return this.blocks(uploads).flatMap(({ extent, startOffset }) =>
+      batchesIn(this.#read(extent), '')
+        .map(({ bytes }) => bytes)
+        .filter((batch) => nextOffsetAt(batch) > Math.max(startOffset, uploads.startOffset)),
+    );
+  }
+
+  seed({ seed }: ArchivePointer): PartitionBackup | undefined {
+    return seed && PartitionSeedCodec.decode(this.#read(seed)).backup;
+  }
+
+  head(extent: Extent | undefined): PointHead {
+    return PointHeadCodec.decode(this.#read(extent));
+  }
+
+  pin(key: string): PointHead {
+    return PointHeadCodec.decode(this.#object(key).subarray(HEAD_PREFIX_BYTES));
+  }
+
+  /** The partitions of a point, with the names of their topics. */
+  partitions({
+    metadata,
+    topics,
+    partitions,
+  }: PointHead): (PartitionBackup & { readonly topic: string })[] {
+    this.#read(metadata);
+    const { names } = PointTopicsCodec.decode(this.#read(topics));
+    return partitions
+      .flatMap((extent) => PartitionBackupsCodec.decode(this.#read(extent)).partitions)
+      .flatMap((backup) => {
+        const topic = names.get(backup.topicId);
+        return topic === undefined ? [] : { ...backup, topic };
+      });
+  }
+
+  #read(extent: Extent | undefined): Uint8Array {
+    if (extent === undefined) throw new Error('B3: a reference to an object is empty');
+    const { key, position, length, crc } = extent;
+    const bytes = this.#object(key).subarray(position, position + length);
+    if (crc32c(bytes) !== crc) throw new Error(`B3: ${key} has other bytes at ${position}`);
+    return bytes;
+  }
+
+  #object(key: string): Uint8Array {
+    const bytes = this.#store.objects.get(key);
+    if (bytes === undefined) throw new Error(`B3: ${key} is needed, but is not in the store`);
+    this.keys.add(key);
+    return bytes;
+  }
+}

@@ -1,0 +1,184 @@
+/** Drills of the archive. Its checker compares each pointer and each point with what was committed. */
+import { defined } from '@relevo/base/assert';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import { storedLog } from '../checkers/log-recorder.ts';
+import { segmentBatches } from '../checkers/replica-checker.ts';
+import { check } from '../cluster/run.ts';
+import { hostOf } from '../cluster/simulated-cluster.ts';
+import { readUntil, repeat } from '../workloads/rig.ts';
+import { TOPIC } from '../workloads/workload.ts';
+import type { Drill, DrillScript } from './drill.ts';
+
+const STAGE = {
+  hasOneVoter: true,
+  hasStore: true,
+  settings: {
+    'archive.range.bytes': '1024',
+    'archive.range.ms': '100',
+    'backup.interval.ms': '0',
+    'log.retention.check.interval.ms': '200',
+    'log.cleaner.backoff.ms': '200',
+    'log.cleaner.dedupe.buffer.size': '65536',
+  },
+};
+
+export const ARCHIVE_DRILLS: Readonly<Record<string, DrillScript>> = {
+  'busy-points': { ...STAGE, run: busyPoints },
+  'damaged-range': { ...STAGE, run: damagedRange },
+  'slow-point': { ...STAGE, run: slowPoint },
+  'removed-tombstone': { ...STAGE, run: removedTombstone },
+  'late-pointer': { ...STAGE, run: latePointer },
+  'short-unclean-leader': { ...STAGE, run: shortUncleanLeader },
+};
+
+const TIERED = { 'remote.storage.enable': true };
+/** It fills a range. */
+const LARGE = 'x'.repeat(1024);
+/** The last byte of a batch's leader epoch, which the CRC of the batch does not cover. */
+const EPOCH_AT = 15;
+/** Time enough for a checkpoint and a compaction. */
+const STALL_MS = 10_000;
+
+/** Returns a function that writes to the topic. */
+async function createCompacted({
+  client,
+  world,
+}: Drill): Promise<(key: string, value: string | null) => Promise<void>> {
+  const config = {
+    'cleanup.policy': 'compact',
+    'min.cleanable.dirty.ratio': 0,
+    'delete.retention.ms': 0,
+    'segment.ms': 1_000,
+  };
+  await client.admin.createTopic({ topic: TOPIC, assignment: [[1]], config });
+  const producer = client.producer({ lingerMs: 0, compression: 'none' });
+  return async (key, value) => {
+    await producer.send({ topic: TOPIC, key, value });
+    world.tally.acknowledged++;
+  };
+}
+
+/** Three leaders commit all the time, and each hears of a point at another moment. */
+async function busyPoints({ world, client, prng }: Drill): Promise<void> {
+  await client.admin.createTopic({ topic: TOPIC, assignment: [[0], [1], [2]] });
+  const stops = Array.from({ length: 12 }, (_, at) => {
+    const producer = client.producer({ lingerMs: 0 });
+    return repeat(async () => {
+      await producer.send({ topic: TOPIC, partition: at % 3, value: 'v' });
+      world.tally.acknowledged++;
+      await world.sleep(prng.exponential(5));
+    });
+  });
+  for (let left = 4; left > 0; left--) await client.admin.backups.create();
+  await Promise.all(stops.map((stop) => stop()));
+}
+
+/** The only copy of a batch is damaged for a while. A reader must wait until it is intact again. */
+async function damagedRange(drill: Drill): Promise<void> {
+  const { world, cluster } = drill;
+  const store = defined(cluster.store, 'the store');
+  const { disk, dataDir } = cluster.replica(1);
+  await drill.createTopic([1], { ...TIERED, 'local.retention.ms': 1_000 });
+  await drill.until(
+    'all is remote',
+    () => segmentBatches(disk, dataDir, `${TOPIC}-0`).length === 0,
+  );
+  const flip = (): void =>
+    store.damage(defined(store.keys('/0/0-')[0], 'the first range'), EPOCH_AT);
+  flip();
+  void world.sleep(1_000).then(flip);
+  await readUntil(drill, { topics: [TOPIC], from: 'earliest' }, ({ offset, leaderEpoch }) => {
+    check(
+      offset === 0 && leaderEpoch === 0,
+      `B1: a reader got offset ${offset} of epoch ${leaderEpoch}`,
+    );
+    return true;
+  });
+}
+
+/** A key gets new values while a point waits for the store. The point must have the old value. */
+async function slowPoint(drill: Drill): Promise<void> {
+  const { world } = drill;
+  const write = await createCompacted(drill);
+  for (const key of ['first', 'changed', 'last']) await write(key, LARGE);
+  const stalled = stallUpload(drill, STALL_MS);
+  const point = drill.client.admin.backups.create();
+  await stalled;
+  for (const endMs = world.nowMs + STALL_MS; world.nowMs < endMs; await world.sleep(500))
+    await write('changed', 'new');
+  await drill.within('the point is made', point);
+}
+
+/** A tombstone comes and goes between two points. The second must not have the value. */
+async function removedTombstone(drill: Drill): Promise<void> {
+  const { world, cluster, client } = drill;
+  const write = await createCompacted(drill);
+  await write('deleted', 'old');
+  await write('kept', LARGE);
+  await client.admin.backups.create();
+  await write('deleted', null);
+  const compact = async (): Promise<void> => {
+    while (
+      storedLog(cluster.replica(1), `${TOPIC}-0`).some(
+        ({ records }) => records[0]?.key === 'deleted',
+      )
+    )
+      await world.sleep(500).then(() => write('other', 'new'));
+  };
+  await drill.within('the tombstone is removed', compact());
+  await client.admin.backups.create();
+}
+
+/** A leader's pointer reaches the controller after its successor has uploaded more. */
+async function latePointer(drill: Drill): Promise<void> {
+  const stalled = stallUpload(drill, 100);
+  await drill.createTopic([1, 2, 0], TIERED);
+  await stalled;
+  const mend = drill.world.cut(hostOf(1), drill.cluster.hosts);
+  await drill.untilLedBy(2);
+  await drill.send(3);
+  await untilUploaded(drill);
+  mend();
+  await drill.untilWhole();
+  await untilUploaded(drill);
+}
+
+/** An unclean leader lacks records that are in the store. It must not use their offsets again. */
+async function shortUncleanLeader(drill: Drill): Promise<void> {
+  await drill.createTopic([1, 2], {
+    ...TIERED,
+    'unclean.leader.election.enable': true,
+    'min.insync.replicas': 1,
+  });
+  await drill.kill(2);
+  await drill.send(3);
+  await untilUploaded(drill);
+  await drill.kill(1);
+  await drill.boot(2);
+  await drill.untilLedBy(2);
+  await drill.send();
+  await drill.boot(1);
+  await drill.untilWhole();
+}
+
+/** Delays the next upload of a range. Resolves when that has begun. */
+function stallUpload(drill: Drill, delayMs: number): Promise<void> {
+  const begun = new Promise<void>((resolve) => {
+    const end = defined(drill.cluster.store, 'the store').intercept(({ operation, key }) => {
+      if (operation !== 'put' || !key.includes('/ranges/')) return undefined;
+      end();
+      resolve();
+      return { effectMs: delayMs, answerMs: delayMs };
+    });
+  });
+  return drill.within('an upload begins', begun);
+}
+
+function untilUploaded(drill: Drill): Promise<void> {
+  const { cluster } = drill;
+  const { id } = defined(cluster.image.topicsByName.get(TOPIC), 'the topic');
+  return drill.until(
+    'all is uploaded',
+    () => pointerOf(cluster.image, id, 0).endOffset === drill.acknowledged,
+  );
+}

@@ -1,0 +1,228 @@
+/**
+ * The workload `archive`: an operator tiers the topics of the other workloads, makes points, and restores topics and clusters.
+ * At the end it deletes records, waits for the garbage collection, and reads all that was restored once more.
+ */
+import { defined } from '@relevo/base/assert';
+import type { TopicImage } from '@relevo/controller/image';
+import { topicSettings } from '@relevo/controller/topic-config';
+import type { ArchiveChecker, ModelPoint } from '../checkers/archive-checker.ts';
+import { check, report } from '../cluster/run.ts';
+import { attempt, checkPartition, withRetries } from '../workloads/archive/check-restored.ts';
+import { readOldRecords } from '../workloads/archive/old-records.ts';
+import { checkCluster, pickPoint, restoreCluster } from '../workloads/archive/restored-cluster.ts';
+import type { RestoredCluster } from '../workloads/archive/restored-cluster.ts';
+import { repeat } from '../workloads/rig.ts';
+import type { Rig } from '../workloads/rig.ts';
+import { drawShortSettings } from '../workloads/stage.ts';
+import type { Prng } from '../world/prng.ts';
+import { HEALTHY_STORE } from '../world/simulated-store.ts';
+import { CALL } from './steps/operations.ts';
+import type { Swarm } from './steps/step-context.ts';
+
+const TOPIC_RESTORES_MAX = 2;
+const GC_ROUNDS = 3;
+/** These names pass from one topic to another. */
+const REUSED_NAMES = /^(undo-|again)/;
+const STILL_NEEDED = /^(broker-|restored|client$)/;
+
+interface TopicRestore {
+  readonly point: ModelPoint;
+  readonly topic: string;
+  readonly as: string;
+}
+
+export class ArchiveWorkload {
+  readonly #swarm: Swarm;
+  readonly #checker: ArchiveChecker;
+  readonly #prng: Prng;
+  readonly #topicRestores: TopicRestore[] = [];
+  readonly #clusters: Promise<RestoredCluster>[] = [];
+  readonly #stops: (() => Promise<void>)[];
+
+  constructor(swarm: Swarm, checker: ArchiveChecker) {
+    const { world, cluster, plan } = swarm;
+    const prng = world.prng.split('archive');
+    this.#swarm = swarm;
+    this.#checker = checker;
+    this.#prng = prng;
+    const every = (meanMs: number, work: () => Promise<unknown>): (() => Promise<void>) =>
+      repeat(async () => {
+        await world.sleep(prng.between(0, 2 * meanMs));
+        if (cluster.image.archive !== undefined) await work();
+      });
+    const restoreAtMs = world.nowMs + prng.between(0.5, 2) * plan.durationMs;
+    this.#stops = [
+      every(100, () => this.#tier()),
+      every(200, () => this.#read()),
+      every(700, () => attempt(world, this.#createPoint(swarm))),
+      every(250, async () => {
+        if (this.#clusters.length === 0 && world.nowMs > restoreAtMs) this.#restoreCluster();
+        if (prng.chance(0.1)) await this.#restoreTopic();
+      }),
+    ];
+  }
+
+  /** Call it when the faults are over. `others` resolves when the other workloads have checked their records. */
+  async finish(others: Promise<unknown>): Promise<void> {
+    const { world, cluster } = this.#swarm;
+    const chance = this.#prng.pick([0, 0.02]);
+    // Many of their readers start only now.
+    const endFailures = this.#checker.store.degrade(
+      { ...HEALTHY_STORE, latencyMs: 1, failureChance: chance, garbleChance: chance },
+      ({ host, operation, key }) =>
+        operation === 'get' && key.includes('/ranges/') && cluster.hosts.includes(host),
+    );
+    await Promise.all([others.then(endFailures), this.#stop()]);
+    // Their idle clients would only cost time.
+    for (const process of world.processes)
+      if (!STILL_NEEDED.test(process.name)) await process.kill({ unsynced: 'keep' });
+    await this.#checkAfterDeletions();
+  }
+
+  async #stop(): Promise<void> {
+    await Promise.all(this.#stops.map((stop) => stop()));
+    await withRetries(this.#swarm.world, 'a point is made', () => this.#createPoint(this.#swarm));
+    if (this.#clusters.length === 0 || this.#prng.chance(0.1)) this.#restoreCluster();
+  }
+
+  async #checkAfterDeletions(): Promise<void> {
+    const { world, cluster, client, topics } = this.#swarm;
+    const restored = await Promise.all(this.#clusters);
+    for (const { name: topic } of topics.live) {
+      if (this.#prng.chance(0.5))
+        await attempt(world, client.admin.deleteTopic(topic, { purge: true }));
+      else await attempt(world, client.admin.deleteRecords({ topic, before: 'latest' }));
+      if (cluster.image.topicsByName.has(topic) || this.#prng.chance(0.6)) continue;
+      await withRetries(world, `${topic} is erased`, () => client.admin.backups.eraseTopic(topic));
+      world.count('archive: topics erased');
+    }
+    await cluster.until(() => [
+      ...(this.#checker.store.pending > 0 ? ['the store is busy'] : []),
+      ...restored
+        .flatMap((each) => this.#checker.strayPins(each.cluster))
+        .map((key) => `leaked-object: ${key} stays`),
+    ]);
+    const rigs = [this.#swarm, ...restored];
+    await Promise.all(rigs.map((rig) => this.#checkCollection(rig)));
+    for (const { point } of restored)
+      if (!cluster.image.points.has(point.id))
+        world.count('archive: clusters read after their point has expired');
+    await Promise.all([
+      ...restored.map(checkCluster),
+      ...this.#topicRestores.map((each) => this.#checkTopic(each)),
+    ]);
+  }
+
+  #topics(): TopicImage[] {
+    return [...this.#swarm.cluster.image.topicsById.values()].filter(
+      ({ internal, config }) => !internal && config.get('cleanup.policy') !== 'compact',
+    );
+  }
+
+  /** A fifth of the topics are only backed up. */
+  async #tier(): Promise<void> {
+    const { world, client } = this.#swarm;
+    for (const { name: topic, config } of this.#topics()) {
+      const prng = this.#prng.split(topic);
+      if (config.has('remote.storage.enable') || prng.chance(0.2)) continue;
+      const local = prng.chance(0.7)
+        ? { 'local.retention.bytes': 0 }
+        : { 'local.retention.ms': 100 };
+      const set = { 'remote.storage.enable': true, 'segment.ms': 1_000, ...local };
+      await attempt(world, client.admin.alterTopicConfig({ topic, set, ...CALL }));
+    }
+  }
+
+  async #read(): Promise<void> {
+    const topics = this.#topics().filter(
+      (topic) => !REUSED_NAMES.test(topic.name) && !mayLose(topic),
+    );
+    if (topics.length > 0) await readOldRecords(this.#swarm, this.#prng.pick(topics), this.#prng);
+  }
+
+  async #createPoint({ world, client }: Rig): Promise<string> {
+    const askedMs = world.nowMs;
+    const { id } = await client.admin.backups.create(CALL);
+    const { completeUntilMs } = defined(this.#checker.points.get(id), 'a new point is listed');
+    check(
+      completeUntilMs >= askedMs,
+      `B2: point ${id} was requested at ${askedMs} ms, but lacks what was committed at ${completeUntilMs} ms`,
+    );
+    return id;
+  }
+
+  async #restoreTopic(): Promise<void> {
+    const { world, client } = this.#swarm;
+    const point = pickPoint(this.#swarm, this.#checker, this.#prng);
+    const ofUsers = point?.partitions.filter(({ topic }) => !topic.startsWith('__')) ?? [];
+    if (
+      point === undefined ||
+      ofUsers.length === 0 ||
+      this.#topicRestores.length === TOPIC_RESTORES_MAX
+    )
+      return;
+    const names = {
+      topic: this.#prng.pick(ofUsers).topic,
+      as: `copy-${this.#topicRestores.length}`,
+    };
+    const restore = { point, ...names };
+    this.#topicRestores.push(restore);
+    await attempt(
+      world,
+      client.admin.backups.restoreTopic(point.id, { ...names, ...CALL, wait: false }),
+    );
+    const created = this.#swarm.cluster.image.topicsByName.get(names.as);
+    if (created !== undefined && !mayLose(created)) await this.#checkTopic(restore);
+  }
+
+  async #checkTopic({ point, topic, as }: TopicRestore): Promise<void> {
+    const { world, cluster } = this.#swarm;
+    if (!cluster.image.topicsByName.has(as)) return;
+    const partitions = point.partitions.filter((each) => each.topic === topic);
+    await Promise.all(partitions.map((model) => checkPartition(this.#swarm, point, model, as)));
+    world.count('archive: restored topics checked');
+  }
+
+  #restoreCluster(): void {
+    const { world, plan } = this.#swarm;
+    const brokers = this.#prng.pick([1, 1, 2, 2, 3, 4].filter((count) => count !== plan.brokers));
+    const settings = {
+      ...drawShortSettings(world),
+      ...plan.settings,
+      'balancer.mode': 'off',
+      'backup.interval.ms': '0',
+    };
+    const options = {
+      name: `restored${this.#clusters.length}`,
+      brokers,
+      voters: brokers < 3 ? [0] : [0, 1, 2],
+      settings: () => settings,
+    };
+    this.#clusters.push(restoreCluster(this.#swarm, this.#checker, options));
+  }
+
+  /** What is garbage now must be gone after three collections, and the last point must still be intact. */
+  async #checkCollection(rig: Rig): Promise<void> {
+    const { world, cluster, client } = rig;
+    await withRetries(world, 'a point is made', () => this.#createPoint(rig));
+    const garbage = new Set(this.#checker.garbage(cluster));
+    const left = (): string[] => this.#checker.garbage(cluster).filter((key) => garbage.has(key));
+    const round = (): number => cluster.image.archive?.round ?? 0;
+    const lastRound = round() + GC_ROUNDS;
+    await cluster.until(() =>
+      round() > lastRound || (round() >= lastRound - 1 && left().length === 0)
+        ? []
+        : [`the garbage collection stays in round ${round()}`],
+    );
+    report(left().map((key) => `leaked-object: nothing needs ${key}, but it stays`));
+    const problems = await withRetries(world, 'a point is verified', async () => {
+      const id = [...cluster.image.points.keys()].at(-1) ?? '';
+      const checked = await client.admin.backups.verify(id);
+      return cluster.image.points.has(id) ? checked.problems : undefined;
+    });
+    report(problems.map((problem) => `B3: ${problem}`));
+  }
+}
+
+const mayLose = ({ config }: TopicImage): boolean =>
+  topicSettings(config).uncleanLeaderElectionEnable;

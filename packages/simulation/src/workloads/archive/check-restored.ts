@@ -1,0 +1,129 @@
+/** Compares what clients get from restored topics with the model of their point (B2). */
+import { partitionName } from '@relevo/base/ids';
+import { RelevoError } from '@relevo/client';
+import type { ModelPartition, ModelPoint } from '../../checkers/archive-checker.ts';
+import {
+  difference,
+  lastValues,
+  recordsIn,
+  textOf,
+  visibleRecords,
+} from '../../checkers/commits.ts';
+import type { PlainRecord } from '../../checkers/commits.ts';
+import { check } from '../../cluster/run.ts';
+import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import type { World } from '../../world/world.ts';
+import { readUntil } from '../rig.ts';
+import type { Rig } from '../rig.ts';
+import { COMPACTED, GROUP, INPUT, OUTPUT } from '../transactions/stage.ts';
+
+const RETRY_MS = 100;
+
+/** Resolves with undefined if the cluster refuses the call, or does not answer. */
+export const attempt = <Result>(world: World, call: Promise<Result>): Promise<Result | undefined> =>
+  call.catch((error: unknown) => {
+    if (!(error instanceof RelevoError)) throw error;
+    world.note('admin', 'archive', `failed: ${error.code} ${error.message}`);
+    return undefined;
+  });
+
+/** Repeats the call until it has a result. */
+export async function withRetries<Result>(
+  world: World,
+  what: string,
+  call: () => Promise<Result | undefined>,
+): Promise<Result> {
+  const deadlineMs = world.nowMs + WITHIN_MS;
+  for (;;) {
+    const result = await world.within(what, WITHIN_MS, attempt(world, call()));
+    if (result !== undefined) return result;
+    check(world.nowMs < deadlineMs, `liveness: gave up waiting until ${what}`);
+    await world.sleep(RETRY_MS);
+  }
+}
+
+/** Writes a record and reads up to it, which no transaction may block. Before that must be the records of the point. */
+export async function checkPartition(
+  rig: Rig,
+  point: ModelPoint,
+  model: ModelPartition,
+  topic: string = model.topic,
+): Promise<void> {
+  const { world, client } = rig;
+  const { partition, startOffset, endOffset, isCompacted } = model;
+  const name = `${partitionName(topic, partition)} from point ${point.id}`;
+  const producer = client.producer({ lingerMs: 0 });
+  const { offset: last } = await withRetries(world, `${name} is written`, () =>
+    producer.send({ topic, partition, key: 'after the restore', value: 'new' }),
+  );
+  await producer.close();
+  check(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
+  const found = await withRetries(world, `${name} is read`, async () => {
+    const records: PlainRecord[] = [];
+    const partitions = [{ topic, partition, from: 'earliest' as const }];
+    await readUntil(
+      rig,
+      { partitions, isolation: 'read_committed' },
+      ({ offset, timestamp, key, value }) => {
+        if (offset < endOffset)
+          records.push({ offset, timestamp, key: textOf(key), value: textOf(value) });
+        return offset >= last;
+      },
+    );
+    return records;
+  });
+  const expected = visibleRecords(model.batches, point.decided).filter(
+    ({ offset }) => offset >= startOffset,
+  );
+  const wrong = isCompacted
+    ? difference(lastValues(found), lastValues(expected))
+    : difference(found, expected);
+  check(wrong === undefined, `B2: ${name} ${wrong}`);
+  world.count('archive: restored records read', found.length);
+}
+
+/** For the workload `transactions`, in a restored cluster whose partitions have passed `checkPartition`. */
+export async function checkTransactions(
+  old: Rig,
+  { world, client, cluster }: Rig,
+  point: ModelPoint,
+): Promise<void> {
+  const partitionsOf = (...topics: string[]): ModelPartition[] =>
+    point.partitions.filter(({ topic }) => topics.includes(topic));
+  const logOf = ({ monitor }: Rig['cluster'], at: ModelPartition): Uint8Array[] =>
+    monitor.partitions.commits(at).map(({ batch }) => batch);
+  const restored = (at: ModelPartition): PlainRecord[] =>
+    visibleRecords(logOf(cluster, at)).filter(({ offset }) => offset < at.endOffset);
+
+  // A value begins with the name of its transaction: `t7.2`.
+  const nameOf = (value: string | null): string | undefined => value?.split('.')[0];
+  const written = partitionsOf(INPUT, COMPACTED);
+  const values = new Set(written.flatMap(restored).map(({ value }) => value));
+  const committed = new Set(Array.from(values, nameOf));
+  for (const { value } of written.flatMap((at) => logOf(old.cluster, at).flatMap(recordsIn)))
+    check(
+      values.has(value) || !committed.has(nameOf(value)),
+      `B2: point ${point.id} has a torn transaction, without ${value}`,
+    );
+
+  const outputs = partitionsOf(OUTPUT)
+    .flatMap(restored)
+    .map(({ value }) => String(value));
+  const offsets = await withRetries(world, 'the offsets are known', async () => {
+    if (cluster.unstable().length > 0) return undefined;
+    const { groups } = await client.admin.listGroups();
+    return groups.some(({ group }) => group === GROUP)
+      ? (await client.admin.describeGroup(GROUP)).partitions
+      : [];
+  });
+  const inputs = partitionsOf(INPUT).flatMap((at) => {
+    const next = offsets.find(({ partition }) => partition === at.partition)?.offset ?? 0;
+    return restored(at).flatMap(({ offset, value }) => (offset < next ? String(value) : []));
+  });
+  const [consumed, produced] = [inputs, outputs].map((each) => each.sort().join());
+  check(
+    consumed === produced,
+    `B2: the offsets of point ${point.id} cover ${consumed}, but its outputs are ${produced}`,
+  );
+  world.count('archive: restored outputs fit their offsets', outputs.length);
+}

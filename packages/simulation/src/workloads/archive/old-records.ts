@@ -1,0 +1,92 @@
+/** Reads tiered partitions at random offsets and times, and compares the answers with what was committed (B1). */
+import { partitionName } from '@relevo/base/ids';
+import { RelevoError } from '@relevo/client';
+import type { TopicImage } from '@relevo/controller/image';
+import { pointerOf } from '@relevo/controller/parts/archive';
+import { difference, recordsIn, textOf, visibleRecords } from '../../checkers/commits.ts';
+import type { PlainRecord } from '../../checkers/commits.ts';
+import { storedBatches } from '../../checkers/replica-checker.ts';
+import { check } from '../../cluster/run.ts';
+import type { Prng } from '../../world/prng.ts';
+import type { Rig } from '../rig.ts';
+import { attempt } from './check-restored.ts';
+
+const READ_MS = 1_000;
+
+/** The topic must keep its name, and have no unclean elections. Faults may keep the reader from getting anything. */
+export async function readOldRecords(
+  { world, cluster, client }: Rig,
+  image: TopicImage,
+  prng: Prng,
+): Promise<void> {
+  const { id: topicId, name: topic, storageName } = image;
+  const partition = prng.integer(0, image.partitions.length - 1);
+  const name = partitionName(storageName, partition);
+  const { startOffset, endOffset } = pointerOf(cluster.image, topicId, partition);
+  const leader = cluster.leaderOf(name);
+  if (leader === undefined) return;
+  const { disk, dataDir } = cluster.replica(leader.broker);
+  const localStart = storedBatches(disk, dataDir, name)[0]?.baseOffset ?? leader.logEndOffset;
+  const isCovered = localStart <= Math.max(endOffset, leader.logStartOffset);
+  check(
+    isCovered || cluster.damage.has(leader.broker),
+    `B1: ${name} is uploaded up to ${endOffset}, but its leader's disk starts at ${localStart}`,
+  );
+  if (startOffset >= endOffset) return;
+  const log = (): Uint8Array[] =>
+    cluster.monitor.partitions.commits({ topicId, partition }).map(({ batch }) => batch);
+  const from = prng.integer(startOffset, endOffset - 1);
+  const expected = (): PlainRecord[] =>
+    visibleRecords(log()).filter(({ offset }) => offset >= from);
+  const [first, ...more] = expected();
+  if (first === undefined) return;
+  const isDeleted = (offset: number): boolean => {
+    const starts = [leader, cluster.leaderOf(name)].map((led) => led?.logStartOffset ?? Infinity);
+    return !cluster.image.topicsById.has(topicId) || offset < Math.max(...starts);
+  };
+
+  const found: PlainRecord[] = [];
+  const consumer = client.consumer({
+    partitions: [{ topic, partition, from: { offset: from } }],
+    isolation: 'read_committed',
+    onOutOfRange: 'error',
+  });
+  void world.sleep(READ_MS).then(() => consumer.close());
+  try {
+    for await (const { offset, timestamp, key, value } of consumer)
+      if (found.push({ offset, timestamp, key: textOf(key), value: textOf(value) }) > more.length)
+        break;
+  } catch (error) {
+    if (!(error instanceof RelevoError)) throw error;
+    const isDamage = error.code === 'CORRUPT_RECORDS' && cluster.damage.injured.size > 0;
+    check(
+      isDamage || isDeleted(from),
+      `B1: a reader of ${name}@${from} has failed: ${error.message}`,
+    );
+  }
+  const wrong = difference(found, expected().slice(0, found.length));
+  check(wrong === undefined, `B1: a reader of ${name}@${from} ${wrong}`);
+  world.count(
+    'archive: remote records read',
+    found.filter(({ offset }) => offset < localStart).length,
+  );
+
+  const { timestamp } = first;
+  const lookup = client.admin.listOffsets({
+    topic,
+    partitions: [partition],
+    at: timestamp,
+    timeoutMs: READ_MS,
+  });
+  const [answer] = (await attempt(world, lookup)) ?? [];
+  const { offset } =
+    log()
+      .flatMap(recordsIn)
+      .find((each) => each.timestamp >= timestamp) ?? first;
+  if (answer === undefined || isDeleted(offset)) return;
+  check(
+    answer.offset === offset,
+    `B1: ${name} finds time ${timestamp} at ${answer.offset}, not at ${offset}`,
+  );
+  if (offset < localStart) world.count('archive: remote lookups by time');
+}

@@ -1,0 +1,111 @@
+/** An empty cluster that restores a point under faults, while the cluster that made the point goes on. */
+import { defined } from '@relevo/base/assert';
+import type { ArchiveChecker, ModelPoint } from '../../checkers/archive-checker.ts';
+import { CheckedCluster } from '../../cluster/checked-cluster.ts';
+import type { ClusterOptions } from '../../cluster/simulated-cluster.ts';
+import type { Prng } from '../../world/prng.ts';
+import { drawStoreFaults } from '../../world/simulated-store.ts';
+import type { Rig } from '../rig.ts';
+import { connectClient } from '../workload.ts';
+import { checkPartition, checkTransactions, withRetries } from './check-restored.ts';
+
+export interface RestoredCluster extends Rig {
+  readonly point: ModelPoint;
+}
+
+/** One of the points that the cluster lists now. Those with a commit under way are rare, so they come first. */
+export function pickPoint(
+  { cluster }: Rig,
+  checker: ArchiveChecker,
+  prng: Prng,
+): ModelPoint | undefined {
+  const listed = [...cluster.image.points.keys()].flatMap((id) => checker.points.get(id) ?? []);
+  return prng.shuffled(listed).sort((one, other) => other.decided.size - one.decided.size)[0];
+}
+
+export async function restoreCluster(
+  old: Rig,
+  checker: ArchiveChecker,
+  options: ClusterOptions,
+): Promise<RestoredCluster> {
+  const { world } = old;
+  const prng = world.prng.split(`restore/${options.name}`);
+  const cluster = new CheckedCluster(world, {
+    ...options,
+    store: checker.store,
+    isRecorded: (name) => name.startsWith('__'),
+  });
+  checker.watch(cluster);
+  await cluster.start();
+  const client = await connectClient(world, `${options.name}-client`, cluster.addresses);
+  await cluster.until(() =>
+    cluster.image.archive && old.cluster.image.points.size > 0 ? [] : ['no point can be restored'],
+  );
+  const faults = Promise.all(
+    Array.from({ length: prng.integer(0, 3) }, (_, at) =>
+      disturb(cluster, checker, prng.split(`fault/${at}`)),
+    ),
+  );
+  // A call can fail after it has taken effect, or because its point has expired.
+  const id = await withRetries(world, 'a cluster is restored', async () => {
+    const restoredFrom = (): string | undefined => cluster.image.archive?.restoredFrom || undefined;
+    if (restoredFrom() === undefined)
+      await client.admin.backups.restoreCluster(
+        defined(pickPoint(old, checker, prng), 'the last point stays').id,
+        { wait: false },
+      );
+    return restoredFrom();
+  });
+  const point = defined(checker.points.get(id), 'the point was listed');
+  const restored = { world, cluster, client, point };
+  await Promise.all([faults, checkCluster(restored)]);
+  await cluster.untilWhole();
+  await checkTransactions(old, restored, point);
+  world.count('archive: clusters restored');
+  world.count('archive: clusters restored during a commit', Math.sign(point.decided.size));
+  return restored;
+}
+
+export async function checkCluster(restored: RestoredCluster): Promise<void> {
+  const { point } = restored;
+  const ofUsers = point.partitions.filter(({ topic }) => !topic.startsWith('__'));
+  await Promise.all(ofUsers.map((model) => checkPartition(restored, point, model)));
+}
+
+async function disturb(
+  cluster: CheckedCluster,
+  { store }: ArchiveChecker,
+  prng: Prng,
+): Promise<void> {
+  const { world } = cluster;
+  const id = prng.pick(cluster.ids);
+  const crash = (ids: readonly number[], unsynced: 'keep' | 'lose'): (() => void) => {
+    for (const each of ids) void cluster.process(each).kill({ unsynced });
+    return () => {
+      for (const each of ids) if (!cluster.process(each).alive) cluster.boot(each);
+    };
+  };
+  const faults = {
+    kill: () => crash([id], 'keep'),
+    powerCut: () => crash([id], 'lose'),
+    powerCutAll: () => crash(cluster.ids, 'lose'),
+    isolate: () => cluster.cut(id, { out: true, into: true }, []),
+    storeOutage: () => store.outage({ host: cluster.hostOf(id) }),
+    flakyStore: () =>
+      store.degrade(drawStoreFaults(prng), ({ host }) => cluster.hosts.includes(host)),
+  };
+  // Most faults hit the leaders while they load their partitions.
+  if (prng.chance(0.7))
+    await world.until(
+      'the metadata is restored',
+      () => cluster.image.archive?.restoredFrom !== '',
+      Infinity,
+    );
+  await world.sleep(prng.exponential(5 * store.faults.latencyMs));
+  const [kind, begin] = prng.pick(Object.entries(faults));
+  world.note('fault', cluster.hostOf(id), kind);
+  world.count(`fault during a restore: ${kind}`);
+  const end = begin();
+  await world.sleep(prng.pick([50, 400, 1_500]));
+  end();
+}
