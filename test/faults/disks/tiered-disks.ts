@@ -6,7 +6,6 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { kafkaClassPath } from '../../bench/kafka.ts';
 import { atExit } from '../../lib/at-exit.ts';
-import { PATIENT } from '../../lib/cluster.ts';
 import { BROKER_IDS } from './faulty-disks.ts';
 import type { Stage } from './stage.ts';
 
@@ -19,7 +18,7 @@ const TOPIC = 'large';
 const NOISE = randomBytes(MIB);
 
 /** The store is next to the configuration files, on the real disk. */
-export const TIERED_SETTINGS = { ...PATIENT, 'archive.store': 'store' };
+export const TIERED_SETTINGS = { 'archive.store': 'store', 'log.segment.bytes': 1024 * MIB };
 
 function valueOf(number: number): Buffer {
   const value = Buffer.from(NOISE.subarray(number, number + VALUE_BYTES));
