@@ -135,7 +135,11 @@ async function points(stage: Stage): Promise<Prepared> {
   ends.unshift(() => producer.signal('SIGKILL'));
   const send = async (): Promise<Figures> => JSON.parse(await producer.ask(JSON.stringify(order)));
   const withPoint = async (): Promise<Figures> => {
-    const sending = send();
+    // A cluster with regular points also watches the uploads of all topics.
+    await admin.alterBrokerSettings({ set: { 'backup.interval.ms': '1h' } });
+    const sending = send().finally(() =>
+      admin.alterBrokerSettings({ unset: ['backup.interval.ms'] }),
+    );
     await pause(1000 + 250 * order.seconds);
     const startMs = performance.now();
     await admin.backups.create();

@@ -29,6 +29,8 @@ export interface Roots extends Scope {
   readonly points: readonly (Extent | undefined)[];
   /** Published points that the metadata does not have. */
   readonly strays: readonly Head[];
+  /** The ids of topics that are gone. */
+  readonly purged: Iterable<string>;
 }
 
 export interface Collected {
@@ -37,38 +39,44 @@ export interface Collected {
   readonly keepsErased: boolean;
 }
 
-/** `erased`: topics that were just marked. Their records go at once, also from the objects that they share. */
+/**
+ * `erased`: topics that were just marked. Their records go at once, also from the objects that they share. So do those of all
+ * purged topics that no point holds, because nobody knows their names any more.
+ */
 export async function collectGarbage(
   objects: Objects,
   roots: Roots,
-  erased: readonly string[] = [],
+  erased?: readonly string[],
 ): Promise<Collected> {
   const { generation, round } = roots;
   const { reachable, isErased, unusedPins } = await mark(objects, roots);
-  const erasedFolders = erased.map((topicId) => rangesFolder(generation) + topicKey(topicId));
+  const unnamed = [...roots.purged].filter((topicId) => !reachable.topics.has(topicId));
+  const gone = new Set(erased && [...erased, ...unnamed]);
+  const goneByKey = new Map([...gone].map((topicId) => [topicKey(topicId), topicId]));
   const isOld = (key: string): boolean =>
     (stampOf(key)?.round ?? Infinity) < round + (isMutated('young-objects-collected') ? 1 : -1);
   let deleted = 0;
   let keepsErased = false;
 
   const sweep = async (key: string): Promise<void> => {
-    const isOfErased = erasedFolders.some((folder) => key.startsWith(folder));
-    if ((isOld(key) || isOfErased) && !reachable.has(key)) {
+    const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
+    if ((isOld(key) || goneTopic !== undefined) && !reachable.has(key)) {
       deleted++;
       return objects.delete(key);
     }
-    keepsErased ||= isOfErased;
-    if (erased.length === 0 || !key.startsWith(tailsFolder(generation))) return;
+    if (erased === undefined) return;
+    keepsErased ||= erased.includes(goneTopic ?? '');
+    if (!key.startsWith(tailsFolder(generation))) return;
     await eraseBlocks(objects, key, ({ topicId, position }: TailBlock) => {
       const isBorrowed = reachable.borrowed.has(idOf({ key, position }));
       keepsErased ||= isBorrowed && erased.includes(topicId);
-      return isErased(topicId) && !isBorrowed;
+      return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
     });
   };
   for (const folderOf of [rangesFolder, tailsFolder, metadataFolder]) {
     // To erase, it holds whole objects in memory.
     for await (const keys of objects.list(folderOf(generation)))
-      await inParallel(keys, sweep, erased.length > 0 ? 4 : undefined);
+      await inParallel(keys, sweep, erased ? 4 : undefined);
   }
   for (const key of unusedPins.filter(isOld)) await objects.delete(key);
   return { deleted, keepsErased };

@@ -19,6 +19,8 @@ export class Reachable {
   readonly generations: Set<string> = new Set();
   /** Blocks of tails that a seed or a pin needs, by `idOf`. */
   readonly borrowed: Set<string> = new Set();
+  /** The ids of the topics that points hold. */
+  readonly topics: Set<string> = new Set();
   readonly #objects: Objects;
   /** By folder, the random parts of the keys: 100 TB are 6 million objects. */
   readonly #found = new Map<string, Set<number>>();
@@ -55,7 +57,9 @@ export class Reachable {
   async addPoint(head: Head, isErased?: (topicId: string) => boolean): Promise<void> {
     for (const extent of [head.metadata, head.topics, ...head.partitions]) this.add(extent);
     await inParallel(await partitionsOf(this.#objects, head), async (backup) => {
-      if (isErased?.(backup.topicId) !== true) await this.#addBackup(backup, !isErased);
+      if (isErased?.(backup.topicId) === true) return;
+      this.topics.add(backup.topicId);
+      await this.#addBackup(backup, !isErased);
     });
   }
 

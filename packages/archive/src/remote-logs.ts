@@ -14,6 +14,7 @@ import { ExtentCache } from './extent-cache.ts';
 import { BLOCK, RANGE, extentOf, walk } from './manifest.ts';
 import type { Objects } from './objects.ts';
 import type { Block } from './range-writer.ts';
+import { rateLimit } from './rate-limit.ts';
 
 /** Encoded. They take about three times as much. */
 const PAGE_CACHE_BYTES = 8 * 1024 * 1024;
@@ -23,6 +24,13 @@ const READ_AHEAD_MAX = 32;
 export interface RemoteLog {
   readonly manifest: Extent | undefined;
   readonly startOffset: number;
+}
+
+export interface RemoteLogsOptions {
+  /** `archive.cache.bytes`. */
+  readonly cacheBytes: number;
+  /** `remote.log.manager.fetch.max.bytes.per.second`. */
+  readonly fetchBytesPerSecond: number;
 }
 
 export interface RemoteLogsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics'> {
@@ -37,16 +45,17 @@ export class RemoteLogs {
   /** How many blocks are read ahead. That doubles whenever the reader catches up with the loads. */
   readonly #readAhead = new WeakMap<object, number>();
 
-  constructor(cacheBytes: number, deps: RemoteLogsDeps) {
+  constructor(options: RemoteLogsOptions, deps: RemoteLogsDeps) {
     const { clock, timers, objects, metrics } = deps;
     this.#deps = deps;
     this.#pages = new ExtentCache(PAGE_CACHE_BYTES, {
       ...{ clock, timers },
       load: (extent) => objects.decode(extent, ManifestCodec),
     });
-    this.#blocks = new ExtentCache(cacheBytes, {
+    const untilAllowed = rateLimit(deps, () => options.fetchBytesPerSecond);
+    this.#blocks = new ExtentCache(options.cacheBytes, {
       ...{ clock, timers },
-      load: (extent) => objects.read(extent),
+      load: (extent) => untilAllowed(extent.length).then(() => objects.read(extent)),
     });
     metrics.measure(
       'relevo_archive_cache_bytes',

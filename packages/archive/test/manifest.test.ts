@@ -19,7 +19,14 @@ const time = {
 
 function readerOf(get: ObjectStore['get']) {
   const objects = new Objects({ objectStore: { get }, metrics, crc32c } as never);
-  return { objects, remote: new RemoteLogs(MIB, { ...time, metrics, objects } as never) };
+  return {
+    objects,
+    remote: new RemoteLogs({ cacheBytes: MIB, fetchBytesPerSecond: Infinity }, {
+      ...time,
+      metrics,
+      objects,
+    } as never),
+  };
 }
 
 /** The heights of a root's entries follow the digits of its number of ranges, to base 64. */

@@ -44,6 +44,8 @@ export interface Decision<Response> {
   readonly records: readonly MetadataRecord[];
   /** All records must be in one log entry. */
   readonly atomic: boolean;
+  /** With `atomic`: a new log entry may still begin at these indexes of `records`. Default: at none. */
+  readonly splits?: readonly number[];
   /** Send only when the records, and all records in the image, are committed. */
   readonly response: Response;
 }

@@ -1,6 +1,10 @@
 /**
- * Creates topics, or the whole cluster, from the metadata of a restore point, in one log entry. Settings are taken as they
- * were stored: a version that would refuse one today must still restore it.
+ * Creates topics, or the whole cluster, from the metadata of a restore point. Settings are taken as they were stored: a
+ * version that would refuse one today must still restore it.
+ *
+ * A large cluster needs several log entries. Rights come before the topics, and the coordinators' topics after all others,
+ * or they would take those for deleted. If the controller fails in between, the cluster does not count as restored, and
+ * a repeat says to start with an empty one.
  */
 import { defined } from '@relevo/base/assert';
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
@@ -27,6 +31,8 @@ import { checkTopicName } from './topic-names.ts';
 /** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
 const EPOCHS_PASSED = 10_000;
 const PRODUCER_IDS_PASSED = 10_000_000;
+/** About 1.5 MB. With the largest topic on top, that still fits into a log entry. */
+const ENTRY_RECORDS = 10_000;
 
 export function decideRestoreFromPoint(
   image: ClusterImage,
@@ -36,16 +42,31 @@ export function decideRestoreFromPoint(
   if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
   else checkEmpty(image);
   const replicas = placement(image, topics, seed);
-  const records = topics.flatMap((topic) => topicRecords(image, topic, replicas));
-  if (cluster === undefined) return { records, atomic: true, response: {} };
+  const groups = topics
+    .toSorted((a, b) => Number(a.source.internal) - Number(b.source.internal))
+    .map((topic) => topicRecords(image, topic, replicas));
+  if (cluster === undefined) return inEntries(groups);
 
   const { source, ...restored } = cluster;
   const next = Math.max(source.nextProducerId, image.nextProducerId) + PRODUCER_IDS_PASSED;
-  records.push(
-    { kind: 'producerIds', next: producerId(next) },
-    { ...defined(image.archive, 'the archive of a restore'), ...restored },
-  );
-  return { records: records.concat(restoredRecords(image, source)), atomic: true, response: {} };
+  const archive = defined(image.archive, 'the archive of a restore');
+  return inEntries([
+    [{ kind: 'producerIds', next: producerId(next) }],
+    ...restoredRecords(image, source).map((record) => [record]),
+    ...groups,
+    [{ ...archive, ...restored }],
+  ]);
+}
+
+/** No group is split. */
+function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Nothing> {
+  const splits: number[] = [];
+  let count = 0;
+  for (const { length } of groups) {
+    if (count - (splits.at(-1) ?? 0) >= ENTRY_RECORDS) splits.push(count);
+    count += length;
+  }
+  return { records: groups.flat(), atomic: true, splits, response: {} };
 }
 
 export function checkEmpty({ storedTopics, archive }: ClusterImage): void {
@@ -59,7 +80,10 @@ export function checkEmpty({ storedTopics, archive }: ClusterImage): void {
   );
 }
 
-export function checkNew(image: ClusterImage, topic: Pick<TopicFromPoint, 'name' | 'topicId'>): void {
+export function checkNew(
+  image: ClusterImage,
+  topic: Pick<TopicFromPoint, 'name' | 'topicId'>,
+): void {
   checkTopicName(topic.name);
   checkNotReserved(topic.name);
   checkTopicId(image, topic);
@@ -85,7 +109,7 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
 };
 
 /** Users, rights, quotas and settings. The users and settings that this cluster has already stay as they are. */
-export function restoredRecords(image: ClusterImage, source: ClusterImage): MetadataRecord[] {
+function restoredRecords(image: ClusterImage, source: ClusterImage): MetadataRecord[] {
   const users = new Set([...image.credentials.values()].map(({ user }) => user));
   const settings = image.brokerSettings.get(ALL_BROKERS);
   return imageToRecords(source).filter((record) => {
@@ -127,7 +151,9 @@ function topicRecords(
   const isCopy = topicId !== source.id || name !== source.name;
   // Offsets and transactions of a restored cluster know the topic by its storage name.
   const storage = isCopy ? storageNameFor(image, topic) : { storageName: source.storageName };
-  const records: MetadataRecord[] = [{ kind: 'topicCreation', topicId, name, internal, ...storage }];
+  const records: MetadataRecord[] = [
+    { kind: 'topicCreation', topicId, name, internal, ...storage },
+  ];
   for (const [setting, value] of config)
     records.push({ kind: 'topicSetting', topicId, name: setting, value });
   const free = placed.get(restoredFactor(image, source));
@@ -140,7 +166,9 @@ function topicRecords(
     );
   }
   // A copy has the sequence numbers of producers that have never written to it.
-  const afterEpochs = isCopy ? partitions.map((one) => one.leaderEpoch) : source.restoredAfterEpochs;
+  const afterEpochs = isCopy
+    ? partitions.map((one) => one.leaderEpoch)
+    : source.restoredAfterEpochs;
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
   return records;
 }

@@ -46,6 +46,7 @@ import type {
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
+import type { RemoteReads } from './archive/remote-reads.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { ReturningProducers } from './returning-producers.ts';
 import { refusalOf } from './refusals.ts';
@@ -67,6 +68,7 @@ export interface AppendsDeps {
   readonly codecs: CompressionCodecs;
   readonly crc32c: Crc32c;
   readonly table: PartitionTable;
+  readonly remote: RemoteReads;
   readonly metrics: PartitionMetrics;
   readonly image: () => ClusterImage;
   /** A client needs the partition now: if it is queued to be opened, open it next. */
@@ -358,7 +360,7 @@ export class Appends {
       baseSequence > 0 &&
       (!log.producers.knows(producerId) ||
         (options.keepsEpoch === true && log.producers.hasOnlyMarker(header)));
-    if (!isForgotten && !returnsAfterRestore(partition, header, options)) return;
+    if (!isForgotten && !returnsAfterRestore(partition, header, options, this.#deps.remote)) return;
     const nowMs = this.#deps.clock.monotonicMs();
     const { leaderEpoch } = roleOf(partition).replica;
     if (baseSequence > 0 && !this.#returning.mayGoOn(name, leaderEpoch, header, nowMs)) {
@@ -378,7 +380,11 @@ export class Appends {
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);
     if (!isTooFew && partition.mayAppend) return;
-    if (!log.producers.isNew(header) && !returnsAfterRestore(partition, header, options)) return;
+    if (
+      !log.producers.isNew(header) &&
+      !returnsAfterRestore(partition, header, options, this.#deps.remote)
+    )
+      return;
     if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#returning.refused(name, replica.leaderEpoch, header, nowMs);

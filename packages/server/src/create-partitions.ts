@@ -71,7 +71,8 @@ export function createPartitions(
         rangeBytes: current['archive.range.bytes'],
         rangeMs: current['archive.range.ms'],
         cacheBytes: config['archive.cache.bytes'],
-        bytesPerSecond: current['remote.log.manager.copy.max.bytes.per.second'],
+        fetchBytesPerSecond: current['remote.log.manager.fetch.max.bytes.per.second'],
+        copyBytesPerSecond: current['remote.log.manager.copy.max.bytes.per.second'],
       })),
       clean: settings.view((current) => ({
         intervalMs: config['log.cleaner.backoff.ms'],

@@ -239,3 +239,53 @@ test("settings follow Kafka's rules, and switching off deletes only on request",
     );
     expect(await stage.read('t')).toEqual(numbers(50, 100));
   }));
+
+test('a restored topic knows the repeat of a batch that has left the disk', () =>
+  staged({}, async (stage) => {
+    await stage.create('t');
+    await stage.write('t', 0, 5);
+    await stage.admin.deleteTopic('t');
+    await stage.admin.restoreTopic('t');
+    await stage.write('t', 5, 10);
+    await stage.untilRemote('t');
+    const { batches } = (await readAt(stage, 5)) as { batches: Uint8Array };
+    const { at, io } = stage.led('t');
+    const options = {
+      origin: 'client',
+      acks: -1,
+      leaderEpoch: -1,
+      timeoutMs: 1000,
+      goesOn: true,
+    } as const;
+    const outcome = await new Promise((done) => io.append(at, batches, options, done));
+    expect(outcome).toMatchObject({ kind: 'appended', baseOffset: 5 });
+  }));
+
+test('uploads and reads keep to their rates', () =>
+  staged(
+    {
+      'remote.log.manager.copy.max.bytes.per.second': '65536',
+      'remote.log.manager.fetch.max.bytes.per.second': '65536',
+    },
+    async (stage) => {
+      await stage.create('t');
+      await stage.write('t', 0, 100, () => ({ key: 'x'.repeat(4096) }));
+      for (const work of [() => stage.untilRemote('t'), () => stage.read('t')]) {
+        const working = work();
+        await expect(stage.world.within('400 KiB', 4500, working as Promise<void>)).rejects.toThrow(
+          'timed out',
+        );
+        await stage.world.within('the rest', 5000, working as Promise<void>);
+      }
+    },
+  ));
+
+test('a topic that no point holds is erased too', () =>
+  staged({ 'archive.gc.interval.ms': '3600000' }, async (stage) => {
+    await stage.create('t');
+    await stage.write('t', 0, 50);
+    await stage.untilRemote('t');
+    await stage.admin.deleteTopic('t', { purge: true });
+    await stage.backups.eraseTopic('t');
+    expect(stage.store.keys('/ranges/')).toEqual([]);
+  }));

@@ -1,7 +1,7 @@
 /** What the files in this folder share. */
 import type { Catalog } from '@relevo/archive/catalog';
 import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
-import type { RemoteLogs } from '@relevo/archive/remote-logs';
+import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, Timers } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
@@ -12,17 +12,15 @@ import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
-export interface ArchiveOptions {
+export interface ArchiveOptions extends RemoteLogsOptions {
   /** Restore points are made regularly, so all topics upload. */
   readonly backsUp: boolean;
   /** `archive.range.bytes`. */
   readonly rangeBytes: number;
   /** `archive.range.ms`. */
   readonly rangeMs: number;
-  /** `archive.cache.bytes`. */
-  readonly cacheBytes: number;
   /** `remote.log.manager.copy.max.bytes.per.second`. */
-  readonly bytesPerSecond: number;
+  readonly copyBytesPerSecond: number;
 }
 
 export interface ArchiveEnvironment extends Pick<

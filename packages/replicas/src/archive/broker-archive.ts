@@ -2,6 +2,7 @@
 import { Catalog } from '@relevo/archive/catalog';
 import { failureOf, unavailable } from '@relevo/archive/objects';
 import type { ObjectBuilder } from '@relevo/archive/objects';
+import { rateLimit } from '@relevo/archive/rate-limit';
 import { RemoteLogs } from '@relevo/archive/remote-logs';
 import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
 import { defined } from '@relevo/base/assert';
@@ -16,7 +17,6 @@ import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive
 import type { BrokerUploads, TopicUploads } from '@relevo/rpc/gen/cluster/archive';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import { sleep } from './archive-parts.ts';
 import type { ArchiveEnvironment, ArchiveOptions, ArchiveParts } from './archive-parts.ts';
 import { PointUploads } from './point-uploads.ts';
 import { PointerCommits } from './pointer-commits.ts';
@@ -63,18 +63,19 @@ export class BrokerArchive {
   readonly #followed = new WeakMap<Partition, number>();
   /** The generation that was found in this node's store. */
   #registered = '';
-  #nextPutMs = 0;
+  readonly #untilAllowed: (bytes: number) => Promise<void>;
   #timer: TimerHandle | undefined;
 
   constructor(deps: BrokerArchiveDeps, options: ArchiveOptions) {
     this.#deps = deps;
+    this.#untilAllowed = rateLimit(deps, () => options.copyBytesPerSecond);
     this.#commits = new PointerCommits(deps);
     this.#parts = {
       ...deps,
       options,
       logger: limitedLogger(deps),
       catalog: new Catalog(deps.objects),
-      remote: new RemoteLogs(options.cacheBytes, deps),
+      remote: new RemoteLogs(options, deps),
       slots: new Semaphore(RANGES_AT_ONCE),
       put: (object) => this.#put(object),
       propose: (proposal) => this.#commits.propose(proposal),
@@ -241,14 +242,11 @@ export class BrokerArchive {
   }
 
   async #put(object: ObjectBuilder): Promise<void> {
-    const { clock, timers, options, catalog, objects } = this.#parts;
+    const { catalog, objects } = this.#parts;
     const [generation = ''] = object.key.split('/');
     if (generation !== this.#registered) await catalog.checkRegistered(generation);
     this.#registered = generation;
-    const nowMs = clock.monotonicMs();
-    const waitMs = Math.max(0, this.#nextPutMs - nowMs);
-    this.#nextPutMs = nowMs + waitMs + (1000 * object.length) / options.bytesPerSecond;
-    if (waitMs >= 1) await sleep(timers, waitMs);
+    await this.#untilAllowed(object.length);
     await objects.put(object);
   }
 

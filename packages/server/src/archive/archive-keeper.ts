@@ -141,6 +141,7 @@ export class ArchiveKeeper {
         pointers: [...image.pointers.values()].flatMap((ofTopic) => [...ofTopic.values()]),
         points: [...image.points.values()].map(({ head }) => head),
         strays,
+        purged: image.deletedTopics,
       };
       const collected = await collectGarbage(objects, roots, erased);
       this.#isSwept = true;

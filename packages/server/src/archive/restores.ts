@@ -18,17 +18,10 @@ import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { RoleMember } from '@relevo/controller/parts/security';
-import {
-  checkEmpty,
-  checkNew,
-  decideRestoreFromPoint,
-  restoredFactor,
-} from '@relevo/controller/restore-commands';
+import { checkEmpty, checkNew, restoredFactor } from '@relevo/controller/restore-commands';
 import { factorOfTopic } from '@relevo/controller/topic-commands';
-import { ENTRY_BYTES_LIMIT } from '@relevo/raft/limits';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
-import { encodeRecords } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 import {
   LATEST,
@@ -205,7 +198,7 @@ class Restore {
 
   /** With `source`, for the whole cluster. */
   async commit(source?: ClusterImage): Promise<void> {
-    const { objects, controller, random, image } = this.#deps;
+    const { objects, controller, random } = this.#deps;
     const command: RestoreFromPoint = {
       kind: 'restoreFromPoint',
       scope: this.#scope,
@@ -217,11 +210,6 @@ class Restore {
       },
       seed: Math.floor(random.float() * 2 ** 31),
     };
-    const { length } = encodeRecords(decideRestoreFromPoint(image(), command).records);
-    if (length > ENTRY_BYTES_LIMIT) {
-      const message = `the metadata of this point has ${length} bytes, and a restore takes at most ${ENTRY_BYTES_LIMIT}`;
-      throw new ApiError('POLICY_VIOLATION', message);
-    }
     if (this.#seeds.length > 0) await objects.put(this.#seeds);
     await controller.execute(command);
   }

@@ -51,10 +51,17 @@ export async function* pointsWith(
   const { archive, points } = image();
   if (archive === undefined) return;
   const isErased = await catalog.erasures(archive.generation);
-  for (const point of [...points.values()].reverse()) {
-    if (id !== LATEST && id !== point.id) continue;
-    const head = await catalog.headAt(point.head);
-    const { names } = await objects.decode(head.topics, PointTopicsCodec);
+  const reads = [...points.values()]
+    .filter((point) => id === LATEST || id === point.id)
+    .reverse()
+    .map(async (point) => {
+      const head = await catalog.headAt(point.head);
+      return { head, ...(await objects.decode(head.topics, PointTopicsCodec)) };
+    });
+  // A damaged point matters only if the caller gets to it.
+  await Promise.allSettled(reads);
+  for (const read of reads) {
+    const { head, names } = await read;
     for (const [topicId, had] of names)
       if (had === name) yield { head, topicId, isErased: isErased(topicId) };
   }

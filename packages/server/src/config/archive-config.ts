@@ -44,6 +44,7 @@ export const archiveFields: {
   'backup.restore.pause.ms': integer(0, 3650 * DAY_MS).default(DAY_MS),
   'log.local.retention.ms': integer(-2, SAFE_MAX).default(-2),
   'log.local.retention.bytes': integer(-2, SAFE_MAX).default(-2),
+  'remote.log.manager.fetch.max.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
   'remote.log.manager.copy.max.bytes.per.second': integer(64 * KIB, SAFE_MAX).default(SAFE_MAX),
 };
 
@@ -85,4 +86,6 @@ export interface ArchiveConfig {
   readonly 'log.local.retention.bytes': number;
   /** Limits the uploads of a broker. Default: 9,007,199,254,740,991. */
   readonly 'remote.log.manager.copy.max.bytes.per.second': number;
+  /** Limits what a broker reads from the store for its clients. Default: 9,007,199,254,740,991. */
+  readonly 'remote.log.manager.fetch.max.bytes.per.second': number;
 }

@@ -56,6 +56,7 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['log.local.retention.ms', 'cluster'],
   ['log.local.retention.bytes', 'cluster'],
   ['remote.log.manager.copy.max.bytes.per.second', 'broker'],
+  ['remote.log.manager.fetch.max.bytes.per.second', 'broker'],
 
   // The balancer
   ['balancer.mode', 'cluster'],

@@ -33,6 +33,8 @@ export function kafkaPropertiesAsYaml(text: string): string | undefined {
     if (LISTENER_KEYS.includes(key) || RENAMED.some(([from]) => from === key)) continue;
     if (key === 'controller.quorum.bootstrap.servers') {
       unknown.push(`# ${key} only joins a cluster: a new one needs controller.quorum.voters`);
+    } else if (key === 'remote.log.storage.system.enable') {
+      unknown.push(`# ${key}: set archive.store instead`);
     } else if (SECRET_SETTINGS.has(key)) unknown.push(`# ${key}: ${HIDDEN}; copy it yourself`);
     else if (CONFIG_KEYS.includes(key)) settings.set(key, value);
     // Without their values, which may be passwords.

@@ -130,7 +130,7 @@ export class Proposals {
       await this.#settled();
       throw refusal;
     }
-    const { records, atomic, response } = decision;
+    const { records, atomic, splits = [], response } = decision;
     if (records.length === 0) {
       // The activation has no caller to answer, and a failover waits for it.
       if (command.kind !== 'activate') await this.#settled();
@@ -138,7 +138,8 @@ export class Proposals {
     }
     const at = { index: logIndex(image.index + 1), term: image.term };
     this.#speculative = replay(image, records, at).image;
-    this.#open.units.push({ records, atomic });
+    for (const [part, from] of [0, ...splits].entries())
+      this.#open.units.push({ records: records.slice(from, splits[part]), atomic });
     await this.#join(this.#open);
     return response;
   }

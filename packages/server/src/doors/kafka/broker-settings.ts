@@ -51,6 +51,7 @@ export function brokerEntries(
     ['log.dirs', config['log.dir'], 'log.dir'],
     ['log.retention.hours', hours(config['log.retention.ms']), 'log.retention.ms'],
     ['log.roll.hours', hours(config['log.roll.ms']), 'log.roll.ms'],
+    ['remote.log.storage.system.enable', config['archive.store'] !== '', 'archive.store'],
     ['listeners', listeners.map(urlOf), 'listener.kafka'],
     ['advertised.listeners', advertisedBy(config), 'advertised.kafka'],
     [

@@ -1,0 +1,53 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Relevo } from '@relevo/client';
+import { expect, onTestFinished, test } from 'vitest';
+import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+
+const TOPICS = ['a', 'b'];
+const PARTITIONS = [...Array(5000).keys()];
+
+test('10,000 partitions come back, which takes several metadata entries', async () => {
+  const store = mkdtempSync(join(tmpdir(), 'relevo-store-'));
+  onTestFinished(() => rmSync(store, { recursive: true }));
+  const withCluster = async (use: (relevo: Relevo) => Promise<unknown>) => {
+    const settings = { ...PATIENT, 'archive.store': store, 'backup.interval.ms': 0 };
+    const cluster = await TestCluster.start({ brokers: 1, settings });
+    const relevo = await Relevo.connect({ brokers: cluster.bootstrap, logLevel: 'error' });
+    await use(relevo).finally(() => relevo.close().finally(() => cluster.destroy()));
+  };
+
+  await withCluster(async (relevo) => {
+    const producer = relevo.producer();
+    for (const topic of TOPICS) {
+      await relevo.admin.createTopic({
+        topic,
+        partitions: PARTITIONS.length,
+        replicationFactor: 1,
+      });
+      await Promise.all(
+        PARTITIONS.map((partition) =>
+          producer.send({ topic, partition, value: topic + partition }),
+        ),
+      );
+    }
+    console.time('point');
+    await relevo.admin.backups.create();
+    console.timeEnd('point');
+  });
+
+  await withCluster(async (relevo) => {
+    console.time('restore');
+    await relevo.admin.backups.restoreCluster('latest');
+    console.timeEnd('restore');
+    let left = TOPICS.length * PARTITIONS.length;
+    for await (const { topic, partition, offset, value } of relevo.consumer({
+      topics: TOPICS,
+      from: 'earliest',
+    })) {
+      expect([offset, String(value)]).toEqual([0, topic + partition]);
+      if (--left === 0) break;
+    }
+  });
+}, 400_000);
