@@ -14,7 +14,7 @@ import type { Head } from './catalog.ts';
 import { idOf } from './extent-cache.ts';
 import { PINS, metadataFolder, rangesFolder, stampOf, tailsFolder, topicKey } from './keys.ts';
 import type { Scope } from './keys.ts';
-import { inParallel, isLost, unlessMissing } from './objects.ts';
+import { inParallel, unlessMissing } from './objects.ts';
 import type { Objects } from './objects.ts';
 import { Reachable } from './reachable.ts';
 import type { Pointer } from './reachable.ts';
@@ -91,12 +91,8 @@ async function mark(
   const isErased = await catalog.erasures(generation);
   for (const extent of isMutated('points-keep-nothing') ? [] : points) {
     reachable.add(extent);
-    try {
-      await reachable.addPoint(await catalog.headAt(extent), isErased);
-    } catch (error) {
-      // The next point takes over blocks from the last. Any other that has lost its lists cannot be restored, and needs nothing.
-      if (!isLost(error) || extent === points.at(-1)) throw error;
-    }
+    // If its lists cannot be read, nothing is deleted until an intact copy is back or the point has expired.
+    await reachable.addPoint(await catalog.headAt(extent), isErased);
   }
   for (const head of strays) await unlessMissing(reachable.addPoint(head, isErased));
   await inParallel(pointers, (pointer) => reachable.addPointer(pointer));

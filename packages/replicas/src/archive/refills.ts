@@ -29,7 +29,7 @@ import { appendFromLeader } from '../replication/leader-parts.ts';
 import { continuesUploads, sleep } from './archive-parts.ts';
 import type { ArchiveEnvironment } from './archive-parts.ts';
 
-const AT_ONCE = 8;
+const AT_ONCE = 16;
 const RETRY_MS = 1000;
 
 interface Refill {
@@ -86,6 +86,10 @@ export class Refills {
     while (isWanted() && !refill.isDone) {
       try {
         await this.#slots.run(() => this.#fill(partition, log));
+        // Outside the slot, so that many logs share a sync.
+        await log().sync();
+        if (!isWanted()) break;
+        partition.refilled();
         refill.isDone = true;
         ready();
       } catch (error) {
@@ -109,9 +113,6 @@ export class Refills {
     if (pointer.seed !== undefined) await this.#restore(partition, pointer.seed, log);
     log();
     if (lacksUploads(partition)) await this.#restartAfter(partition, pointer, log);
-    await log().sync();
-    log();
-    partition.refilled();
   }
 
   async #restore(partition: Partition, seed: Extent, log: OwnLog): Promise<void> {
@@ -124,15 +125,17 @@ export class Refills {
     const tailStart = Math.max(manifestEnd, backup.tail[0]?.startOffset ?? endOffset);
     const start = (isCompacted ? startOffset : tailStart) as Offset;
     if (log().lastRecordEpoch > leaderEpoch) return;
-    await log().make();
     if (start > 0 && log().logEndOffset <= start) {
+      await log().make();
       log().truncateFullyAndStartAt(start, producers);
       partition.refilled();
     }
     const gapsBelow = Math.min(Math.max(backup.gapsBelow, root.gapsBelow), endOffset);
     if (gapsBelow > start) await log().allowGapsBelow(gapsBelow as Offset);
-    for await (const batches of readBackup(objects, backup, log().logEndOffset))
+    for await (const batches of readBackup(objects, backup, log().logEndOffset)) {
+      if (!log().takes(batches.length)) await log().make();
       appendFromLeader(log(), batches, clock.wallMs(), leaderEpoch as LeaderEpoch);
+    }
     if (log().logEndOffset < endOffset)
       throw unavailable(`its point ends at offset ${log().logEndOffset}, not ${endOffset}`);
     log().deleteRecordsBefore(start);
