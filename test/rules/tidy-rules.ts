@@ -32,7 +32,7 @@ const TOP_LEVEL = new Set([
   ...['scripts', 'test', 'tsconfig.base.json', 'tsconfig.json', 'vitest.config.ts'],
 ]);
 /** Foreign or generated files, which no rule looks at. */
-const LEFT_OUT = new Set(['node_modules', 'dist', 'coverage', '.git', 'data']);
+const LEFT_OUT = new Set(['node_modules', 'dist', 'coverage', '.git', 'data', 'data-archive']);
 
 export function readWorkspace(
   root: string,

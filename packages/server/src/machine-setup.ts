@@ -94,14 +94,20 @@ export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore
   const location = config['archive.store'];
   if (location === '') return undefined;
   if (!isBucket(location)) return new DirectoryStore(archiveDirectory(config), { signal });
-  const endpoint = s3Setting(config, 'archive.s3.endpoint');
-  const region = s3Setting(config, 'archive.s3.region') || 'us-east-1';
-  return new S3Store(location, { endpoint, region, signal });
+  const { 'archive.s3.endpoint': endpoint, 'archive.s3.region': region } = s3Settings(config);
+  return new S3Store(location, { endpoint, region: region || 'us-east-1', signal });
 }
+
+/** The settings of a bucket, completed from Amazon's variables. */
+export const s3Settings = (config: NodeConfig): Pick<NodeConfig, keyof typeof S3_VARIABLES> => ({
+  'archive.s3.endpoint': s3Setting(config, 'archive.s3.endpoint'),
+  'archive.s3.region': s3Setting(config, 'archive.s3.region'),
+});
 
 function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
   const variable = S3_VARIABLES[key].find((name) => process.env[name]);
-  if (config[key] !== '' || variable === undefined) return config[key];
+  if (config[key] !== '' || variable === undefined || !isBucket(config['archive.store']))
+    return config[key];
   const parsed = parseSetting(key, process.env[variable] ?? '');
   if ('mistake' in parsed) throw new ConfigError(`${variable} stands for ${parsed.mistake}`);
   return String(parsed.value);

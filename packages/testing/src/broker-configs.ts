@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
+import { storeLocation } from '@relevo/server/config/paths';
 import { secureSettings } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
 import type { BrokerSettings, CheckedOptions } from './options.ts';
@@ -74,7 +75,7 @@ export function brokerConfigs(
     );
   }
   const voters = addresses.slice(0, count < VOTERS_MAX ? 1 : VOTERS_MAX);
-  return addresses.map((address, index) =>
+  const configs = addresses.map((address, index) =>
     resolveConfig({
       fileName: 'the option settings of startCluster',
       file: {
@@ -105,4 +106,9 @@ export function brokerConfigs(
       },
     }),
   );
+  const context = { environment: process.env, warn: () => undefined };
+  return configs.map((config) => ({
+    ...config,
+    'archive.store': storeLocation(config['archive.store'], context),
+  }));
 }

@@ -1,5 +1,8 @@
+import { StoreError } from '@relevo/base/object-store';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { createLogger } from '@relevo/runtime/logger';
+import type { NodeConfig } from '@relevo/server/config/node-config';
+import { openStore, probeStore } from '@relevo/server/machine-setup';
 import { Broker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';
 import { openDataDirectory } from './data-directory.ts';
@@ -12,6 +15,7 @@ import type { TestCluster } from './test-cluster.ts';
 
 /** Another program may take a port between the search and the start. */
 const PORT_ATTEMPTS_MAX = 5;
+const PROBE_TIMEOUT_MS = 5000;
 
 /**
  * Starts brokers in this process and resolves when all of them serve clients. They are those that
@@ -36,6 +40,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
     const cluster = new RunningCluster(data, brokerMaker(checked), checked.mqtt);
     try {
       if (checked.secure) await cluster.secure();
+      await checkStore(brokerConfigs(data, checked));
       await cluster.start();
       return cluster;
     } catch (error) {
@@ -43,6 +48,16 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
       if (!isPortTaken(error) || attempt === PORT_ATTEMPTS_MAX) throw error;
     }
   }
+}
+
+/** The brokers' log is silent by default, so a refused store ends the start. A test may well begin with one that is down. */
+async function checkStore([config]: readonly NodeConfig[]): Promise<void> {
+  if (!config?.['archive.store']) return;
+  const store = openStore(config, AbortSignal.timeout(PROBE_TIMEOUT_MS));
+  if (store === undefined) return;
+  await probeStore(store, config).catch((error: unknown) => {
+    if (!(error instanceof StoreError) || error.code !== 'UNAVAILABLE') throw error;
+  });
 }
 
 function brokerMaker(options: CheckedOptions): BrokerMaker {

@@ -1,10 +1,13 @@
 /** The archive's S3 client against real servers. */
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer, request, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3Store, type S3Options } from '@relevo/runtime/stores/s3-store';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { keysIn, objectStoreContract } from '../../../packages/base/test/object-store-contract.ts';
 import { MINIO, startMinio } from '../../lib/servers/minio.ts';
 import { s3Environment } from '../../lib/servers/s3-environment.ts';
@@ -87,6 +90,40 @@ describe.skipIf('missing' in MINIO)('an account', () => {
     const get = (options) => storeWith(minio.environment, options).get('a/b');
     await fails(get({ region: 'us-east-2' }), 'REFUSED', 'from us-east-2 to eu-west-1');
     await fails(get({ endpoint: `https://127.0.0.1:${minio.port}` }), 'REFUSED', 's3.endpoint');
+  });
+
+  test('the failures of a proxy are retried on one connection, and its pages are no answers', async () => {
+    const faults: ((response: ServerResponse) => void)[] = [];
+    const connections = new Set();
+    const proxy = createServer((incoming, response) => {
+      const { method, url, headers, socket } = incoming;
+      connections.add(socket);
+      if (faults.length > 0) return faults.shift()(response);
+      incoming.pipe(
+        request(minio.environment.AWS_ENDPOINT_URL + url, { method, headers }, (answer) =>
+          answer.pipe(response.writeHead(answer.statusCode, answer.headers)),
+        ),
+      );
+    }).listen(0, '127.0.0.1');
+    onTestFinished(() => void proxy.close());
+    await once(proxy, 'listening');
+    const endpoint = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const store = storeWith(minio.environment, { endpoint });
+    const answer = (...statuses: number[]) =>
+      faults.push(
+        ...statuses.map((status) => (response) => response.writeHead(status).end('<html/>')),
+      );
+
+    answer(500, 503);
+    await store.put('a/b', [ONE, ONE]);
+    answer(500, 500, 500, 404, 200, 200);
+    await fails(store.get('a/b'), 'UNAVAILABLE', 'answers 500');
+    await fails(store.get('a/b'), 'REFUSED', 'no answer of S3');
+    await fails(store.put('a/b', [ONE]), 'REFUSED', 'no answer of S3');
+    await fails(keysIn(store, 'a/'), 'REFUSED', 'no answer of S3');
+    expect(connections.size).toBe(1);
+    faults.push((response) => response.write(ONE, () => response.destroy()));
+    expect(await store.get('a/b')).toEqual(Uint8Array.of(1, 1));
   });
 
   const CALLS = {

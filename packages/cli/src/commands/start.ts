@@ -9,12 +9,14 @@ import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { answering, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
+import { planStore, writeStore } from '../local-cluster/archive-store.ts';
 import { consoleLines } from '../local-cluster/http-port.ts';
 import {
   BROKERS_DEFAULT,
   BROKERS_MAX,
   PORT_DEFAULT,
   brokersAfter,
+  configIn,
   planLayout,
   refuseDataElsewhere,
   releaseLayout,
@@ -55,6 +57,7 @@ interface StartOptions extends MqttOptions {
   readonly port?: number;
   readonly fresh?: boolean;
   readonly secure?: boolean;
+  readonly archive?: string | true;
   readonly pretty?: boolean;
 }
 
@@ -87,7 +90,11 @@ export function startCommand(host: Host): Command {
       `MQTT port of the first broker, and the next ones for the others; implies --mqtt (default: ${MQTT_PORT_DEFAULT})`,
       integerBetween(1, 65_536 - BROKERS_MAX),
     )
-    .option('--fresh', 'delete all data first')
+    .option(
+      '--archive [store]',
+      'keep restore points and tiered records in s3://BUCKET/PREFIX or a directory, from this start on (default: DATA-archive)',
+    )
+    .option('--fresh', 'delete all data first, except for the store of --archive')
     .option('--pretty', 'show the log of the brokers in readable form')
     .action(action(host, start));
 }
@@ -107,7 +114,8 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   const { runBy, added } = cluster;
   const starting = runBy === undefined ? cluster.brokers : added;
   await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
-  writeLayout(cluster, context.host.env);
+  const store = await planStore(context, cluster, options.archive);
+  writeLayout(cluster, context.host.env, () => store && writeStore(cluster, store));
   if (runBy !== undefined) {
     await untilJoined(context, cluster, READY_TIMEOUT_MS);
     return EXIT.ok;
@@ -199,6 +207,7 @@ function welcomeText(
   const shown = CLIENT_PROTOCOLS.filter(
     (one) => one.isOptIn !== true || cluster.brokers.some(({ protocols }) => protocols.has(one)),
   );
+  const store = configIn(cluster.brokers[0]?.configFile ?? '', env)?.['archive.store'];
   const names = shown.map(({ name }) => name);
   return [
     `Relevo is running: ${plural(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
@@ -230,6 +239,7 @@ function welcomeText(
     ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
     ...consoleLines(cluster, env),
     ...shown.map((protocol) => protocolLine(cluster, protocol)),
+    ...(store ? [`Restore points are kept in ${store}: npx relevo backup list${elsewhere}`] : []),
     'Ctrl-C stops the cluster. The data is kept for the next start.',
   ].join('\n');
 }

@@ -267,8 +267,12 @@ function isWithin(directory: string, path: string): boolean {
 const realPath = (path: string): string =>
   existsSync(path) ? realpathSync(path) : join(realPath(dirname(path)), basename(path));
 
-/** Creates the missing files of the cluster; a new cluster starts with an empty directory. */
-export function writeLayout(cluster: PlannedCluster, environment: Environment = {}): void {
+/** Creates the missing files of the cluster; a new cluster starts with an empty directory. `amend` may add to the brokers' files. */
+export function writeLayout(
+  cluster: PlannedCluster,
+  environment: Environment = {},
+  amend?: () => void,
+): void {
   const { directory, brokers, clusterId, port, isNew, added, founders, runBy } = cluster;
   const lasting = { clusterId, port, ...(cluster.secure && { secure: true }) };
   if (isNew) {
@@ -285,6 +289,7 @@ export function writeLayout(cluster: PlannedCluster, environment: Environment = 
       writeMqttListener(broker.configFile, mqtt);
     keepLogShort(broker.logFile);
   }
+  amend?.();
   // After their files: a running `relevo start` starts the brokers as soon as it sees this.
   const last = added.at(-1);
   if (last !== undefined) writeDescription(directory, { ...lasting, brokers: last.id, founders });

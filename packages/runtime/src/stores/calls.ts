@@ -23,7 +23,7 @@ export async function storeCall<Result>(
   run: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
   const call = new AbortController();
-  const close = (): void => call.abort(new Error('the node is stopping'));
+  const close = (): void => call.abort(signal?.reason);
   const timer = setTimeout(() => call.abort(new Error(`no answer in ${timeoutMs} ms`)), timeoutMs);
   signal?.addEventListener('abort', close);
   try {

@@ -573,10 +573,11 @@ function wrongValues(
   for (const { path, message } of issues) {
     const key = String(path[0]);
     const value = given[key];
+    const hasLogin = typeof value === 'string' && /^\s*(s3|https?):\/\/.*@/i.test(value);
     found.add(
       value === undefined
         ? `${key} is not set: set it to ${REQUIRED[key]}`
-        : `${key} (${SECRET_SETTINGS.has(key) ? HIDDEN : JSON.stringify(value)}): ${message}`,
+        : `${key} (${SECRET_SETTINGS.has(key) || hasLogin ? HIDDEN : JSON.stringify(value)}): ${message}`,
     );
   }
   return found;

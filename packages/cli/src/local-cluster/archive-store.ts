@@ -1,0 +1,118 @@
+/** The store of `relevo start --archive`. Its settings are in the brokers' files, so later starts keep it. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { devNull } from 'node:os';
+import { basename, resolve, sep } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { StoreError } from '@relevo/base/object-store';
+import { savedText } from '@relevo/base/saved-text';
+import { readConfig } from '@relevo/server/config/config-file';
+import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config';
+import type { CommandContext } from '../context.ts';
+import { CommandError, EXIT, usageError } from '../exit-codes.ts';
+import { configIn, type PlannedCluster } from './layout.ts';
+
+const PROBE_TIMEOUT_MS = 10_000;
+const KEYS = [
+  'archive.store',
+  'archive.s3.endpoint',
+  'archive.s3.region',
+  'archive.secret.file',
+] as const;
+
+export type StoreSettings = Pick<NodeConfig, (typeof KEYS)[number]>;
+
+/** It is beside the data, so that it outlasts `--fresh`. */
+const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-archive`;
+
+/**
+ * Finds and probes the store, and changes nothing in the cluster's directory. A cluster that already has its store starts
+ * even if that is down. Undefined: it has none.
+ */
+export async function planStore(
+  { host, out }: CommandContext,
+  cluster: PlannedCluster,
+  option: string | true | undefined,
+): Promise<StoreSettings | undefined> {
+  const kept = (cluster.isNew ? [] : cluster.brokers)
+    .map(({ configFile }) => configIn(configFile, host.env))
+    .find((config) => config?.['archive.store']);
+  if (kept === undefined && option === undefined) return undefined;
+  if (kept === undefined && cluster.runBy !== undefined)
+    throw usageError('a running cluster cannot get a store: stop it, and start it with --archive');
+  const { openStore, probeStore, s3Settings } = await import('@relevo/server/machine-setup');
+  try {
+    const variable = host.env['RELEVO_ARCHIVE_STORE'];
+    const config = kept ?? configWith(cluster, host.env, variable ?? option);
+    const store = openStore(config, AbortSignal.timeout(PROBE_TIMEOUT_MS));
+    if (store === undefined) throw usageError('the store of --archive is empty: name one');
+    const { location } = store;
+    if (
+      typeof option === 'string' &&
+      openStore(configWith(cluster, host.env, option))?.location !== location
+    ) {
+      throw usageError(
+        `the cluster already has the store ${location}: omit ${option}, or copy all objects there and change ` +
+          (variable ? 'RELEVO_ARCHIVE_STORE' : 'archive.store in each broker-N.yaml'),
+      );
+    }
+    if (kept === undefined && (location + sep).startsWith(cluster.directory + sep))
+      throw usageError(
+        `--fresh would delete ${location}: choose a store outside ${cluster.directory}`,
+      );
+    await probeStore(store, config).catch((error: unknown) => {
+      if (!(error instanceof StoreError) || !kept || (option && error.code === 'REFUSED'))
+        throw error;
+      out.note(`the store does not work: ${error.message}`);
+    });
+    const secret = config['archive.secret.file'];
+    return {
+      ...s3Settings(config),
+      'archive.store': location,
+      'archive.secret.file': secret && resolve(secret),
+    };
+  } catch (error) {
+    if (!(error instanceof StoreError || error instanceof ConfigError)) throw error;
+    throw new CommandError(error.message, EXIT.configuration, { cause: error });
+  }
+}
+
+/** A broker's settings with this store. A new cluster has no files yet, so the required settings are made up. */
+function configWith(
+  cluster: PlannedCluster,
+  variables: CommandContext['host']['env'],
+  store: string | true | undefined,
+): NodeConfig {
+  const flags = {
+    'archive.store': typeof store === 'string' ? store : pathToFileURL(defaultStore(cluster)).href,
+  };
+  const file = cluster.brokers[0]?.configFile ?? '';
+  if (!cluster.isNew && existsSync(file))
+    return readConfig(file, { environment: variables, flags });
+  const relevant = Object.entries(variables).filter(([name]) => !/^RELEVO_(?!ARCHIVE_)/.test(name));
+  return readConfig(undefined, {
+    environment: Object.fromEntries(relevant),
+    flags: {
+      'cluster.id': cluster.clusterId,
+      'node.id': '1',
+      'log.dir': devNull,
+      'controller.quorum.voters': '1@127.0.0.1:9093',
+      ...flags,
+    },
+  });
+}
+
+/** Adds the settings to the files that have no store. */
+export function writeStore(cluster: PlannedCluster, settings: StoreSettings): void {
+  for (const { configFile } of cluster.brokers) {
+    if (configIn(configFile)?.['archive.store'] !== '') continue;
+    let text = savedText(readFileSync(configFile));
+    for (const key of KEYS.filter((name) => settings[name] !== '')) {
+      // The default store moves with the project's folder.
+      const value =
+        settings[key] === defaultStore(cluster) ? `../${basename(settings[key])}` : settings[key];
+      const others = text.split('\n').filter((line) => !line.startsWith(`${key}:`));
+      text = `${others.join('\n').trimEnd()}\n${key}: ${JSON.stringify(value)}\n`;
+    }
+    writeFileSync(configFile, text);
+  }
+}
