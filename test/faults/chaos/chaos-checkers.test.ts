@@ -1,9 +1,11 @@
-/** The checkers of `npm run chaos -- --transactions` and `--queues` find each anomaly, and allow what faults may cause. */
+/** The checkers of `npm run chaos -- --transactions`, `--queues` and `--archive` find each anomaly, and allow what faults may cause. */
 import { describe, expect, test } from 'vitest';
 import { judge } from '../../lib/figures.ts';
 import { checkCopy } from './copy-checker.ts';
 import { deliveriesOf } from './deliveries.ts';
 import { anomalyFigures, bars } from './figures.ts';
+import { checkJobs, checkLedger } from './ledger-checker.ts';
+import { cashOf, entriesOf, transferOf } from './ledger.ts';
 import { checkQueue } from './queue-checker.ts';
 import type { DeadLetter, QueueVerdict } from './queue-checker.ts';
 
@@ -112,5 +114,49 @@ describe('a queue with two attempts', () => {
     expect(failing('ordered', verdictOf(workers, [], ['a', 'a']).anomalies)).toEqual(expected);
     expect(failing('ordered', verdictOf(workers, [], ['a', 'b']).anomalies)).toEqual([]);
     expect(failing('queue', verdictOf(workers, [], ['a', 'a'], false).anomalies)).toEqual([]);
+  });
+});
+
+describe('a restored ledger with the transfers 0, 200 and 400 of one account, and two of them booked', () => {
+  const entries = (ids: number[], side = 0) =>
+    ids.map((id, offset) => ({
+      ...entriesOf(id < 0 ? cashOf(-id) : transferOf(id))[side],
+      partition: 0,
+      offset,
+    }));
+  const books = (...ids: number[]) => ({ debits: entries(ids), credits: entries(ids, 1) });
+  const sound = {
+    transfers: entries([0, 200, 400]),
+    ...books(0, -1, 200),
+    last: entries([200]),
+    offsets: new Map([[0, 2]]),
+  };
+
+  test.each([
+    ['nothing', {}, []],
+    ['a missing transfer', { transfers: entries([0, 200]) }, ['Lost']],
+    ['a missing commit', books(0, 200), ['Lost']],
+    ['a repeated transfer', { transfers: entries([0, 200, 400, 400]) }, ['Changed']],
+    ['a torn transaction', { credits: entries([0, -1], 1) }, ['Unbalanced']],
+    ['an earlier offset', { offsets: new Map([[0, 1]]) }, ['UnlikeOffsets']],
+    ['a later offset', { offsets: new Map([[0, 3]]) }, ['UnlikeOffsets']],
+    ['a value that was compacted away', { last: entries([0]) }, ['UnlikeOffsets']],
+    ['an aborted transaction', books(0, -1, 200, -5), ['AbortedVisible']],
+  ])('%s', (_, change, expected) => {
+    expect(failing('archive', checkLedger({ ...sound, ...change }, [0, 200, 400, -1]))).toEqual(
+      expected,
+    );
+  });
+
+  test.each([
+    [[400], []],
+    [[200, 400], []],
+    [[200], ['JobsLost']],
+    [[0, 400], ['JobsRepeated']],
+  ])('its queue delivers %j', (delivered, expected) => {
+    const jobs = { all: [0, 200, 400], confirmed: new Set([0]), attempted: new Set([0, 200]) };
+    expect(failing('archive', checkJobs({ ...jobs, delivered: new Set(delivered) }))).toEqual(
+      expected,
+    );
   });
 });

@@ -38,6 +38,7 @@ export interface FaultPlan {
   readonly finished: () => Promise<number>;
   /** `turn` counts from 0. Default: kills and freezes in turn. */
   readonly instanceFault?: (turn: number) => Promise<Fault>;
+  readonly onAcknowledged?: (record: Input) => void;
 }
 
 /** Sends the input, or its start. Resolves with the number of records sent, when all are acknowledged. */
@@ -66,7 +67,13 @@ export async function sendUnderFaults(context: Context, plan: FaultPlan): Promis
     const records = plan.input
       .slice(endOf(round), endOf(round + 1))
       .map((each) => ({ topic, ...each }));
-    return spread(records, (part) => void watch(producer.send(part)));
+    return spread(
+      records,
+      (part) =>
+        void watch(
+          producer.send(part).then(() => part.forEach((each) => plan.onAcknowledged?.(each))),
+        ),
+    );
   };
 
   await send(0);
@@ -175,7 +182,7 @@ async function freeze(broker: BrokerProcess): Promise<void> {
   broker.signal('SIGCONT');
 }
 
-async function instanceFault(fleet: Fleet, freezes: boolean): Promise<Fault> {
+export async function instanceFault(fleet: Fleet, freezes: boolean): Promise<Fault> {
   const victim = await until('an instance that works', () => anyOf(fleet.working));
   return freezes
     ? { what: `freeze ${victim.name}`, run: () => fleet.freeze(victim, INSTANCE_FROZEN_MS) }

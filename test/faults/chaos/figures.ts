@@ -76,6 +76,10 @@ export const bars: Bars = {
     ['mqttLog', 'mqttSubscriber', 'mqttRetained'],
     ['lost', 'duplicated', 'reordered', 'foreign'],
   ),
+  ...never(['archive'], ['crashes', 'stuck', 'damaged', 'lost', 'changed', 'unbalanced']),
+  ...never(['archive'], ['unlikeOffsets', 'abortedVisible', 'jobsLost', 'jobsRepeated']),
+  archiveCashCommits: { least: 1 },
+  archiveOnlyRemoteBytes: { least: 1 },
   workersSpeedup: { least: 7 },
 };
 

@@ -1,13 +1,13 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --scale | --busy] [--client NAME]
- * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N]
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy] [--client NAME]
+ * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N] [--points N]
  * [--loops N] [--seconds N] [--one-session] [--peers]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--scale` and `--busy`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale` and `--busy`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -37,6 +37,8 @@ const { values } = parseArgs({
     streams: { type: 'boolean', default: false },
     connectors: { type: 'boolean', default: false },
     mqtt: { type: 'boolean', default: false },
+    archive: { type: 'boolean', default: false },
+    points: { type: 'string', default: '10' },
     devices: { type: 'string', default: '200' },
     seed: { type: 'string', default: '1' },
     scale: { type: 'boolean', default: false },
@@ -121,6 +123,7 @@ async function chosenSuite(): Promise<Suite> {
     'streams',
     'connectors',
     'mqtt',
+    'archive',
     'scale',
     'busy',
   ] as const;
@@ -146,6 +149,19 @@ async function chosenSuite(): Promise<Suite> {
       faults,
     };
     return { scenarios: { mqtt: (context) => mqtt(context, options) }, cluster: WITH_MQTT };
+  }
+  if (values.archive) {
+    const { archive, startStore } = await import('./archive.ts');
+    const options = {
+      records: countOf('records', values.records ?? '30000', COUNT_MAX),
+      faults,
+      points: countOf('points', values.points, 1000),
+      store: await startStore(),
+    };
+    return {
+      scenarios: { archive: (context) => archive(context, options) },
+      settings: options.store.settings,
+    };
   }
   if (values.scale) {
     const { scale, SCALE_BARS, scaleSettings } = await import('./scale.ts');

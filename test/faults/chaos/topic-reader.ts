@@ -10,12 +10,22 @@ export type TextRecord = ConsumedRecord<string | null, string | null>;
 export interface Topic {
   readonly topic: string;
   readonly partitions: number;
+  /** The key and value of the end records. A topic that is read again needs another. */
+  readonly end?: string;
 }
 
-export async function writeEnds(relevo: Relevo, { topic, partitions }: Topic): Promise<void> {
+export async function writeEnds(
+  relevo: Relevo,
+  { topic, partitions, end = END }: Topic,
+): Promise<void> {
   const producer = relevo.producer();
   await producer.send(
-    Array.from({ length: partitions }, (_, partition) => ({ topic, partition, value: END })),
+    Array.from({ length: partitions }, (_, partition) => ({
+      topic,
+      partition,
+      key: end,
+      value: end,
+    })),
   );
   await producer.close();
 }
@@ -55,7 +65,7 @@ export class TopicReader {
       serializers: { key: serializers.string, value: serializers.string },
     });
     for await (const record of consumer) {
-      if (record.value !== END) this.records.push(record);
+      if (record.value !== (this.#topic.end ?? END)) this.records.push(record);
       else if (this.#ended.add(record.partition).size === this.#topic.partitions) return;
     }
   }
