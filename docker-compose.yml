@@ -63,6 +63,26 @@ x-secure-settings: &secure-settings
   RELEVO_SSL_CA_LOCATION: /var/lib/relevo-secret/ca.pem
   RELEVO_SASL_ADMIN_PASSWORD_FILE: /var/lib/relevo-secret/admin-password
 
+x-archive-broker: &archive-broker
+  <<: *broker
+  profiles: [archive]
+  depends_on:
+    secret: { condition: service_completed_successfully }
+    s3: { condition: service_healthy }
+
+# For development. The S3 server has no port on the host.
+x-s3-keys: &s3-keys
+  AWS_ACCESS_KEY_ID: relevo
+  AWS_SECRET_ACCESS_KEY: ${S3_SECRET:-relevo-development}
+
+x-archive-settings: &archive-settings
+  <<: [*settings, *s3-keys]
+  RELEVO_CLUSTER_ID: ${RELEVO_CLUSTER_ID:-relevo-compose}-archive
+  RELEVO_CONTROLLER_QUORUM_VOTERS: 1@archive-1:9093,2@archive-2:9093,3@archive-3:9093
+  RELEVO_ARCHIVE_STORE: s3://relevo/archive
+  RELEVO_ARCHIVE_S3_ENDPOINT: http://s3:8333
+  AWS_EC2_METADATA_DISABLED: 'true'
+
 x-example: &example
   image: relevo-examples:local
   build:
@@ -222,6 +242,72 @@ services:
     ports: ['127.0.0.1:19193:19093', '127.0.0.1:29193:29092', '127.0.0.1:19183:9094']
     volumes: ['secure-3:/var/lib/relevo', 'secure-files:/var/lib/relevo-secret:ro']
 
+  # docker compose --profile archive run --rm archive [COMMAND]: starts a separate cluster that keeps
+  # restore points and tiered records in an S3 server, and runs a command of relevo. See deploy/README.md.
+  archive:
+    <<: *archive-broker
+    depends_on:
+      archive-1: { condition: service_healthy }
+      archive-2: { condition: service_healthy }
+      archive-3: { condition: service_healthy }
+    restart: 'no'
+    healthcheck: { disable: true }
+    command: ['backup', 'list']
+    environment:
+      RELEVO_BOOTSTRAP: archive-1:9093,archive-2:9093,archive-3:9093
+
+  # SeaweedFS creates the bucket at the first write.
+  s3:
+    image: ${S3_IMAGE:-chrislusf/seaweedfs:4.18}
+    profiles: [archive]
+    init: true
+    restart: unless-stopped
+    security_opt: ['no-new-privileges:true']
+    mem_limit: 1g
+    environment: *s3-keys
+    entrypoint: ['weed']
+    command: >-
+      server -dir=/data -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false
+      -master.volumeSizeLimitMB=256 -volume.max=400 -s3 -s3.ip.bind=0.0.0.0 -s3.port.iceberg=0
+    volumes: ['s3:/data']
+    healthcheck:
+      test: ['CMD', 'wget', '-q', '-O', '/dev/null', 'http://127.0.0.1:8333/healthz']
+      interval: 2s
+      retries: 60
+
+  archive-1:
+    <<: *archive-broker
+    environment:
+      <<: *archive-settings
+      RELEVO_NODE_ID: 1
+      RELEVO_ADVERTISED_GRPC: inside://archive-1:9093,outside://localhost:19291
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29291
+      RELEVO_ADVERTISED_HTTP: localhost:19281
+    ports: ['127.0.0.1:19291:19093', '127.0.0.1:29291:29092', '127.0.0.1:19281:9094']
+    volumes: ['archive-1:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
+
+  archive-2:
+    <<: *archive-broker
+    environment:
+      <<: *archive-settings
+      RELEVO_NODE_ID: 2
+      RELEVO_ADVERTISED_GRPC: inside://archive-2:9093,outside://localhost:19292
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29292
+      RELEVO_ADVERTISED_HTTP: localhost:19282
+    ports: ['127.0.0.1:19292:19093', '127.0.0.1:29292:29092', '127.0.0.1:19282:9094']
+    volumes: ['archive-2:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
+
+  archive-3:
+    <<: *archive-broker
+    environment:
+      <<: *archive-settings
+      RELEVO_NODE_ID: 3
+      RELEVO_ADVERTISED_GRPC: inside://archive-3:9093,outside://localhost:19293
+      RELEVO_ADVERTISED_KAFKA: outside://localhost:29293
+      RELEVO_ADVERTISED_HTTP: localhost:19283
+    ports: ['127.0.0.1:19293:19093', '127.0.0.1:29293:29092', '127.0.0.1:19283:9094']
+    volumes: ['archive-3:/var/lib/relevo', 'secret:/var/lib/relevo-secret:ro']
+
   # docker compose --profile demo up: two example microservices, see packages/examples.
   producer:
     <<: *example
@@ -315,6 +401,10 @@ volumes:
   secure-1:
   secure-2:
   secure-3:
+  s3:
+  archive-1:
+  archive-2:
+  archive-3:
   prometheus:
   grafana:
 

@@ -14,3 +14,6 @@ services:
   secure-1: { environment: *mqtt, ports: ['127.0.0.1:8883:1883'] }
   secure-2: { environment: *mqtt, ports: ['127.0.0.1:8884:1883'] }
   secure-3: { environment: *mqtt, ports: ['127.0.0.1:8885:1883'] }
+  archive-1: { environment: *mqtt, ports: ['127.0.0.1:1893:1883'] }
+  archive-2: { environment: *mqtt, ports: ['127.0.0.1:1894:1883'] }
+  archive-3: { environment: *mqtt, ports: ['127.0.0.1:1895:1883'] }

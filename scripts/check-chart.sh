@@ -71,6 +71,14 @@ has_none outside 'mqtt'
 check mqtt --set mqtt.enabled=true --set external.enabled=true --set external.host=relevo.example.org
 has mqtt 'listener.mqtt: outside://0.0.0.0:1883' 'containerPort: 1883' 'targetPort: mqtt' 'nodePort: 31883'
 refused 'set mqtt.enabled' --set 'settings.listener\.mqtt=x'
+has_none plain 'archive|AWS_'
+check archive --set archive.store=s3://logs/orders,archive.region=eu-west-1,archive.endpoint=http://s3:8333 \
+  --set archive.credentialsSecret=keys,archive.encryptionSecret=sealed,serviceAccount.annotations.role=backup
+has archive 'archive.store: "s3://logs/orders"' 'archive.s3.region: "eu-west-1"' 'archive.s3.endpoint: "http://s3:8333"' \
+  'name: "keys", key: AWS_SECRET_ACCESS_KEY' 'secretName: "sealed"' /etc/relevo-archive/secret 'role: backup'
+refused 'need archive.store' --set archive.credentialsSecret=keys
+refused 'must be s3://' --set archive.store=logs
+refused 'must not have archive.store' --set 'archive.store=s3://logs,settings.archive\.store=x'
 check monitored --set metrics.serviceMonitor.enabled=true --set settings.log\\.retention\\.ms=1000
 has_none monitored 'PrometheusRule|grafana_dashboard'
 check observed --set metrics.serviceMonitor.enabled=true --set metrics.prometheusRule.enabled=true \
@@ -86,7 +94,7 @@ has_none five 'kind: Job'
 check fewer --set replicas=4 --set scaleDownFrom=6
 has fewer 'kind: Job'
 # As after --reuse-values from a chart without these values.
-check reused --set mqtt=null --set tls=null --set auth=null --set scaleDownFrom=4 \
+check reused --set archive=null,mqtt=null --set tls=null --set auth=null --set scaleDownFrom=4 \
   --set podSecurityContext=null,startupProbe=null,scaleDownJob=null,ipFamilies=null,ipFamilyPolicy=null
 has reused 'fsGroup: 1000' 'runAsNonRoot: true' 'failureThreshold: 150'
 has_none reused 'relevo-tls|SSL'

@@ -96,6 +96,20 @@ mqtt:
   # MQTT on port 1883, also over WebSocket. It has the same TLS and logins as the other protocols.
   enabled: false
 
+archive:
+  # For restore points and tiered storage: s3://BUCKET/PREFIX, or the path of a volume that all
+  # brokers share (extraVolumes).
+  store: ''
+  region: ''
+  # The URL of the server, if it is not Amazon's.
+  endpoint: ''
+  # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Default: the pod's role,
+  # see serviceAccount.annotations.
+  credentialsSecret: ''
+  # A Secret whose key `secret` encrypts the metadata in the store, which has the password hashes.
+  # Keep a copy outside the cluster: a restore needs it.
+  encryptionSecret: ''
+
 persistence:
   # To change it later, see "Enlarge the disks" in README.md.
   size: 20Gi
@@ -134,6 +148,8 @@ serviceAccount:
   # Brokers do not use the Kubernetes API.
   create: true
   name: ''
+  # For example: eks.amazonaws.com/role-arn: arn:aws:iam::ACCOUNT:role/relevo
+  annotations: {}
 
 metrics:
   # Requires the Prometheus operator.

@@ -29,6 +29,7 @@ import { fileOfPage } from '../../lib/page-files.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { freeStartPort } from '../../lib/ports.ts';
+import { MINIO, startMinio } from '../../lib/servers/minio.ts';
 import { until } from '../../lib/wait.ts';
 
 const PROGRAMS = import.meta.dirname;
@@ -112,6 +113,7 @@ async function main(): Promise<void> {
   cpSync(join(PROGRAMS, 'http-in-jest.cjs'), join(project, 'http.test.cjs'));
   run(project, 'npx jest http.test');
   report('@relevo/testing has the console, and the client traces with the global provider');
+  await reachBucket(project);
   checkTypes(project, [project, ROOT]);
   for (const name of [
     '@relevo/client/dist/internal.cjs',
@@ -127,6 +129,18 @@ async function main(): Promise<void> {
   report('Ctrl-C stops the cluster');
 
   await useFromGit(await fromGit);
+}
+
+async function reachBucket(project: string): Promise<void> {
+  if ('missing' in MINIO)
+    return report(`S3 was not tried, because MinIO is missing: ${MINIO.missing}`);
+  const { environment, kill } = await startMinio(home);
+  cpSync(join(PROGRAMS, 's3-in-jest.cjs'), join(project, 's3.test.cjs'));
+  run(project, 'npx jest s3.test', environment);
+  const start = `npx relevo start --data other --port ${await freeStartPort(3)} --archive s3://other`;
+  throws(() => run(project, start, environment), /NoSuchBucket/);
+  await kill();
+  report('the command and @relevo/testing reach S3 without further packages');
 }
 
 /** In the package from git, the libraries have other names. */

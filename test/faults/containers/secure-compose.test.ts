@@ -1,22 +1,11 @@
 /** The profile `secure` of docker-compose.yml, with the commands of deploy/README.md. */
-import { execFile, spawnSync } from 'node:child_process';
-import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { basicLogin, httpClient } from '../../lib/http.ts';
-import { ROOT } from '../../lib/paths.ts';
+import { composeOf } from './lib/compose.ts';
 import { assertEngine } from './lib/engine.ts';
 
-const PROJECT = `relevo-secure-${process.pid}`;
-const hasPlugin = spawnSync('docker', ['compose', 'version']).status === 0;
-
-async function compose(line: string): Promise<string> {
-  const [program = '', ...args] = `docker${hasPlugin ? ' ' : '-'}compose ${line}`.split(' ');
-  const env = { ...process.env, COMPOSE_PROJECT_NAME: PROJECT, RELEVO_NETWORK: PROJECT };
-  const running = promisify(execFile)(program, args, { cwd: ROOT, env });
-  running.child.stdin?.end();
-  return (await running).stdout;
-}
+const compose = composeOf(`relevo-secure-${process.pid}`);
 
 beforeAll(assertEngine);
 afterAll(() => compose('--profile secure down --volumes --timeout 0'), 60_000);

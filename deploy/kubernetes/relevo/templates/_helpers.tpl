@@ -58,9 +58,32 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- include "relevo.checkSecurity" . -}}
 {{- $own := list "cluster.id" "node.id" "process.roles" "log.dir" "controller.quorum.voters" "listener.http" "listener.grpc" "advertised.grpc" "listener.kafka" "advertised.kafka" "listener.any" "inter.broker.listener.name" "cluster.listener.names" "cluster.secret.file" -}}
 {{- $own = concat $own (include "relevo.securitySettings" . | fromYaml | keys) -}}
+{{- $own = concat $own (include "relevo.archiveSettings" . | fromYaml | keys) -}}
 {{- range $key := keys .Values.settings | sortAlpha -}}
 {{- if has $key $own -}}
 {{- fail (printf "settings must not have %s: the chart sets it itself" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "relevo.archiveSettings" -}}
+{{- with .Values.archive -}}
+{{- if .store -}}
+{{- if not (regexMatch "^(s3://|/)" .store) -}}
+{{- fail "archive.store must be s3://BUCKET/PREFIX, or the full path of a shared volume" -}}
+{{- end -}}
+archive.store: {{ .store | quote }}
+{{- with .region }}
+archive.s3.region: {{ . | quote }}
+{{- end }}
+{{- with .endpoint }}
+archive.s3.endpoint: {{ . | quote }}
+{{- end }}
+{{- if .encryptionSecret }}
+archive.secret.file: /etc/relevo-archive/secret
+{{- end }}
+{{- else if or .region .endpoint .credentialsSecret .encryptionSecret -}}
+{{- fail "the values in archive need archive.store" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

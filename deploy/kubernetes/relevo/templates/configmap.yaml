@@ -25,6 +25,9 @@ data:
     {{- if (.Values.tls).secret }}
     {{- include "relevo.securitySettings" . | nindent 4 }}
     {{- end }}
+    {{- with include "relevo.archiveSettings" . }}
+    {{- . | nindent 4 }}
+    {{- end }}
     {{- range $key, $value := .Values.settings }}
     {{ $key }}: {{ $value | toString | quote }}
     {{- end }}

@@ -4,5 +4,8 @@ kind: ServiceAccount
 metadata:
   name: {{ include "relevo.serviceAccount" . }}
   labels: {{- include "relevo.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- end }}

@@ -75,7 +75,7 @@ spec:
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [sh, /etc/relevo/start.sh]
-          {{- if or (.Values.tls).secret .Values.extraEnv }}
+          {{- if or (.Values.tls).secret (.Values.archive).credentialsSecret .Values.extraEnv }}
           env:
             {{- if (.Values.tls).secret }}
             - name: POD_NAME
@@ -86,6 +86,13 @@ spec:
             - name: RELEVO_BOOTSTRAP
               value: $(POD_NAME).{{ include "relevo.domain" . }}:9093
             {{- include "relevo.securityEnv" . | nindent 12 }}
+            {{- end }}
+            {{- with $secret := (.Values.archive).credentialsSecret }}
+            {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+            - name: {{ . }}
+              valueFrom:
+                secretKeyRef: { name: {{ $secret | quote }}, key: {{ . }} }
+            {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
@@ -165,6 +172,11 @@ spec:
               mountPath: /etc/relevo-oidc
               readOnly: true
             {{- end }}
+            {{- if (.Values.archive).encryptionSecret }}
+            - name: archive-secret
+              mountPath: /etc/relevo-archive
+              readOnly: true
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -189,6 +201,14 @@ spec:
             secretName: {{ . | quote }}
             items:
               - { key: ca.crt, path: ca.crt }
+        {{- end }}
+        {{- with (.Values.archive).encryptionSecret }}
+        - name: archive-secret
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 0400
+            items:
+              - { key: secret, path: secret }
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
