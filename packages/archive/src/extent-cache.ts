@@ -25,6 +25,7 @@ interface Entry<Value> {
 
 export interface ExtentCacheDeps<Value> extends Pick<Ports, 'clock' | 'timers'> {
   readonly load: (extent: Extent) => Promise<Value>;
+  readonly evicted?: (value: Value) => void;
 }
 
 export class ExtentCache<Value extends object> {
@@ -123,6 +124,7 @@ export class ExtentCache<Value extends object> {
   #evict(id: string, entry: Entry<Value>): void {
     this.#used.delete(id);
     this.#bytes -= entry.bytes;
+    if (entry.outcome && 'value' in entry.outcome) this.#deps.evicted?.(entry.outcome.value);
   }
 
   #untilRoom(): Promise<void> {

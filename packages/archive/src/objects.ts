@@ -90,10 +90,12 @@ export class Objects {
     return this.#request('get', (store) => unlessMissing(this.#get(store, key)));
   }
 
-  async read(extent: Extent | undefined): Promise<Uint8Array> {
+  async read(extent: Extent | undefined, into?: Uint8Array): Promise<Uint8Array> {
     if (extent === undefined || extent.length === 0) return new Uint8Array(0);
-    const { key, position, crc } = extent;
-    const bytes = await this.#request('get', (store) => this.#get(store, key, extent));
+    const { key, position, length, crc } = extent;
+    const bytes = await this.#request('get', (store) =>
+      this.#get(store, key, { position, length, into }),
+    );
     if (this.crc32c(bytes) === crc || isMutated('objects-unchecked')) return bytes;
     throw this.damaged(key, `the checksum of the part at byte ${position} is wrong`);
   }

@@ -10,7 +10,7 @@ import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import { ExtentCache } from './extent-cache.ts';
+import { ExtentCache, untilLoaded } from './extent-cache.ts';
 import { BLOCK, RANGE, extentOf, walk } from './manifest.ts';
 import type { Objects } from './objects.ts';
 import type { Block } from './range-writer.ts';
@@ -33,7 +33,7 @@ export interface RemoteLogsOptions {
   readonly fetchBytesPerSecond: number;
 }
 
-export interface RemoteLogsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+export interface RemoteLogsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics' | 'memory'> {
   readonly objects: Objects;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
@@ -46,7 +46,7 @@ export class RemoteLogs {
   readonly #readAhead = new WeakMap<object, number>();
 
   constructor(options: RemoteLogsOptions, deps: RemoteLogsDeps) {
-    const { clock, timers, objects, metrics } = deps;
+    const { clock, timers, objects, metrics, memory } = deps;
     this.#deps = deps;
     this.#pages = new ExtentCache(PAGE_CACHE_BYTES, {
       ...{ clock, timers },
@@ -55,7 +55,15 @@ export class RemoteLogs {
     const untilAllowed = rateLimit(deps, () => options.fetchBytesPerSecond);
     this.#blocks = new ExtentCache(options.cacheBytes, {
       ...{ clock, timers },
-      load: (extent) => untilAllowed(extent.length).then(() => objects.read(extent)),
+      load: async (extent) => {
+        await untilAllowed(extent.length);
+        const into = memory.take(extent.length);
+        const bytes = await objects.read(extent, into);
+        if (bytes !== into) into.set(bytes);
+        return into;
+      },
+      // Reading ahead may evict the very block that is being served.
+      evicted: (bytes) => timers.soon(() => memory.give(bytes)),
     });
     metrics.measure(
       'relevo_archive_cache_bytes',
@@ -72,8 +80,8 @@ export class RemoteLogs {
   }
 
   /**
-   * The block with `offset`, whose bytes must not be changed; or a promise of the time to ask again. Throws a StoreError.
-   * `reader` stands for those who read this partition in order.
+   * The block with `offset`, or a promise of the time to ask again. Throws a StoreError. Copy its bytes before any wait,
+   * because their memory is used again. `reader` stands for those who read this partition in order.
    */
   block(log: RemoteLog, offset: number, reader?: object): Block | Promise<void> {
     const entry = this.#locate(log.manifest, offset);
@@ -136,7 +144,10 @@ export class RemoteLogs {
     from: number,
     sinceMs: number,
   ): AsyncGenerator<TimestampedOffset> {
-    const bytes = await this.#blocks.get(extentOf(block));
+    const bytes = await untilLoaded(() => {
+      const cached = this.#blocks.peek(extentOf(block));
+      return cached instanceof Promise ? cached : cached.slice();
+    });
     let wantedMs = sinceMs;
     for (const { at } of batchesOf(bytes)) {
       const header = readBatchHeader(bytes, at);

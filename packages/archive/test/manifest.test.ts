@@ -12,6 +12,7 @@ const MIB = 2 ** 20;
 /** A page that is made when it is read has no checksum beforehand. */
 const crc32c = () => 0;
 const metrics = { counter: () => ({ add: () => undefined }), measure: () => undefined };
+const memory = { take: (length: number) => Buffer.alloc(length), give: () => undefined };
 const time = {
   clock: { monotonicMs: () => 0, wallMs: () => 0 },
   timers: { after: (ms: number, run: () => void) => setTimeout(run, ms) },
@@ -25,6 +26,7 @@ function readerOf(get: ObjectStore['get']) {
       ...time,
       metrics,
       objects,
+      memory,
     } as never),
   };
 }

@@ -21,6 +21,8 @@ export interface ByteRange {
   readonly position: number;
   /** At least 1. */
   readonly length: number;
+  /** Memory of that length, which the result may use. After a failure it may still be written to. */
+  readonly into?: Uint8Array | undefined;
 }
 
 /**

@@ -25,7 +25,7 @@ export interface ArchiveOptions extends RemoteLogsOptions {
 
 export interface ArchiveEnvironment extends Pick<
   Ports,
-  'clock' | 'timers' | 'random' | 'logger' | 'crc32c'
+  'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'
 > {
   readonly localId: BrokerId;
   readonly table: PartitionTable;

@@ -40,9 +40,12 @@ export class RemoteReads {
   }
 
   /** The batch with `offset`. */
-  async batchAt({ pointer }: Partition, offset: number): Promise<Block> {
-    const block = await untilLoaded(() => this.#remote.block(pointer, offset));
-    return { ...block, batches: sliceBatches(block.batches, offset, { maxBytes: 0 }) };
+  batchAt({ pointer }: Partition, offset: number): Promise<Block> {
+    return untilLoaded(() => {
+      const block = this.#remote.block(pointer, offset);
+      if (block instanceof Promise) return block;
+      return { ...block, batches: sliceBatches(block.batches, offset, { maxBytes: 0 }).slice() };
+    });
   }
 
   /** Like `PartitionLog.offsetForTimestamp`, for both parts of the log. */
@@ -58,7 +61,10 @@ export class RemoteReads {
     const searchedBelow = isRemote ? Math.max(pointer.endOffset, logStartOffset) : logStartOffset;
     const hasSkipped = hasRemotePart(partition.pointer) && log.logStartOffset > searchedBelow;
     if (hasSkipped || (found?.offset ?? firstOffset) < firstOffset)
-      throw new ApiError('OFFSET_NOT_AVAILABLE', `${name} has changed during the search: try again`);
+      throw new ApiError(
+        'OFFSET_NOT_AVAILABLE',
+        `${name} has changed during the search: try again`,
+      );
     if (!isRemote) return found;
     const sinceMs =
       wanted === 'latest'

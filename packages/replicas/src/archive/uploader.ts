@@ -117,7 +117,8 @@ export class Uploader {
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (after.endOffset < Math.min(upTo, this.#compactedBelow()));
     } catch (error) {
-      if (isLost(error)) await this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
+      if (isLost(error))
+        await this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
       throw error;
     } finally {
       this.#uploadsTo = Infinity;
@@ -131,17 +132,35 @@ export class Uploader {
     this.#waitingSinceMs = undefined;
   }
 
-  /** Batches of the local log, at least one. Rejects if this leadership is over, because the log may be truncated then. */
-  async read(from: number, upTo: number, bytesMax: number = BLOCK_BYTES): Promise<Block> {
+  /**
+   * Batches of the local log, at least one. Rejects if this leadership is over, because the log may be truncated then.
+   * `taken` gets their memory, to be given back.
+   */
+  async read(
+    from: number,
+    upTo: number,
+    bytesMax: number = BLOCK_BYTES,
+    taken: Uint8Array[] = [],
+  ): Promise<Block> {
     this.checkLeads();
     const { log, name } = this.partition;
-    const read = await log.read(from as Offset, bytesMax, upTo as Offset, true);
+    const { memory } = this.#parts;
+    let last: Uint8Array = new Uint8Array(0);
+    const read = await log.read(
+      from as Offset,
+      bytesMax,
+      upTo as Offset,
+      true,
+      (length) => (last = memory.take(length)),
+    );
     this.checkLeads();
     const end = endOffsetOf(read);
     if (end === undefined || from < log.logStartOffset)
       throw unavailable(`offset ${from} of ${name} was deleted during its upload`);
     // A view would keep all that the log has read in memory.
     const batches = 2 * read.length < read.buffer.byteLength ? new Uint8Array(read) : read;
+    if (batches === read) taken.push(last);
+    else memory.give(last);
     return { startOffset: from, batches, aborted: log.transactions.aborted.between(from, end) };
   }
 
@@ -172,7 +191,10 @@ export class Uploader {
       const { version, manifest, startOffset } = partition.pointer;
       const isSame = manifest?.key === pointer.manifest?.key && startOffset === pointer.startOffset;
       if (!isSame || version !== pointer.version)
-        throw new ApiError('LEADER_NOT_AVAILABLE', `${partition.name} has changed meanwhile: try again`);
+        throw new ApiError(
+          'LEADER_NOT_AVAILABLE',
+          `${partition.name} has changed meanwhile: try again`,
+        );
       this.followStart();
     });
   }
@@ -201,7 +223,7 @@ export class Uploader {
   }
 
   async #addRange(before: Uploaded, upTo: number, scope: Scope): Promise<Uploaded> {
-    const { objects, remote, options, random, clock, crc32c, put } = this.#parts;
+    const { objects, remote, options, random, clock, crc32c, memory, put } = this.#parts;
     const root = before.manifest ? await remote.page(before.manifest) : emptyManifest();
     const producers = await objects.read(root.producers);
     this.checkLeads();
@@ -210,8 +232,9 @@ export class Uploader {
     let offset = Math.max(before.endOffset, log.logStartOffset);
     const key = rangeKey(scope, { topicId, partition, offset, leaderEpoch }, random);
     const range = new RangeWriter(key, root, producers, crc32c);
+    const taken: Uint8Array[] = [];
     const blockBytes = Math.min(BLOCK_BYTES, options.rangeBytes >> 2);
-    do offset = range.add(await this.read(offset, upTo, blockBytes), clock.wallMs());
+    do offset = range.add(await this.read(offset, upTo, blockBytes, taken), clock.wallMs());
     while (offset < upTo && range.object.length < options.rangeBytes);
     const { startOffset } = before;
     const bytes = before.bytes + range.object.length;
@@ -221,6 +244,7 @@ export class Uploader {
       knowsProducer: (id) => log.producers.knows(id),
     });
     await put(range.object);
+    for (const block of taken) memory.give(block);
     return { manifest, startOffset, endOffset: offset, lastEpoch: range.lastEpoch, bytes };
   }
 }

@@ -62,7 +62,7 @@ export class DirectoryStore implements ObjectStore {
   get(key: string, range?: ByteRange): Promise<Uint8Array> {
     const read = async (file: FileHandle): Promise<Uint8Array> => {
       const { position, length } = range ?? { position: 0, length: (await file.stat()).size };
-      const bytes = newBytes(length);
+      const bytes = range?.into ?? newBytes(length);
       for (let filled = 0; filled < length;) {
         const { bytesRead } = await file.read(bytes, filled, length - filled, position + filled);
         if (bytesRead === 0) throw tooShort({ position, length });
