@@ -5,9 +5,17 @@ import type { Random } from '@relevo/base/ports';
 import type { RestorePoint } from '@relevo/rpc/gen/client/backups';
 import { PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
-import { CLUSTERS, PINS, erasedFolder, isPointId, pointsFolder, topicKey, uniqueKey } from './keys.ts';
+import {
+  CLUSTERS,
+  PINS,
+  erasedFolder,
+  isPointId,
+  pointsFolder,
+  topicKey,
+  uniqueKey,
+} from './keys.ts';
 import type { Scope } from './keys.ts';
-import { inParallel, isLost } from './objects.ts';
+import { inParallel, isLost, unavailable } from './objects.ts';
 import type { Objects } from './objects.ts';
 
 const FORMAT = 1;
@@ -99,7 +107,9 @@ export class Catalog {
     const pins = new Map<string, Head>();
     for (const name of await this.#objects.names(PINS)) {
       const head = await this.#read(PINS + name);
-      if (head !== undefined) pins.set(PINS + name, head);
+      // A cluster that was restored from the owner of this pin may have added its own since the listing.
+      if (head === undefined) throw unavailable(`${PINS}${name} was removed meanwhile`);
+      pins.set(PINS + name, head);
     }
     return pins;
   }
@@ -129,7 +139,8 @@ export class Catalog {
     const prefix = new ByteReader(bytes);
     const body = bytes.subarray(PREFIX_BYTES);
     if (prefix.int8() !== FORMAT) throw objects.damaged(key, 'or it is from a newer version');
-    if (prefix.uint32() !== objects.crc32c(body)) throw objects.damaged(key, 'its checksum is wrong');
+    if (prefix.uint32() !== objects.crc32c(body))
+      throw objects.damaged(key, 'its checksum is wrong');
     return this.#decode(key, body);
   }
 
