@@ -53,7 +53,14 @@ export class LogRetention {
     log.producers.sweep();
     const count = log.health.reading(() => {
       const config = local ? { ...log.config, ...local } : log.config;
-      const limits = { config, nowMs, highWatermark, logStartOffset: log.startOffset, hold };
+      const limits = {
+        config,
+        nowMs,
+        highWatermark,
+        logStartOffset: log.startOffset,
+        hold,
+        isLocal: local !== undefined,
+      };
       if (isDueToRoll(log.segments.active, limits)) this.#roll();
       return segmentsToDrop(log.segments.all, limits);
     });

@@ -15,6 +15,8 @@ export interface RetentionLimits {
   readonly logStartOffset: Offset;
   /** Undefined: nobody needs to read records before they are deleted. */
   readonly hold: RetentionHold | undefined;
+  /** The limits are those for a local copy, which a timestamp in the future must not keep on the disk. */
+  readonly isLocal?: boolean;
 }
 
 export type RetentionConfig = Pick<LogConfig, 'retentionMs' | 'retentionBytes'>;
@@ -35,17 +37,20 @@ export interface RetentionHold {
 
 /** Only whole segments are deleted, and never the active one. So it must end before its records can go. */
 export function isDueToRoll(active: Segment, limits: RetentionLimits): boolean {
-  const { config, nowMs, highWatermark, logStartOffset } = limits;
+  const { config, highWatermark, logStartOffset } = limits;
   const { retentionBytes } = config;
   if (retentionBytes >= 0 && active.sizeBytes >= Math.max(retentionBytes, ROLLED_BYTES_MIN))
     return true;
   if (active.sizeBytes === 0 || active.nextOffset > highWatermark) return false;
-  return active.nextOffset <= logStartOffset || isOverAge(active, config, nowMs);
+  return active.nextOffset <= logStartOffset || isOverAge(active, limits);
 }
 
 /** Whether all records of the segment exceed the retention time. `next`: the segment after it. */
-function isOverAge(segment: Segment, config: LogConfig, nowMs: number, next?: Segment): boolean {
+function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): boolean {
+  const { config, nowMs, isLocal = false } = limits;
   if (config.retentionMs < 0) return false;
+  if (isLocal && segment.endsMs(nowMs) > nowMs)
+    return segment.writtenMs(nowMs) < nowMs - config.retentionMs;
   return isOlderThan(config.retentionMs, segment, nowMs, next);
 }
 
@@ -85,7 +90,7 @@ export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLi
 }
 
 function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): number {
-  const { config, nowMs, highWatermark, logStartOffset } = limits;
+  const { config, highWatermark, logStartOffset } = limits;
   const sizeBytes = segments.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   let spareBytes = config.retentionBytes < 0 ? -1 : sizeBytes - config.retentionBytes;
   let count = 0;
@@ -93,7 +98,7 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
     if (segment.nextOffset > highWatermark) break;
     const isOverSize = spareBytes >= segment.sizeBytes;
     const isBelow = segment.nextOffset <= logStartOffset;
-    if (!isOverSize && !isBelow && !isOverAge(segment, config, nowMs, segments[count + 1])) break;
+    if (!isOverSize && !isBelow && !isOverAge(segment, limits, segments[count + 1])) break;
     count++;
     spareBytes -= segment.sizeBytes;
   }
