@@ -37,6 +37,8 @@ export interface LedPartition {
   readonly held: HeldPartition;
   readonly leaderEpoch: LeaderEpoch;
   readonly logStartOffset: Offset;
+  /** Records below it are only in the store. */
+  readonly localStartOffset: Offset;
   /** Records below it are committed. */
   readonly highWatermark: Offset;
   /** All transactions that begin below it have a committed marker. At most the high watermark. */
@@ -213,6 +215,8 @@ export interface Diverging {
 
 export interface ReadRefusal extends Refusal {
   readonly kind: 'refused';
+  /** The object store has failed, so another leader would not help. */
+  readonly isOfStore?: true;
 }
 
 export type ReadOutcome = ReadRecords | Diverging | ReadRefusal;

@@ -94,6 +94,7 @@ export class Reads {
       held,
       leaderEpoch: replica.leaderEpoch,
       logStartOffset,
+      localStartOffset: held.logStartOffset,
       highWatermark,
       lastStableOffset: held.lastStableOffset,
       logEndOffset,
@@ -207,10 +208,12 @@ export class Reads {
   /** All clients retry this code at the same offset. Kafka's do not get the message. */
   #storeFailed({ name }: Partition, { message }: StoreError): ReadRefusal {
     this.#deps.logger.warn('could not read from the store', { partition: name, why: message });
-    return refused({
+    return {
+      kind: 'refused',
       code: 'STORAGE_ERROR',
       message: `old records of ${name} cannot be read: ${message}`,
-    });
+      isOfStore: true,
+    };
   }
 
   /** See `PartitionIo.offsetsFor`. */

@@ -123,7 +123,8 @@ export class JobReader {
 
   /** Undefined: the record is gone, and its job was removed from the window. */
   async record(offset: number): Promise<RecordView | undefined> {
-    const batch = this.#deps.cache.find(this.#cached, offset) ?? (await this.#lookUp(only(offset)));
+    const batch =
+      this.#deps.cache.find(this.#cached, offset) ?? (await this.#lookUp(only(offset), false));
     if (typeof batch === 'number') return undefined;
     return decodeRecords(batch.cut([batch.spanOf(only(offset))], this.#deps.crc32c))[0];
   }
@@ -147,7 +148,7 @@ export class JobReader {
           return false;
         };
         if (known !== undefined && this.#hasAllNeeded(known)) visit(known, known.header.nextOffset);
-        else await this.#read(job.offset, 1, 'committed', visit);
+        else await this.#read(job.offset, 1, 'committed', visit, false);
         await nextTurn(timers);
       }
       this.#readAheadToMs = untilMs;
@@ -162,9 +163,12 @@ export class JobReader {
   }
 
   /** The batch with the first record of `range`. If that job is gone, the next offset to try. */
-  async #lookUp({ firstOffset, lastOffset }: OffsetRange): Promise<IndexedBatch | number> {
+  async #lookUp(
+    { firstOffset, lastOffset }: OffsetRange,
+    hasTurn = true,
+  ): Promise<IndexedBatch | number> {
     let found: IndexedBatch | number | undefined;
-    await this.#read(firstOffset, LOOKUP_BYTES, 'committed', (batch, nextOffset) => {
+    const visit: Visitor = (batch, nextOffset) => {
       const kept = batch && this.#keep(batch);
       if (found !== undefined) return true;
       const next = batch?.offsets[batch.spanOf(only(firstOffset)).from] ?? nextOffset;
@@ -172,7 +176,8 @@ export class JobReader {
         this.#core.missing({ firstOffset, lastOffset: Math.min(lastOffset, next - 1) });
       found = kept?.has(firstOffset) === true ? kept : Math.max(next, firstOffset + 1);
       return true;
-    });
+    };
+    await this.#read(firstOffset, LOOKUP_BYTES, 'committed', visit, hasTurn);
     return found ?? lastOffset + 1;
   }
 
@@ -201,14 +206,18 @@ export class JobReader {
     return kept;
   }
 
-  /** Calls `visit` at least once, unless the reader is closed. The bytes of a batch are valid only during that call. */
+  /**
+   * Calls `visit` at least once, unless the reader is closed. The bytes of a batch are valid only during that call.
+   * `hasTurn`: the caller runs within `ReadTurns.run`.
+   */
   async #read(
     offset: number,
     maxBytes: number,
     upTo: 'stable' | 'committed',
     visit: Visitor,
+    hasTurn = true,
   ): Promise<void> {
-    const { partitions, memory, codecs } = this.#deps;
+    const { partitions, memory, codecs, reads } = this.#deps;
     const logStartOffset = partitions.led(this.#at)?.logStartOffset ?? 0;
     if (offset < logStartOffset) return void visit(undefined, logStartOffset);
     const taken: Uint8Array[] = [];
@@ -218,6 +227,7 @@ export class JobReader {
       return bytes;
     };
     const { leaderEpoch } = this.#at;
+    let loading: Promise<void> | undefined;
     const read = await partitions.read(this.#at, {
       offset,
       leaderEpoch,
@@ -225,7 +235,12 @@ export class JobReader {
       atLeastOne: true,
       upTo,
       allocate,
+      onLoading: (loaded) => void (loading = loaded),
     });
+    if (loading !== undefined) {
+      await (hasTurn ? reads.yieldUntil(loading) : loading);
+      return this.#isClosed ? undefined : this.#read(offset, maxBytes, upTo, visit, hasTurn);
+    }
     if (read.kind === 'refused') throw new ApiError(read.code, read.message);
     if (read.kind !== 'records' || read.batches.length === 0) {
       throw new ApiError(

@@ -25,4 +25,11 @@ export class ReadTurns {
       else timers.soon(() => this.#free.release());
     }
   }
+
+  /** Call it within `run`. Other reads get the turn until `loaded` resolves. */
+  async yieldUntil(loaded: Promise<void>): Promise<void> {
+    this.#free.release();
+    await loaded;
+    await this.#free.acquire();
+  }
 }

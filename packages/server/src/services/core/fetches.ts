@@ -53,6 +53,8 @@ export const FETCH_WAIT_MAX_MS = 30_000;
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
 /** After this time, partitions whose records are still being loaded get an error that clients retry. */
 const LOAD_WAIT_MS = 3000;
+/** A client may repeat a failed fetch at once, so an error of the store waits this long for other records. */
+const STORE_ERROR_WAIT_MS = 250;
 const SLOW_STORE: ReadRefusal = {
   kind: 'refused',
   code: 'OFFSET_NOT_AVAILABLE',
@@ -86,6 +88,8 @@ export interface FetchRequest {
   /** Default: committed. */
   readonly upTo?: ReadEnd;
   readonly skipsEmpty?: ReadOptions['skipsEmpty'];
+  /** The caller asks again after an empty response, so a load from the store neither delays nor fails the request. */
+  readonly isPoll?: boolean;
 }
 
 /** The offsets are -1 unless this broker leads the partition and the caller may read it. */
@@ -169,6 +173,7 @@ interface Gathered {
   readonly bytesMax: number;
   /** The partitions whose records are on their way from the store. */
   loading?: Map<FetchTarget, Promise<void>>;
+  hasStoreError?: true;
 }
 
 /** Ends a read from within: only the log knows how large the next batch is. */
@@ -331,7 +336,10 @@ export class Fetches {
       found.bytes >= Math.max(1, request.minBytes) ||
       (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
     const loading = found.bytes === 0 ? found.loading : undefined;
-    if (loading) fetch.deadlineMs = Math.max(fetch.deadlineMs, fetch.sinceMs + LOAD_WAIT_MS);
+    const awaited = request.isPoll === true ? undefined : loading;
+    if (awaited) fetch.deadlineMs = Math.max(fetch.deadlineMs, fetch.sinceMs + LOAD_WAIT_MS);
+    if (found.hasStoreError)
+      fetch.deadlineMs = Math.min(fetch.deadlineMs, fetch.sinceMs + STORE_ERROR_WAIT_MS);
     const isLate = fetch.isStarved || this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
@@ -339,7 +347,7 @@ export class Fetches {
         if (outcome.kind === 'records') outcome.held.traffic.fetched(outcome.batches);
       }
       try {
-        fetch.reply(loading ? this.#refusing(loading, found.parts) : found.parts, release);
+        fetch.reply(awaited ? this.#refusing(awaited, found.parts) : found.parts, release);
       } finally {
         fetch.claim.release();
       }
@@ -380,7 +388,7 @@ export class Fetches {
   }
 
   #hasMoved(request: FetchRequest, { target, outcome }: FetchedPart): boolean {
-    if (outcome.kind !== 'records') return true;
+    if (outcome.kind !== 'records') return false;
     const led = this.#deps.partitions.led(target);
     return led?.held !== outcome.held || endFor(request, led) !== endFor(request, outcome);
   }
@@ -522,5 +530,6 @@ function add(found: Gathered, target: FetchTarget, outcome: FetchOutcome): void 
   if (outcome.kind === 'records') {
     found.bytes += outcome.batches.length;
     found.abortedBytes += outcome.aborted.length * ABORTED_BYTES;
-  } else found.mustRespond = true;
+  } else if (outcome.kind === 'refused' && outcome.isOfStore) found.hasStoreError = true;
+  else found.mustRespond = true;
 }

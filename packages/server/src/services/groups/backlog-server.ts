@@ -1,5 +1,5 @@
 /** Tells how much of the partitions that this one leads a group has not read yet. */
-import type { Timers } from '@relevo/base/ports';
+import type { Clock, Timers } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -14,6 +14,8 @@ import { checkCount } from '../core/request-limits.ts';
 export const POSITIONS_MAX = 1_000;
 /** The first unread batch of each partition is read for its time. Beyond this, only offsets are told. */
 const READ_BYTES_MAX = 32 * 1024 * 1024;
+/** How long a call reads from the store. Callers remember the times that they got, so the next call gets further. */
+const STORE_WAIT_MS = 1_000;
 const POSITIONS_PER_TURN = 50;
 /** The sizes of the reads that look for the first record, past markers and aborted batches. */
 const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
@@ -21,6 +23,7 @@ const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 type Unread = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
 
 export interface BacklogServerDeps {
+  readonly clock: Clock;
   readonly timers: Timers;
   readonly partitions: Pick<PartitionIo, 'led' | 'read' | 'openTransactions'>;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
@@ -37,6 +40,7 @@ export class BacklogServer {
     checkCount('positions', positions.length, POSITIONS_MAX);
     const found: Backlog[] = [];
     const room = { bytes: READ_BYTES_MAX };
+    const untilMs = this.#deps.clock.monotonicMs() + STORE_WAIT_MS;
     let open: ReadonlyMap<HeldPartition, BacklogTransaction> | undefined;
     for (const [at, position] of positions.entries()) {
       const led = this.#deps.partitions.led(position);
@@ -47,13 +51,28 @@ export class BacklogServer {
       const bounds = { ...position, logStartOffset, highWatermark, contiguousFrom, transaction };
       const from = Math.max(position.offset, logStartOffset);
       const isRead = position.offset < 0 || from >= highWatermark;
-      const unread = isRead ? {} : await this.#firstUnread(position, from, room);
+      const read = (): Promise<Unread> => this.#firstUnread(position, from, room);
+      const isLocal = from >= led.localStartOffset;
+      const unread = isRead ? {} : await (isLocal ? read() : this.#inTime(untilMs, read));
       found.push({ ...bounds, ...unread });
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
         await new Promise<void>((resume) => this.#deps.timers.soon(resume));
       }
     }
     return found;
+  }
+
+  /** Empty if it takes too long. The read then goes on, and fills the cache for the next call. */
+  async #inTime(untilMs: number, read: () => Promise<Unread>): Promise<Unread> {
+    const { clock, timers } = this.#deps;
+    const leftMs = untilMs - clock.monotonicMs();
+    if (leftMs < 1) return {};
+    return new Promise((resolve, reject) => {
+      const timer = timers.after(leftMs, () => resolve({}));
+      read()
+        .finally(() => timer.cancel())
+        .then(resolve, reject);
+    });
   }
 
   #oldestOpen(): ReadonlyMap<HeldPartition, BacklogTransaction> {

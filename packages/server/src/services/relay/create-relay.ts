@@ -18,6 +18,7 @@ import { hasMore } from '../core/fetches.ts';
 import type { RecordServices } from '../core/record-services.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
+import { SHORT_WAIT_MS } from './leader-fetches.ts';
 import { WriterEpochs } from './writer-epochs.ts';
 
 export interface CreateRelayDeps
@@ -49,7 +50,9 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1 }, (parts, release) => {
+      // The idle consumers of a whole broker wait for its short request.
+      const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
+      fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
         // A caller that does not wait would take an empty answer for the end of the log.
         if (
           request.maxWaitMs === 0 &&

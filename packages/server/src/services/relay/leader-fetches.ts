@@ -22,7 +22,7 @@ import type { FetchPosition, Fetched, Leaders } from '../../peers/leaders.ts';
 /** Long-poll time of the only request to a leader. */
 const LONG_WAIT_MS = 2000;
 /** Long-poll time of all other requests. */
-const SHORT_WAIT_MS = 50;
+export const SHORT_WAIT_MS = 50;
 /** Concurrent requests to one leader, by isolation. The old route accepts 16 in all. */
 const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
 /** Entries in one request. */

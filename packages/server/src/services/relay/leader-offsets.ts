@@ -21,7 +21,7 @@ interface Question {
   readonly waiters: ((answer: OffsetAnswer) => void)[];
 }
 
-/** The requests to one leader with one isolation. */
+/** The requests to one leader with one isolation, either for times or for ends. */
 interface Lane {
   readonly leader: BrokerId;
   readonly upTo: ReadEnd;
@@ -46,7 +46,8 @@ export class LeaderOffsets {
 
   /** If the leader does not answer, the lookup is refused with LEADER_NOT_AVAILABLE. */
   lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadEnd): Promise<OffsetAnswer> {
-    const name = `${leader} ${upTo}`;
+    // A lookup by time may wait for the store, and must not hold up those for the ends.
+    const name = `${leader} ${upTo} ${typeof at.spec}`;
     let lane = this.#lanes.get(name);
     if (lane === undefined) {
       lane = { leader, upTo, queued: new Map(), inFlight: 0, isScheduled: false };
