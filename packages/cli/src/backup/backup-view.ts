@@ -10,14 +10,15 @@ type TopicArchive = ArchiveStatus['topics'][number];
 
 export function statusText(status: ArchiveStatus, nowMs: number, style: Style): string {
   const { store, generation, restoredFrom, topics, problems } = status;
-  if (store === '') return 'this cluster has no store: set archive.store on all nodes';
+  if (store === '')
+    return 'this cluster has no store: it needs archive.store on all nodes, and metadata.version 13';
   const summary =
     store === '(hidden)'
       ? ['the store and its points are hidden: they need the right "describe" on the cluster']
       : [
           `store:   ${store} (${generation === '' ? 'not reached yet' : `folder ${generation}`})`,
           `points:  ${scheduleText(status, nowMs)}`,
-          `bytes:   ${sizesText(topics)}`,
+          `bytes:   ${sizesText(topics)}; points also hold newer records`,
           ...(restoredFrom === '' ? [] : [`origin:  restored from point ${restoredFrom}`]),
         ];
   const rows = topics.map((topic) => [
@@ -79,8 +80,8 @@ export function pointsText({ points, generation }: ListedPoints, style: Style): 
   return table(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
 }
 
-export function restoreText(restored: RestoredCluster, isDone: boolean, style: Style): string {
-  const { point, topics, users, roles, acls, warnings } = restored;
+export function restoreText(restored: RestoredCluster, style: Style): string {
+  const { topics, users, roles, acls, warnings } = restored;
   const rows = topics.map((topic) => [
     topic.topic,
     topic.partitions,
@@ -100,7 +101,6 @@ export function restoreText(restored: RestoredCluster, isDone: boolean, style: S
       ),
     acls.length === 0 ? 'rights: none' : rulesTable(acls, style),
     warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
-    `${isDone ? 'restored' : 'would restore'} cluster ${point.clusterId} from ${pointText(point)}`,
   );
 }
 

@@ -127,17 +127,20 @@ async function restoreCluster(
   point: string,
   { execute = false, wait }: RestoreOptions,
 ): Promise<void> {
-  const restored = await backups.restoreCluster(point, {
-    validateOnly: !execute,
-    ...waiting(out, wait),
-  });
+  // Only the plan is refused if the cluster was restored before: the restore itself can be repeated, without effect.
+  const plan = await backups.restoreCluster(point, { validateOnly: true });
+  const { id } = plan.point;
+  if (!out.json) out.result(plan, (shown) => `${restoreText(shown, out.style)}\n`);
+  const restored = execute ? await backups.restoreCluster(id, waiting(out, wait)) : plan;
   if (!out.json) out.progressDone();
-  out.result({ ...restored, executed: execute }, (shown) => restoreText(shown, execute, out.style));
+  out.result(
+    { ...restored, executed: execute },
+    (shown) =>
+      `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${pointText(shown.point)}`,
+  );
   if (execute) noteRestored(out, wait);
   else if (!out.json)
-    out.note(
-      `nothing was changed; to restore this: relevo backup restore ${restored.point.id} --execute`,
-    );
+    out.note(`nothing was changed; to restore this: relevo backup restore ${id} --execute`);
 }
 
 function noteRestored(out: Output, hasWaited: boolean): void {

@@ -44,6 +44,7 @@ function Archive({ store, problems, lastPointMs, pointIntervalMs, topics }: Stat
           Remote: bytes(sum(topics, (row) => row.remoteBytes)),
         }}
       />
+      <small>Restore points also hold the newest records, which do not count as remote yet.</small>
       <Card title="Topics" actions={<code>{store}</code>}>
         <Table
           id="topics"

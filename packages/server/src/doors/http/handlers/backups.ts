@@ -6,8 +6,11 @@ export const backupHandlers = ({ backups }: HttpDoorDeps): Handlers<typeof BACKU
   listPoints: (_, { caller }) => backups.list(caller),
   createPoint: async (_, { caller }) => ({ point: await backups.create(caller) }),
   verifyPoint: (step, { caller }) => backups.verify(caller, step),
-  restoreCluster: ({ point, execute }, { caller }) =>
-    backups.restoreCluster(caller, { point, validateOnly: !execute }),
+  restoreCluster: async ({ point, execute }, { caller }) => {
+    // Only the plan is refused if the cluster was restored before.
+    const plan = await backups.restoreCluster(caller, { point, validateOnly: true });
+    return execute ? backups.restoreCluster(caller, { point, validateOnly: false }) : plan;
+  },
   restoreTopicAt: ({ point, topic, as = '' }, { caller }) =>
     backups.restoreTopic(caller, { point, topic, newName: as, topicId: '' }),
   listTopicPoints: ({ topic }, { caller }) => backups.topicPoints(caller, topic),

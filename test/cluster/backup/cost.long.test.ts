@@ -1,0 +1,64 @@
+/** The requests on which "Cost" in docs/archive.md is based. */
+import { Relevo } from '@relevo/client';
+import { expect, onTestFinished, test } from 'vitest';
+import { storeDirectory } from '../../lib/store-directory.ts';
+import { until } from '../../lib/wait.ts';
+import { operate } from './operator.ts';
+
+const PARTITIONS = 100;
+
+test('a point costs the same for any number of partitions, unlike ranges and collections', async () => {
+  const settings = { 'archive.range.bytes': 65_536 };
+  const { cluster } = await operate(storeDirectory(), { brokers: 3, settings });
+  const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+  onTestFinished(() => relevo.close());
+  const { backups } = relevo.admin;
+  const producer = relevo.producer();
+  const write = (bytes: number) =>
+    Promise.all(
+      Array.from({ length: PARTITIONS }, (_, partition) =>
+        producer.send({ topic: 'orders', partition, value: 'x'.repeat(bytes) }),
+      ),
+    );
+  const requestsOf = async (work: () => Promise<unknown>) => {
+    const sums = { put: 0, get: 0, list: 0, delete: 0 };
+    const add = async (sign: number) => {
+      for (const { httpAddress } of cluster.brokers) {
+        const text = await (await fetch(`http://${httpAddress}/metrics`)).text();
+        for (const [, operation, count] of text.matchAll(
+          /archive_requests_total\{operation="(\w+)"\} (\d+)/g,
+        ))
+          sums[operation] += sign * Number(count);
+      }
+    };
+    await add(-1);
+    await work();
+    await add(1);
+    return sums;
+  };
+  await relevo.admin.createTopic({
+    topic: 'orders',
+    partitions: PARTITIONS,
+    config: { 'remote.storage.enable': true },
+  });
+  await write(10);
+  await backups.create();
+  for (const round of [1, 2, 3]) {
+    const ranges = await requestsOf(async () => {
+      await write(70_000);
+      await until(
+        'the uploads',
+        async () => (await backups.status()).topics[0].remoteBytes >= round * PARTITIONS * 70_000,
+      );
+    });
+    await write(10);
+    const point = await requestsOf(() => backups.create());
+    expect(ranges.put).toBe(PARTITIONS);
+    expect(point.put).toBe(5);
+    // A leader may read its new manifest only after the point has begun.
+    expect(ranges.get + point.get).toBeLessThanOrEqual(PARTITIONS + 4);
+  }
+  // An erasure runs a collection, which reads three manifests of each partition.
+  const { get } = await requestsOf(() => backups.eraseTopic('none'));
+  expect(Math.floor(get / PARTITIONS)).toBe(3);
+});
