@@ -924,3 +924,77 @@ tests:
       - expr: count(ALERTS{alertname="RelevoAuditDropped", alertstate="firing"}) or vector(0)
         eval_time: 20m
         exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoBackupOverdue, but not between daily points
+    interval: 1m
+    input_series:
+      - series: 'relevo_backup_last_point_age_seconds{job="relevo", instance="a"}'
+        values: '30+60x19 30x5'
+      - series: 'relevo_backup_interval_seconds{job="relevo", instance="a"}'
+        values: '60x30'
+      - series: 'relevo_backup_last_point_age_seconds{job="relevo", instance="daily"}'
+        values: '80000+60x30'
+      - series: 'relevo_backup_interval_seconds{job="relevo", instance="daily"}'
+        values: '86400x30'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoBackupOverdue", alertstate="firing"}) or vector(0)
+        eval_time: 10m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoBackupOverdue", alertstate="firing"}) or vector(0)
+        eval_time: 15m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoBackupOverdue", alertstate="firing"}) or vector(0)
+        eval_time: 22m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoArchiveFailing, but not for a few errors
+    interval: 1m
+    input_series:
+      - series: 'relevo_archive_errors_total{job="relevo", instance="a", code="UNAVAILABLE"}'
+        values: '0+1x19 20+50x19 970x15'
+      - series: 'relevo_archive_requests_total{job="relevo", instance="a"}'
+        values: '0+100x55'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoArchiveFailing", alertstate="firing"}) or vector(0)
+        eval_time: 18m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoArchiveFailing", alertstate="firing"}) or vector(0)
+        eval_time: 36m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoArchiveFailing", alertstate="firing"}) or vector(0)
+        eval_time: 48m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoArchiveDamaged, for an hour
+    interval: 1m
+    input_series:
+      - series: 'relevo_archive_errors_total{job="relevo", instance="a", code="DAMAGED"}'
+        values: '0x4 1x70'
+      - series: 'relevo_archive_errors_total{job="relevo", instance="a", code="UNAVAILABLE"}'
+        values: '0+1x75'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoArchiveDamaged", alertstate="firing"}) or vector(0)
+        eval_time: 3m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoArchiveDamaged", alertstate="firing"}) or vector(0)
+        eval_time: 7m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoArchiveDamaged", alertstate="firing"}) or vector(0)
+        eval_time: 70m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoUploadsLagging, but not after a burst
+    interval: 1m
+    input_series:
+      - series: 'relevo_archive_upload_lag_bytes{job="relevo", instance="a"}'
+        values: '2000000000x9 0 2000000000x39 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoUploadsLagging", alertstate="firing"}) or vector(0)
+        eval_time: 35m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoUploadsLagging", alertstate="firing"}) or vector(0)
+        eval_time: 45m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoUploadsLagging", alertstate="firing"}) or vector(0)
+        eval_time: 53m
+        exp_samples: [{ labels: '{}', value: 0 }]

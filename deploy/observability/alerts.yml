@@ -396,3 +396,44 @@ groups:
             Too many events were waiting for the audit topic, so the audit log has a gap. Clients are
             still served. Keep the log of {{ $labels.instance }}, which has the administrative
             changes, and follow the runbook of RelevoAuditWaiting.
+
+  - name: relevo-archive
+    rules:
+      - alert: RelevoBackupOverdue
+        expr: relevo_backup_last_point_age_seconds > 2 * relevo_backup_interval_seconds + 600
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The last restore point of {{ $labels.job }} is {{ $value | humanizeDuration }} old'
+          description: >-
+            A restore would lose all that was written since then. `relevo backup status` says why:
+            a point needs the store, and a leader for every partition.
+
+      - alert: RelevoArchiveFailing
+        expr: sum by (namespace, job) (rate(relevo_archive_errors_total{code=~"UNAVAILABLE|REFUSED"}[5m])) > 0.1 * sum by (namespace, job) (rate(relevo_archive_requests_total[5m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Requests of {{ $labels.job }} to its object store fail'
+          description: >-
+            Writes go on, but the disks fill, and readers of old records wait. `relevo backup status`
+            names the node and the cause.
+
+      - alert: RelevoArchiveDamaged
+        expr: increase(relevo_archive_errors_total{code=~"DAMAGED|NOT_FOUND"}[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has found a damaged or missing object in the store'
+          description: >-
+            Its records are not served. The log of {{ $labels.instance }} and `relevo backup verify`
+            name the object. Put it back from a version or a copy of the bucket.
+
+      - alert: RelevoUploadsLagging
+        expr: relevo_archive_upload_lag_bytes > 1073741824
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value | humanize1024 }}B wait for upload on {{ $labels.instance }}'
+          description: >-
+            The store takes records more slowly than they arrive, so the disk fills and restore points
+            are late. Check the link to the store and remote.log.manager.copy.max.bytes.per.second.

@@ -5,6 +5,7 @@ import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadat
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
+import { storeDirectory } from '../lib/store-directory.ts';
 import { until } from '../lib/wait.ts';
 import { BusyGroups, SOON } from './observability/busy-groups.ts';
 import { withCertificate } from './observability/certificate.ts';
@@ -25,7 +26,9 @@ let cluster: TestCluster;
 let exposition: string;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ settings: { ...SOON, ...(await withCertificate()) } });
+  cluster = await TestCluster.start({
+    settings: { ...SOON, ...(await withCertificate()), 'archive.store': storeDirectory() },
+  });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: 'orders' });
   const groups = new BusyGroups(relevo, 'orders');

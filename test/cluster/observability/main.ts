@@ -15,6 +15,7 @@ import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { nowMs, PATIENT, TestCluster } from '../../lib/cluster.ts';
 import { freePorts } from '../../lib/ports.ts';
+import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';
 import { untilHandedBack, Workload } from '../../lib/workload.ts';
 import { RATE_INTERVAL, fasterConfig, fasterRules } from './faster.ts';
@@ -77,7 +78,12 @@ async function main(): Promise<number> {
 async function watched(program: string): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), 'relevo-observability-'));
   const cluster = await TestCluster.create({
-    settings: { ...PATIENT, ...SOON, ...(await withCertificate()) },
+    settings: {
+      ...PATIENT,
+      ...SOON,
+      ...(await withCertificate()),
+      'archive.store': storeDirectory(),
+    },
   });
   let prometheus: Prometheus | undefined;
   let relevo: Relevo | undefined;
