@@ -102,6 +102,11 @@ export class ArchiveWorkload {
         .flatMap((each) => this.#checker.strayPins(each.cluster))
         .map((key) => `leaked-object: ${key} stays`),
     ]);
+    // The last point must not expire while it is verified.
+    const set = { 'backup.interval.ms': 0 };
+    await withRetries(world, 'regular points end', () =>
+      client.admin.alterBrokerSettings({ set }).then(() => true),
+    );
     const rigs = [this.#swarm, ...restored];
     await Promise.all(rigs.map((rig) => this.#checkCollection(rig)));
     for (const { point } of restored)

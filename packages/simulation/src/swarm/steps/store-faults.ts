@@ -21,11 +21,10 @@ export const STORE_ACTIONS: Readonly<Record<StoreFault, Action>> = {
       error: prng.pick(['UNAVAILABLE', 'UNAVAILABLE', 'REFUSED']),
     }),
   ),
-  // A point whose own lists are damaged counts as lost, so only ranges are hit.
   garbledReads: storeFault((store, host, prng) =>
     store.degrade(
       { ...store.faults, garbleChance: prng.pick([0.05, 0.5]) },
-      (request) => (host ?? request.host) === request.host && request.key.includes('/ranges/'),
+      (request) => (host ?? request.host) === request.host,
     ),
   ),
   flakyStore: storeFault((store, host, prng) =>
