@@ -5,6 +5,7 @@ import type { ManifestEntry, PartitionBackup } from '@relevo/rpc/gen/cluster/arc
 import { blocksOf, partitionsOf } from './backups.ts';
 import { Catalog } from './catalog.ts';
 import type { Head } from './catalog.ts';
+import type { PartitionKey } from './keys.ts';
 import { bytesOf } from './manifest.ts';
 import { inParallel, isLost } from './objects.ts';
 import type { Objects } from './objects.ts';
@@ -16,6 +17,8 @@ export interface VerifiedStep {
   readonly cursor: string;
   readonly checkedBytes: number;
   readonly problems: readonly string[];
+  /** The partitions with a damaged or missing object. */
+  readonly damaged: readonly PartitionKey[];
 }
 
 /** `checkMetadata` runs in the first step. Rejects if the store fails. */
@@ -29,6 +32,7 @@ export async function verifyStep(
     throw new ApiError('INVALID_REQUEST', 'the cursor is not one that a broker has returned');
   const [first = 0, offset = 0] = cursor.split(':').map(Number);
   const step = new Step(objects);
+  const partitions = new Map<string, PartitionKey>();
   let next = '';
   if (cursor === '') await step.check('the metadata', checkMetadata);
   await step.check('the list of partitions', async () => {
@@ -38,6 +42,7 @@ export async function verifyStep(
       const topic = names.get(backup.topicId);
       if (at < first || topic === undefined || isErased(backup.topicId)) continue;
       const name = `${topic}-${backup.partition}`;
+      partitions.set(name, backup);
       const from = Math.max(backup.startOffset, at === first ? offset : 0);
       const stop = await step.check(name, () => step.collect(name, backup, from));
       if (stop === undefined) continue;
@@ -47,12 +52,18 @@ export async function verifyStep(
   });
   const { blocks, problems } = step;
   await inParallel(blocks, ({ name, extent }) => step.check(name, () => objects.read(extent)));
-  return { cursor: next, checkedBytes: bytesOf(blocks), problems: [...problems].sort() };
+  return {
+    cursor: next,
+    checkedBytes: bytesOf(blocks),
+    problems: [...problems].sort(),
+    damaged: [...step.failed].flatMap((name) => partitions.get(name) ?? []),
+  };
 }
 
 class Step {
   readonly blocks: (ManifestEntry & { readonly name: string })[] = [];
   readonly problems = new Set<string>();
+  readonly failed = new Set<string>();
   readonly #objects: Objects;
 
   constructor(objects: Objects) {
@@ -64,6 +75,7 @@ class Step {
       return await read();
     } catch (error) {
       if (!isLost(error)) throw error;
+      this.failed.add(name);
       this.problems.add(`${name}: ${error.message}`);
       return undefined;
     }

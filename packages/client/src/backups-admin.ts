@@ -129,6 +129,11 @@ export class BackupsAdmin {
     checkRestore('restoreCluster', point, options, { validateOnly: true });
     const validateOnly = flag('validateOnly', options.validateOnly ?? false);
     const what = 'restoring the cluster';
+    // Only a request with an id can be repeated after a lost answer.
+    if (point === 'latest' && !validateOnly) {
+      const plan = await this.restoreCluster(point, { ...options, validateOnly: true });
+      return this.restoreCluster(plan.point.id, options);
+    }
     const answer = await this.#call(methods.restoreCluster, { point, validateOnly }, what, options);
     assert(answer.point !== undefined, 'the answer names its point');
     if (!validateOnly) await this.#untilLoaded(answer.topics, options);

@@ -179,7 +179,7 @@ test('an erased topic leaves no byte in the store, and its neighbours stay whole
     expect(await fresh.read('kept')).toEqual(numbers(0, 53));
   }));
 
-test('verify names each object of a point that is missing', () =>
+test('verify names each object of a point that is missing, and the next point does without them', () =>
   staged({ 'archive.gc.interval.ms': '3600000' }, async (stage) => {
     const { backups, store } = stage;
     await stage.create('t', {});
@@ -193,6 +193,8 @@ test('verify names each object of a point that is missing', () =>
       expect((await backups.verify(id)).problems.join()).toContain(key);
       store.objects.set(key, intact);
     }
+    for (const key of [ranges[0], ...store.keys('/tails/')]) store.objects.delete(key);
+    expect((await backups.verify((await backups.create()).id)).problems).toEqual([]);
   }));
 
 test('a store that was emptied is named, and a reset starts over', () =>

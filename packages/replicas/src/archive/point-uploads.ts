@@ -50,6 +50,8 @@ interface Attempt {
 
 interface EarlierTail extends PartitionBackup {
   readonly pointId: string;
+  /** Of the pointer. */
+  readonly version: number;
   readonly removedBelow: number;
 }
 
@@ -183,12 +185,15 @@ export class PointUploads {
     for (check(); uploader.dueBytes(stable) > 0; check()) await uploader.upload(stable);
 
     const { uploaded, removedBelow } = uploader;
+    const { version } = partition.pointer;
     const { manifest, startOffset, endOffset: manifestEnd } = uploaded;
     // Only a point in the metadata keeps its blocks from garbage collection.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const goesOn =
-      earlier?.removedBelow === removedBelow && earlier.manifest?.key === manifest?.key;
+      earlier?.version === version &&
+      earlier.removedBelow === removedBelow &&
+      earlier.manifest?.key === manifest?.key;
     const usable = goesOn ? earlier.tail.filter(({ endOffset }) => endOffset > manifestEnd) : [];
     const tail = reusedBlocks(usable, end);
     const from = Math.max(tail.at(-1)?.endOffset ?? manifestEnd, log.logStartOffset);
@@ -213,7 +218,7 @@ export class PointUploads {
       isCompacted: log.config.isCompacted && !partition.pointer.isTiered,
     };
     this.#earlier.set(uploader, [
-      { ...backup, pointId: id, removedBelow },
+      { ...backup, pointId: id, version, removedBelow },
       ...(earlier ? [earlier] : []),
     ]);
     return backup;

@@ -117,8 +117,11 @@ export class Uploader {
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (after.endOffset < Math.min(upTo, this.#compactedBelow()));
     } catch (error) {
-      if (isLost(error))
-        await this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
+      if (isLost(error) && hasRemotePart(partition.pointer)) {
+        const otherwise = `delete the records before offset ${before.endOffset}, so that uploads go on`;
+        throw unavailable(`${error.message}. If there is no copy, ${otherwise}`);
+      }
+      if (isLost(error)) await this.commit(() => nothingAt(0));
       throw error;
     } finally {
       this.#uploadsTo = Infinity;

@@ -1,6 +1,7 @@
 /** The service `ArchiveController`. See packages/archive/README.md. */
 import { Catalog } from '@relevo/archive/catalog';
 import type { PointSummary } from '@relevo/archive/catalog';
+import type { PartitionKey } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
 import { unavailable } from '@relevo/archive/objects';
 import { verifyStep } from '@relevo/archive/verification';
@@ -11,6 +12,8 @@ import { limitedLogger } from '@relevo/base/limited-logger';
 import { StoreError } from '@relevo/base/object-store';
 import { route } from '@relevo/base/ports';
 import type { Method, Route } from '@relevo/base/ports';
+import { storedPartition } from '@relevo/controller/partition-image';
+import { pointerOf } from '@relevo/controller/parts/archive';
 import { isTiered } from '@relevo/controller/tiering';
 import { topicSettings } from '@relevo/controller/topic-config';
 import {
@@ -68,9 +71,11 @@ export class ArchiveController implements Component {
         return { points: heads.map(({ point }) => point), generation, problems };
       }),
       this.#withStore(methods.createPoint, async () => (await keeper.requestPoint()).point),
-      this.#withStore(methods.verifyPoint, async ({ point, cursor }) => {
+      this.#withStore(methods.verifyPoint, async ({ point, cursor }, generation) => {
         const head = await findPoint(deps, point === LATEST ? (keeper.last?.id ?? point) : point);
         const step = await verifyStep(objects, head, cursor, () => imageAt(deps, head));
+        if (step.damaged.length > 0 && head.point.generation === generation)
+          await this.#uploadAgain(step.damaged, generation);
         return { ...step, point: head.point };
       }),
       this.#withStore(methods.restoreCluster, (request) =>
@@ -109,6 +114,20 @@ export class ArchiveController implements Component {
         'this cluster has no store: set archive.store to s3://BUCKET/PREFIX or a shared directory, on all nodes';
       throw new ApiError('INVALID_CONFIG', message);
     });
+  }
+
+  /** Later points would share the damaged objects. A new version of its pointer makes a leader forget its tail too. */
+  async #uploadAgain(partitions: readonly PartitionKey[], generation: string): Promise<void> {
+    const image = this.#deps.image();
+    const proposals = partitions.map(({ topicId: id, partition }) => {
+      const topicId = uuid(id);
+      const before = pointerOf(image, topicId, partition);
+      const dropped = before.isTiered ? {} : { manifest: undefined, bytes: 0 };
+      const pointer = { ...before, ...dropped, version: before.version + 1 };
+      const leaderEpoch = storedPartition(image, topicId, partition)?.leaderEpoch ?? -1;
+      return { topicId, partition, leaderEpoch, generation, round: undefined, pointer };
+    });
+    await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
   }
 
   /** The purged topics that had this name, and the points that hold them. */

@@ -143,7 +143,10 @@ export class ArchiveKeeper {
         strays,
         purged: image.deletedTopics,
       };
-      const collected = await collectGarbage(objects, roots, erased);
+      const collected = await collectGarbage(objects, roots, erased).catch((error: unknown) => {
+        this.#isSwept = false;
+        throw error;
+      });
       this.#isSwept = true;
       logger.info('collected garbage in the store', {
         round: roots.round,
@@ -302,7 +305,6 @@ export class ArchiveKeeper {
     const next =
       isForced || this.#isRoundOver ? { round: scope.round + 1, roundMs: clock.wallMs() } : {};
     await controller.execute({ kind: 'changeArchive', scope, record: { ...scope, ...next } });
-    this.#isSwept = false;
     return { image: image(), strays };
   }
 

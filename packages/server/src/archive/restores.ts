@@ -60,12 +60,10 @@ export async function restoreCluster(
   const scope = defined(image.archive, 'the archive of a restore');
   // The caller may have missed the first answer.
   const isRepeat =
-    scope.restoredFrom !== '' &&
-    !request.validateOnly &&
-    [LATEST, scope.restoredFrom].includes(request.point);
+    scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
   if (!isRepeat) checkEmpty(image);
   const writes = !isRepeat && !request.validateOnly;
-  const head = await findPoint(deps, isRepeat ? scope.restoredFrom : request.point);
+  const head = await findPoint(deps, request.point);
   const { point } = head;
   if (point.generation === scope.generation) {
     const message = `the point ${point.id} is of this cluster: restore single topics, or start an empty cluster`;

@@ -36,7 +36,9 @@ export async function findPoint(
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
   const last = others.at(-1);
   if (last === undefined)
-    throw notFound(`${objects.location} has no restore point of another cluster`);
+    throw notFound(
+      `${objects.location} has no restore point${heads.length > 0 ? ' of another cluster' : ''}`,
+    );
   if (others.every(({ point }) => point.generation === last.point.generation)) return last;
   const message = `${objects.location} has points of several clusters: choose one by its id; see "relevo backup list"`;
   throw new ApiError('INVALID_REQUEST', message);
