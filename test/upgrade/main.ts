@@ -14,6 +14,7 @@ import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
+import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordMoves } from './moves.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
@@ -113,6 +114,7 @@ try {
     hasMqtt: true,
     hasOwners: true,
     hasUndo: true,
+    archive: await recordArchive(),
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

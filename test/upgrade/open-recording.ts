@@ -5,6 +5,7 @@ import { expect } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
+import { ARCHIVE, readArchive } from './archive.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
 import { MOVES, finishMoves } from './moves.ts';
 import { MQTT, readMqtt } from './mqtt.ts';
@@ -107,4 +108,5 @@ export async function openRecording(name: string): Promise<void> {
   } finally {
     await cluster.destroy();
   }
+  if (earlier.archive !== undefined) expect(await readArchive(earlier.archive)).toEqual(ARCHIVE);
 }

@@ -22,6 +22,13 @@ export interface RecordedOffset {
   readonly offset: number | undefined;
 }
 
+/** See `archive.ts`. */
+export interface RecordedArchive {
+  readonly point: string;
+  readonly broker: RecordedCluster['files'];
+  readonly store: RecordedCluster['files'];
+}
+
 export interface RecordedCluster {
   /** The commit that wrote the files. */
   readonly commit: string;
@@ -42,6 +49,7 @@ export interface RecordedCluster {
   readonly hasOwners?: boolean;
   /** See `undo.ts`. */
   readonly hasUndo?: boolean;
+  readonly archive?: RecordedArchive;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
@@ -72,7 +80,7 @@ export const recordingsIn = (folder: string): string[] =>
     .map((name) => join(folder, name));
 
 /** Writes the recorded files below `root`. */
-export function unpackRecorded({ files }: RecordedCluster, root: string): void {
+export function unpackRecorded({ files }: Pick<RecordedCluster, 'files'>, root: string): void {
   for (const [path, content] of Object.entries(files)) {
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), Buffer.from(content, 'base64'));
