@@ -55,8 +55,8 @@ test('a point costs the same for any number of partitions, unlike ranges and col
     const point = await requestsOf(() => backups.create());
     expect(ranges.put).toBe(PARTITIONS);
     expect(point.put).toBe(5);
-    // A leader may read its new manifest only after the point has begun.
-    expect(ranges.get + point.get).toBeLessThanOrEqual(PARTITIONS + 4);
+    // A leader reads the producers of its last upload, and its new manifest, which it may do during the point.
+    expect(ranges.get + point.get).toBeLessThanOrEqual(2 * PARTITIONS + 4);
   }
   // An erasure runs a collection, which reads three manifests of each partition.
   const { get } = await requestsOf(() => backups.eraseTopic('none'));
