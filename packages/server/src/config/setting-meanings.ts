@@ -115,6 +115,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'backup.restore.pause.ms': 'After a restore, retention and the expiry of offsets wait this long.',
   'log.local.retention.ms': 'The default of `local.retention.ms`.',
   'log.local.retention.bytes': 'The default of `local.retention.bytes`.',
+  'remote.log.manager.fetch.max.bytes.per.second':
+    'Limits what a broker reads from the store for its clients.',
   'remote.log.manager.copy.max.bytes.per.second': 'Limits the uploads of a broker.',
   'offsets.topic.num.partitions':
     'Partitions of `__consumer_offsets`, the topic with the state of all groups. Only used when the topic is created, with the first group.',
