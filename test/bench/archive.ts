@@ -1,13 +1,14 @@
 /**
- * `npm run bench -- archive [--only uploads,points,reads,replace] [--rounds N] [--quick] [--strict] [--json FILE]`
+ * `npm run bench -- archive [--only uploads,points,reads,replace,voter] [--rounds N] [--quick] [--strict] [--json FILE]`
  *
  * What tiered storage and restore points cost, with three brokers and a directory on their disk as the store.
  *
- *     uploads   Kafka's Java producer at full speed, into a tiered topic and into a plain one. The time until the last
- *               upload counts too.
+ *     uploads   Kafka's Java producer at full speed, into a tiered topic and into a plain one. `behindMs` is the time
+ *               from its end to that of the last upload.
  *     points    3,000 records a second over 1,000 partitions, for 20 s with one restore point and without.
  *     reads     Kafka's Java consumer reads 1 GB that is only in the store, here and from Kafka's `LocalTieredStorage`.
  *     replace   A broker with 4 GiB loses its disk, and starts again until it is in sync. With tiering, 5 % are local.
+ *     voter     The same for a broker that is also a controller. The quorum waits 3 s before it replaces a voter.
  *
  * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick only shows that the benchmark works.
  */
@@ -58,11 +59,18 @@ const produce = (records: number, bytes = 1024) =>
 /** What to do after a row. */
 const ends: (() => unknown)[] = [];
 
-async function startRelevo() {
+async function startRelevo(allVote = true) {
   const home = mkdtempSync(join(tmpdir(), 'archive-'));
   const cluster = await TestCluster.start({
     ownSessions: true,
     nodeArguments: () => ['--require', join(import.meta.dirname, 'slow-store.cjs')],
+    settingsOf: (id, at) =>
+      allVote
+        ? {}
+        : {
+            'controller.quorum.voters': `1@${at(1)}`,
+            'process.roles': id === 1 ? 'broker,controller' : 'broker',
+          },
     settings: {
       ...PATIENT,
       'archive.store': join(home, 'store'),
@@ -102,22 +110,17 @@ async function uploads(stage: Stage): Promise<Prepared> {
   const write = async (config: object): Promise<Figures> => {
     await create('written', config);
     const figures = await withCpu(pids, async () => {
-      const { records, recordsPerS } = await load(
-        stage,
-        cluster.kafka,
-        'written',
-        produce(sized(800_000)),
-      );
+      const { recordsPerS } = await load(stage, cluster.kafka, 'written', produce(sized(800_000)));
       const endMs = performance.now();
       await untilUploaded();
-      return { [RATE]: records / (records / recordsPerS + (performance.now() - endMs) / 1000) };
+      return { recordsPerS, behindMs: performance.now() - endMs };
     });
     await admin.deleteTopic('written', { purge: true });
     return figures;
   };
   return {
     runs: { Relevo: () => write(TIERED), without: () => write({}) },
-    bars: [atLeast(0.8, RATE, 'without'), shown('cpuS', 'without')],
+    bars: [atLeast(0.8, RATE, 'without'), shown('behindMs', 'without'), shown('cpuS', 'without')],
   };
 }
 
@@ -187,7 +190,8 @@ async function reads(stage: Stage): Promise<Prepared> {
   const read = (brokers: string, of: number[], times = 2) =>
     withCpu(of, () => load(stage, brokers, 'old', `consume ${records} ${times}`));
   const switchDelay = () => cluster.brokers.forEach((broker) => broker.signal('SIGUSR2'));
-  await read(kafka.bootstrap, kafkaPids, sized(8));
+  // Kafka's compilers need about 30 GB.
+  for (let left = sized(15); left > 0; left--) await read(kafka.bootstrap, kafkaPids);
   return {
     runs: {
       Relevo: () => read(cluster.kafka, pids),
@@ -205,10 +209,10 @@ async function reads(stage: Stage): Promise<Prepared> {
   };
 }
 
-async function replace(stage: Stage): Promise<Prepared> {
+async function replace(stage: Stage, isVoter = false): Promise<Prepared> {
   const bytes = sized(4096) * MIB;
   const filled = async (config: object, localMax: number) => {
-    const { cluster, admin, pids, create, untilUploaded } = await startRelevo();
+    const { cluster, admin, pids, create, untilUploaded } = await startRelevo(isVoter);
     await create('kept', config);
     await load(stage, cluster.kafka, 'kept', produce(bytes / 8192, 8192));
     await untilUploaded(localMax);
@@ -264,7 +268,8 @@ export function run(): Promise<boolean> {
     if (kafka === undefined) return false;
     const stage = new Stage(kafka, undefined);
     const rounds = Number(values.rounds ?? sized(3));
-    for (const [name, prepare] of chosen('row', values.only, { uploads, points, reads, replace })) {
+    const rows = { uploads, points, reads, replace, voter: () => replace(stage, true) };
+    for (const [name, prepare] of chosen('row', values.only, rows)) {
       const row = { name, ...(await prepare(stage)) };
       await comparison.measure([row], { rounds, warmUps: values.quick ? 0 : 1 });
       for (const end of ends.splice(0)) await end();

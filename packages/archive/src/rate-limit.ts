@@ -1,6 +1,6 @@
 import type { Ports } from '@relevo/base/ports';
 
-/** Returns a function that resolves when so many bytes may be transferred. */
+/** Returns a function that resolves when so many bytes, or other units, are allowed. */
 export function rateLimit(
   { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
   bytesPerSecond: () => number,

@@ -9,6 +9,7 @@
 import { tailsFolder, uniqueKey } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
 import { inParallel, unavailable } from '@relevo/archive/objects';
+import { rateLimit } from '@relevo/archive/rate-limit';
 import { TailWriter, reusedBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
 import { isMutated } from '@relevo/base/mutations';
@@ -16,7 +17,6 @@ import type { TimerHandle } from '@relevo/base/ports';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
-import { TurnPace } from '../turn-pace.ts';
 import { sleep } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import type { Uploader } from './uploader.ts';
@@ -26,8 +26,11 @@ const HOLD_MS = 500;
 const IMAGE_POLL_MS = 10;
 const IMAGE_POLLS_MAX = 200;
 const PARTITIONS_AT_ONCE = 4;
-/** Computing time per event-loop turn. */
-const SLICE_MS = 1;
+/** Partitions are read at this rate, so that producers do not notice; faster if all would take longer than `SPREAD_S`. */
+const PARTITIONS_PER_S = 50;
+const SPREAD_S = 10;
+/** So many need no pause. */
+const UNPACED = 32;
 /** How long a deletion of records waits for the point. After that, the point fails. */
 const YIELD_MS = 2000;
 
@@ -122,9 +125,11 @@ export class PointUploads {
     this.#release();
     try {
       const backups: PartitionBackup[] = [];
-      const pace = new TurnPace(this.#parts, SLICE_MS);
+      const pace = rateLimit(this.#parts, () =>
+        Math.max(PARTITIONS_PER_S, attempt.all.length / SPREAD_S),
+      );
       const add = async (mark: Mark): Promise<void> => {
-        await pace.breathe();
+        if (backups.length >= UNPACED) await pace(1);
         backups.push(await this.#backupOf(attempt, mark));
       };
       await inParallel(attempt.all, add, PARTITIONS_AT_ONCE);
