@@ -140,13 +140,13 @@ async function points(stage: Stage): Promise<Prepared> {
   const withPoint = async (): Promise<Figures> => {
     // A cluster with regular points also watches the uploads of all topics.
     await admin.alterBrokerSettings({ set: { 'backup.interval.ms': '1h' } });
-    const sending = send().finally(() =>
-      admin.alterBrokerSettings({ unset: ['backup.interval.ms'] }),
-    );
+    const sending = send();
     await pause(1000 + 250 * order.seconds);
     const startMs = performance.now();
     await admin.backups.create();
-    return { pointMs: performance.now() - startMs, ...(await sending) };
+    const figures = { pointMs: performance.now() - startMs, ...(await sending) };
+    await admin.alterBrokerSettings({ unset: ['backup.interval.ms'] });
+    return figures;
   };
   return {
     runs: { Relevo: withPoint, without: send },

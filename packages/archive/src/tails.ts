@@ -65,7 +65,10 @@ export class TailWriter {
  * The blocks of an earlier tail that one up to `endOffset` keeps. Small ones at the end are uploaded again with the new
  * records. So after n points a tail has about log n small blocks, and each record was uploaded about log n times.
  */
-export function reusedBlocks(earlier: readonly ManifestEntry[], endOffset: number): ManifestEntry[] {
+export function reusedBlocks(
+  earlier: readonly ManifestEntry[],
+  endOffset: number,
+): ManifestEntry[] {
   const stays = (block: ManifestEntry): boolean =>
     block.bytes >= BLOCK_BYTES / 4 ||
     block.endOffset - block.startOffset > 2 * (endOffset - block.endOffset);

@@ -465,17 +465,21 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'restored-log-trusts-sequences':
     'a restored log takes the batches of a producer that starts again for repeats',
   'objects-unchecked': 'parts of objects are used without a check of their CRC',
-  'young-objects-collected': 'garbage collection deletes objects whose upload may still be committed',
+  'young-objects-collected':
+    'garbage collection deletes objects whose upload may still be committed',
   'points-keep-nothing': 'garbage collection deletes objects that only restore points refer to',
   'pins-ignored': 'garbage collection deletes objects that a restored cluster uses',
   'watermarks-not-held': 'the high watermarks of a restore point are from different moments',
   'compaction-passes-point': 'compaction removes values that a restore point has yet to upload',
   'local-retention-before-upload': 'local retention deletes records that are not uploaded',
-  'remote-aborts-from-local-log': 'records from the store come with the aborted transactions of the local log',
-  'old-leader-commits-upload': 'the controller accepts a pointer without a check of its version and leader epoch',
+  'remote-aborts-from-local-log':
+    'records from the store come with the aborted transactions of the local log',
+  'old-leader-commits-upload':
+    'the controller accepts a pointer without a check of its version and leader epoch',
   'uploads-pass-stable-offset': 'ranges contain transactions whose outcome is not known yet',
   'short-log-wins': 'an unclean leader writes at offsets that are in the store',
-  'backup-lacks-tombstones': 'the backup of a compacted log goes on although a tombstone was removed before its upload',
+  'backup-lacks-tombstones':
+    'the backup of a compacted log goes on although a tombstone was removed before its upload',
   'http-keys-forgotten':
     'a repeat of an unfinished request with an idempotency key uses a new producer',
   'http-leases-ignored': 'a take gets a partition that another take has leased',

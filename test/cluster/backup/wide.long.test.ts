@@ -15,7 +15,12 @@ test('10,000 partitions come back, which takes several metadata entries', async 
     const settings = { ...PATIENT, 'archive.store': store, 'backup.interval.ms': 0 };
     const cluster = await TestCluster.start({ brokers: 1, settings });
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap, logLevel: 'error' });
-    await use(relevo).finally(() => relevo.close().finally(() => cluster.destroy()));
+    try {
+      await use(relevo);
+    } finally {
+      await relevo.close();
+      await cluster.destroy();
+    }
   };
 
   await withCluster(async (relevo) => {
@@ -32,15 +37,11 @@ test('10,000 partitions come back, which takes several metadata entries', async 
         ),
       );
     }
-    console.time('point');
     await relevo.admin.backups.create();
-    console.timeEnd('point');
   });
 
   await withCluster(async (relevo) => {
-    console.time('restore');
     await relevo.admin.backups.restoreCluster('latest');
-    console.timeEnd('restore');
     let left = TOPICS.length * PARTITIONS.length;
     for await (const { topic, partition, offset, value } of relevo.consumer({
       topics: TOPICS,
