@@ -37,6 +37,8 @@ export interface Collected {
   readonly deleted: number;
   /** Some records of the topics to erase stay, because a restored topic or cluster uses them. */
   readonly keepsErased: boolean;
+  /** See `Reachable.problem`. */
+  readonly problem: string | undefined;
 }
 
 /**
@@ -79,7 +81,7 @@ export async function collectGarbage(
       await inParallel(keys, sweep, erased ? 4 : undefined);
   }
   for (const key of unusedPins.filter(isOld)) await objects.delete(key);
-  return { deleted, keepsErased };
+  return { deleted, keepsErased, problem: reachable.problem };
 }
 
 async function mark(
@@ -97,7 +99,9 @@ async function mark(
   for (const head of strays) await unlessMissing(reachable.addPoint(head, isErased));
   await inParallel(pointers, (pointer) => reachable.addPointer(pointer));
 
-  const borrows = [...reachable.generations].some((other) => other !== generation);
+  const borrows =
+    reachable.problem !== undefined ||
+    [...reachable.generations].some((other) => other !== generation);
   const unusedPins: string[] = [];
   for (const [key, head] of isMutated('pins-ignored') ? [] : await catalog.pins()) {
     if (!key.startsWith(PINS + generation)) await unlessMissing(reachable.addPoint(head));

@@ -21,11 +21,16 @@ export class Reachable {
   readonly borrowed: Set<string> = new Set();
   /** The ids of the topics that points hold. */
   readonly topics: Set<string> = new Set();
+  /** Why some objects count as reachable that may not be. */
+  problem: string | undefined;
   readonly #objects: Objects;
   /** By folder, the random parts of the keys: 100 TB are 6 million objects. */
   readonly #found = new Map<string, Set<number>>();
-  /** Folders with a page that cannot be read. What it lists is unknown, and a copy of it may come back. */
-  readonly #unknown = new Set<string>();
+  /**
+   * The numbers of partitions with a page that cannot be read. A copy of it may come back, and after a restore it may list
+   * ranges in the folder of any topic.
+   */
+  readonly #unknown = new Set<string | undefined>();
   /** The lowest offset from which each page was visited. */
   readonly #visited = new Map<string, number>();
 
@@ -35,7 +40,9 @@ export class Reachable {
 
   has(key: string): boolean {
     const folder = folderOf(key);
-    return this.#unknown.has(folder) || this.#found.get(folder)?.has(randomOf(key)) === true;
+    return (
+      this.#unknown.has(partitionOf(key)) || this.#found.get(folder)?.has(randomOf(key)) === true
+    );
   }
 
   add(extent: Extent | undefined): void {
@@ -84,10 +91,12 @@ export class Reachable {
       }
     } catch (error) {
       if (!isLost(error)) throw error;
-      this.#unknown.add(folderOf(page.key));
+      this.#unknown.add(partitionOf(page.key));
+      this.problem = error.message;
     }
   }
 }
 
 const folderOf = (key: string): string => key.slice(0, key.lastIndexOf('/'));
+const partitionOf = (key: string): string | undefined => key.split('/')[3];
 const randomOf = (key: string): number => stampOf(key)?.random ?? -1;

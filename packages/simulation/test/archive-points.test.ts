@@ -209,3 +209,23 @@ test('a store that was emptied is named, and a reset starts over', () =>
     await backups.restoreTopic((await backups.create()).id, { topic: 't', as: 'copy' });
     expect(await stage.read('copy')).toEqual(numbers(0, 53));
   }));
+
+test('while a manifest cannot be read, the ranges that it took over from another topic stay', () =>
+  staged({ 'backup.retention.ms': '1000' }, async (stage) => {
+    const { backups, store, world } = stage;
+    await stage.create('t');
+    await stage.write('t', 0, 50);
+    await stage.untilRemote('t');
+    await backups.restoreTopic((await backups.create()).id, { topic: 't', as: 'copy' });
+    await stage.write('copy', 50, 55);
+    await stage.untilRemote('copy');
+    const [root] = store.keys('/0/50-');
+    store.damage(root, -1);
+    await stage.admin.deleteTopic('t', { purge: true });
+    await backups.create();
+    await world.sleep(12_000);
+    const { problems } = await backups.status();
+    store.damage(root, -1);
+    expect(await stage.read('copy')).toEqual(numbers(0, 55));
+    expect(problems.join()).toContain('has left garbage');
+  }));

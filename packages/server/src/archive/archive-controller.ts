@@ -151,10 +151,11 @@ export class ArchiveController implements Component {
     // A point that is being made may still hold the topic.
     const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
     for (const topicId of ids) await catalog.markErased(generation, topicId);
-    const { keepsErased } = await this.#keeper.collect(ids);
+    const { keepsErased, problem } = await this.#keeper.collect(ids);
     const { restoredFrom = '' } = image().archive ?? {};
     const warnings: string[] = [];
-    if (keepsErased)
+    if (problem !== undefined) warnings.push(`some records may stay in the store: ${problem}`);
+    else if (keepsErased)
       warnings.push(
         `some records of "${name}" stay in the store, because a restored topic or cluster uses them`,
       );

@@ -44,6 +44,7 @@ export class ArchiveKeeper {
   /** Since when this node has expected points, in wall time. */
   #expectedMs: number | undefined;
   #isSwept = true;
+  #keptFor: string | undefined;
   #timer: TimerHandle | undefined;
 
   constructor(deps: ArchiveDeps) {
@@ -94,8 +95,11 @@ export class ArchiveKeeper {
   }
 
   get problems(): string[] {
-    return this.#tasks.flatMap(({ what, failure }) =>
+    const failures = this.#tasks.flatMap(({ what, failure }) =>
       failure === undefined ? [] : `could not ${what}: ${failure.message}`,
+    );
+    return failures.concat(
+      this.#keptFor ? `the last collection has left garbage: ${this.#keptFor}` : [],
     );
   }
 
@@ -148,6 +152,7 @@ export class ArchiveKeeper {
         throw error;
       });
       this.#isSwept = true;
+      this.#keptFor = collected.problem;
       logger.info('collected garbage in the store', {
         round: roots.round,
         deleted: collected.deleted,
