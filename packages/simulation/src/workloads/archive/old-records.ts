@@ -26,7 +26,7 @@ export async function readOldRecords(
   const leader = cluster.leaderOf(name);
   if (leader === undefined) return;
   const { disk, dataDir } = cluster.replica(leader.broker);
-  const localStart = storedBatches(disk, dataDir, name)[0]?.baseOffset ?? leader.logEndOffset;
+  const localStart = storedBatches(disk, dataDir, name)[0]?.baseOffset ?? leader.highWatermark;
   const isCovered = localStart <= Math.max(endOffset, leader.logStartOffset);
   check(
     isCovered || cluster.damage.has(leader.broker),
