@@ -194,6 +194,8 @@ export class ArchiveWorkload {
     const settings = {
       ...drawShortSettings(world),
       ...plan.settings,
+      // Its writers retry for longer than a short expiration.
+      'producer.id.expiration.ms': '86400000',
       'balancer.mode': 'off',
       'backup.interval.ms': '0',
     };
