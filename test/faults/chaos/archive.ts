@@ -22,6 +22,7 @@ import { Fleet } from './fleet.ts';
 import { checkJobs, checkLedger } from './ledger-checker.ts';
 import type { Ledger } from './ledger-checker.ts';
 import {
+  FIRST_STANDING_ID,
   GROUP,
   QUEUE,
   TOPICS,
@@ -40,6 +41,7 @@ const SIZES = [3, 1, 4];
 const SEGMENT_BYTES = 65_536;
 const SAMPLE_EVERY_MS = 10;
 const CASH_EVERY_MS = 20;
+const STANDING_ORDER_EVERY_MS = 10;
 const TRANSFERS_AFTER_RESTORE = 300;
 
 type Store = Awaited<ReturnType<typeof startStore>>;
@@ -205,6 +207,7 @@ async function keepLedger(context: Context, { store, records, faults }: Options,
   const sampler = setInterval(() => history.sample(workers), SAMPLE_EVERY_MS);
   const closing = new AbortController();
   const teller = bookCash(context, history, closing.signal);
+  const orders = sendStandingOrders(context, history, closing.signal);
   let storeIsBack = Promise.resolve();
   let lastFaultMs = 0;
   const otherFault = async (turn: number): Promise<Fault> => {
@@ -254,10 +257,24 @@ async function keepLedger(context: Context, { store, records, faults }: Options,
     };
   } finally {
     closing.abort();
-    await Promise.all([teller, bookkeepers.stop(), workers.stop()]);
+    await Promise.all([teller, orders, bookkeepers.stop(), workers.stop()]);
     clearInterval(sampler);
     history.sample(workers);
   }
+}
+
+/** The other transfers pause between faults. A point of an idle ledger could not be torn. */
+async function sendStandingOrders({ relevo, say }: Context, history: History, signal: AbortSignal) {
+  const producer = relevo.producer();
+  for (let id = FIRST_STANDING_ID; !signal.aborted; id++) {
+    const order = transferOf(id);
+    producer.send({ topic: 'transfers', ...order }).then(
+      () => history.acknowledge(order.value),
+      (error: Error) => say(`standing order ${id}: ${error.message}`),
+    );
+    await pause(STANDING_ORDER_EVERY_MS);
+  }
+  await producer.close();
 }
 
 /** A transaction that fails may be in a point or not, unless it was aborted on purpose. */

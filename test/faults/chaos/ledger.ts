@@ -18,12 +18,14 @@ export const TOPICS = {
     config: { 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': '0.1' },
   },
 };
+/** Standing orders have the ids from here on, and accounts of their own, because another producer sends them. */
+export const FIRST_STANDING_ID = 20_000_000;
 export const GROUP = 'bookkeepers';
 export const QUEUE = 'auditors';
 
 /** The value is a job of `deliveries.ts`, an amount, and a text that fills segments. */
 export const transferOf = (id: number): Input => ({
-  key: `account-${id % ACCOUNTS}`,
+  key: `${id < FIRST_STANDING_ID ? 'account' : 'standing'}-${id % ACCOUNTS}`,
   value: `${id} 0 accept ${1 + (id % 997)} ${'x'.repeat(100)}`,
 });
 /** Cash has negative ids. */
