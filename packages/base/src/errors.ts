@@ -72,6 +72,9 @@ export type ErrorCode =
   | 'UNACCEPTABLE_CREDENTIAL'
   | 'LOGIN_UNAVAILABLE'
   | 'ARCHIVE_UNAVAILABLE'
+  | 'INVALID_SCHEMA'
+  | 'INCOMPATIBLE_SCHEMA'
+  | 'SUBJECT_AUTHORIZATION_FAILED'
   | 'INVALID_TIMESTAMP'
   | 'UNSUPPORTED_VERSION'
   | 'TOPIC_ALREADY_EXISTS'
@@ -609,6 +612,24 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     false,
     'FAILED_PRECONDITION',
     'the object store has failed, or a restore point cannot be made or read',
+  ),
+  INVALID_SCHEMA: facts(
+    10_009,
+    false,
+    'INVALID_ARGUMENT',
+    'the schema cannot be parsed, or is above a limit',
+  ),
+  INCOMPATIBLE_SCHEMA: facts(
+    10_010,
+    false,
+    'FAILED_PRECONDITION',
+    'the schema does not fit earlier versions of its subject',
+  ),
+  SUBJECT_AUTHORIZATION_FAILED: facts(
+    10_011,
+    false,
+    'PERMISSION_DENIED',
+    'the caller lacks a right on the subject',
   ),
 };
 

@@ -192,6 +192,10 @@ export interface ProduceResponse {
   readonly notWritten: boolean;
   /** The caller is above its quota: the broker reads no further request for up to this long. */
   readonly throttleTimeMs: number | undefined;
+  /**
+   * Set with INVALID_RECORD if records do not fit the topic's schemas: the first 10,000 of them, ascending.
+   */
+  readonly recordErrors: readonly RecordError[];
 }
 
 /** Creates a ProduceResponse. Missing fields get proto3's default. */
@@ -208,6 +212,7 @@ export const produceResponse = (init: Partial<ProduceResponse> = {}): ProduceRes
   repeatedTimestampMs: init.repeatedTimestampMs,
   notWritten: init.notWritten ?? false,
   throttleTimeMs: init.throttleTimeMs,
+  recordErrors: init.recordErrors ?? [],
 });
 
 export const ProduceResponseCodec: MessageCodec<ProduceResponse> = messageCodec(
@@ -238,6 +243,8 @@ function sizeProduceResponse(message: ProduceResponse, encoder: Encoder): number
     size += 1 + sint64Size(message.repeatedTimestampMs);
   if (message.notWritten) size += 1 + 1;
   if (message.throttleTimeMs !== undefined) size += 1 + uint32Size(message.throttleTimeMs);
+  for (const item of message.recordErrors)
+    size += 1 + encoder.close(encoder.open(), sizeRecordError(item, encoder));
   return size;
 }
 
@@ -292,6 +299,11 @@ function writeProduceResponse(message: ProduceResponse, encoder: Encoder): void 
     encoder.byte(96);
     encoder.uint32(message.throttleTimeMs);
   }
+  for (const item of message.recordErrors) {
+    encoder.byte(106);
+    encoder.nested();
+    writeRecordError(item, encoder);
+  }
 }
 
 function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
@@ -307,6 +319,7 @@ function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
   let repeatedTimestampMs: number | undefined = undefined;
   let notWritten: boolean = false;
   let throttleTimeMs: number | undefined = undefined;
+  const recordErrors: RecordError[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -349,6 +362,9 @@ function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
       case 96:
         throttleTimeMs = decoder.uint32();
         break;
+      case 106:
+        recordErrors.push(readRecordError(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -367,7 +383,65 @@ function readProduceResponse(decoder: Decoder, end: number): ProduceResponse {
     repeatedTimestampMs,
     notWritten,
     throttleTimeMs,
+    recordErrors,
   };
+}
+
+export interface RecordError {
+  /** The position in the batch, from 0. */
+  readonly index: number;
+  /** Names the field and the cause. */
+  readonly message: string;
+}
+
+/** Creates a RecordError. Missing fields get proto3's default. */
+export const recordError = (init: Partial<RecordError> = {}): RecordError => ({
+  index: init.index ?? 0,
+  message: init.message ?? '',
+});
+
+export const RecordErrorCodec: MessageCodec<RecordError> = messageCodec(
+  sizeRecordError,
+  writeRecordError,
+  readRecordError,
+);
+
+function sizeRecordError(message: RecordError, encoder: Encoder): number {
+  let size = 0;
+  if (message.index !== 0) size += 1 + int32Size(message.index);
+  if (message.message !== '') size += 1 + encoder.stringSize(message.message);
+  return size;
+}
+
+function writeRecordError(message: RecordError, encoder: Encoder): void {
+  if (message.index !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.index);
+  }
+  if (message.message !== '') {
+    encoder.byte(18);
+    encoder.string(message.message);
+  }
+}
+
+function readRecordError(decoder: Decoder, end: number): RecordError {
+  let index: number = 0;
+  let message: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        index = decoder.int32();
+        break;
+      case 18:
+        message = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { index, message };
 }
 
 export interface RecordHeader {

@@ -124,6 +124,9 @@ export const ErrorCode = {
   BROKER_DECOMMISSIONED: 10006,
   LOGIN_UNAVAILABLE: 10007,
   ARCHIVE_UNAVAILABLE: 10008,
+  INVALID_SCHEMA: 10009,
+  INCOMPATIBLE_SCHEMA: 10010,
+  SUBJECT_AUTHORIZATION_FAILED: 10011,
 } as const;
 
 /** The leader of a partition, according to the answering broker. */

@@ -77,6 +77,7 @@ export class ProduceDoor {
         repeatedTimestampMs: outcome.repeatedTimestampMs,
         notWritten: false,
         throttleTimeMs: undefined,
+        recordErrors: [],
       };
     }
     return {
@@ -92,6 +93,7 @@ export class ProduceDoor {
       repeatedTimestampMs: undefined,
       notWritten: outcome.written === 'no',
       throttleTimeMs: undefined,
+      recordErrors: [],
     };
   }
 }

@@ -1,0 +1,95 @@
+/**
+ * How a key or value names its schema, as Confluent's serializers write it:
+ *
+ *     in the data:   0  id:int32  [indexes]  payload
+ *     in a header:   1  guid:16   [indexes]             the data is only the payload; 0 and an id also work
+ *     indexes:       count  index…                      zigzag varints, only for Protobuf; a count of 0 means [0]
+ */
+import { Buffer } from 'node:buffer';
+import { DEPTH_MAX } from './limits.ts';
+import { PayloadError } from './schema.ts';
+import type { Payload, SchemaType } from './schema.ts';
+
+export const SCHEMA_ID_HEADERS = { key: '__key_schema_id', value: '__value_schema_id' } as const;
+export type RecordPart = keyof typeof SCHEMA_ID_HEADERS;
+
+/** An id, or a GUID. */
+export type SchemaId = number | string;
+
+const ID_BYTES = 5;
+const GUID_BYTES = 17;
+const NO_INDEXES: readonly number[] = [];
+const FIRST_MESSAGE: readonly number[] = [0];
+
+/** `header` is the last header with the name in `SCHEMA_ID_HEADERS`. Undefined: no schema is named. */
+export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | undefined {
+  const from = header ?? data;
+  if (from[0] === 1 && from.length >= GUID_BYTES) return guidOf(from.subarray(1, GUID_BYTES));
+  if (from[0] !== 0 || from.length < ID_BYTES) return undefined;
+  let id = 0;
+  for (let at = 1; at < ID_BYTES; at++) id = (id << 8) | (from[at] ?? 0);
+  return id;
+}
+
+/** For data in which `schemaIdOf` has found an id. Throws a `PayloadError` if the indexes are invalid. */
+export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Array): Payload {
+  const from = header ?? data;
+  const cursor = { from, at: from[0] === 0 ? ID_BYTES : GUID_BYTES };
+  const message = type === 'PROTOBUF' ? readIndexes(cursor) : NO_INDEXES;
+  return { bytes: header === undefined ? data.subarray(cursor.at) : data, message };
+}
+
+/** The value of the header, or what comes before the payload. */
+export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array {
+  const head =
+    typeof id === 'number'
+      ? [0, id >>> 24, id >>> 16, id >>> 8, id]
+      : [1, ...Buffer.from(id.replaceAll('-', ''), 'hex')];
+  if (message.length === 1 && message[0] === 0) head.push(0);
+  else if (message.length > 0) {
+    for (const number of [message.length, ...message]) {
+      let rest = number * 2;
+      for (; rest > 0x7f; rest >>>= 7) head.push(rest | 0x80);
+      head.push(rest);
+    }
+  }
+  return new Uint8Array(head);
+}
+
+export const framed = (id: number, { bytes, message }: Payload): Uint8Array =>
+  Buffer.concat([frameHead(id, message), bytes]);
+
+/** Writes 16 bytes as a UUID. */
+export const guidOf = (bytes: Uint8Array): string =>
+  Buffer.from(bytes)
+    .toString('hex')
+    .replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+
+interface Cursor {
+  readonly from: Uint8Array;
+  at: number;
+}
+
+function readIndexes(cursor: Cursor): readonly number[] {
+  const count = readIndex(cursor, DEPTH_MAX);
+  if (count === 0) return FIRST_MESSAGE;
+  const indexes = [];
+  while (indexes.length < count) indexes.push(readIndex(cursor, Infinity));
+  return indexes;
+}
+
+function readIndex(cursor: Cursor, max: number): number {
+  let zigzag = 0;
+  for (let shift = 0; shift < 28; shift += 7) {
+    const byte = cursor.from[cursor.at++];
+    if (byte === undefined) break;
+    zigzag |= (byte & 0x7f) << shift;
+    if (byte >= 0x80) continue;
+    if (zigzag % 2 === 0 && zigzag / 2 <= max) return zigzag / 2;
+    break;
+  }
+  throw new PayloadError({
+    path: '',
+    message: 'the message indexes after the schema id are invalid',
+  });
+}

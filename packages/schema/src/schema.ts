@@ -1,0 +1,76 @@
+/** What Avro, Protobuf and JSON Schema have in common. Each has a folder that implements it. */
+
+/** The names are those of Confluent's API. */
+export const SCHEMA_TYPES = ['AVRO', 'PROTOBUF', 'JSON'] as const;
+export type SchemaType = (typeof SCHEMA_TYPES)[number];
+
+/** All that is needed to parse a schema. Nothing is ever loaded from elsewhere. */
+export interface SchemaSource {
+  readonly text: string;
+  /** The schemas that it refers to, directly or not. Each one comes after those that it needs. */
+  readonly imports: readonly { readonly name: string; readonly text: string }[];
+}
+
+export interface ParseOptions {
+  /** Also check what other registries have let pass, such as Avro's names and defaults. Stored and imported schemas skip that. */
+  readonly strict?: boolean;
+}
+
+/** A key or value without its schema id; see `framing.ts`. */
+export interface Payload {
+  readonly bytes: Uint8Array;
+  /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
+  readonly message: readonly number[];
+}
+
+/** Something that is wrong with a value, or with a change of a schema. */
+export interface Finding {
+  /** The field, such as `items[2].price`. Empty: the whole value. */
+  readonly path: string;
+  /** Never quotes the value, because it reaches logs and people who may not read the topic. */
+  readonly message: string;
+}
+
+export const findingText = ({ path, message }: Finding): string =>
+  path === '' ? message : `${path}: ${message}`;
+
+/** A parsed schema. The work of every method is bounded (`limits.ts`). Arguments have the same `type`. */
+export interface Schema {
+  readonly type: SchemaType;
+  /** The text that the registry stores. It does not depend on formatting, and parses to the same text again. */
+  readonly canonical: string;
+  /** Like `canonical`, and also the same if only an order without meaning differs. */
+  normalized(): string;
+  /** Only Protobuf has it: the FileDescriptorProto in base64. */
+  serialized?(): string;
+  /** The full name of the record or message, or the `title`. The record name strategies use it. */
+  recordName(message: readonly number[]): string | undefined;
+  /** Why this schema cannot read all that `writer` can write. Empty: it can. */
+  incompatibilities(writer: Schema): Finding[];
+  /** Where this schema reads the data of `writer` without an error, but with another meaning. */
+  warnings(writer: Schema): Finding[];
+  /** The first reason why the payload is invalid. Never throws. */
+  check(payload: Payload): Finding | undefined;
+  /** The first reason why this schema cannot read one payload of `writer`. Never throws. */
+  checkRead(payload: Payload, writer: Schema): Finding | undefined;
+  /** The value as JSON text, with all digits. Throws a `PayloadError`. */
+  toJson(payload: Payload): string;
+  /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
+  fromJson(json: string, message?: string): Payload;
+}
+
+/** A schema is invalid, or above a limit. The message has the position and the cause. */
+export class SchemaError extends Error {
+  override readonly name = 'SchemaError';
+}
+
+/** A key or value does not fit its schema. */
+export class PayloadError extends Error {
+  override readonly name = 'PayloadError';
+  readonly finding: Finding;
+
+  constructor(finding: Finding, options?: ErrorOptions) {
+    super(findingText(finding), options);
+    this.finding = finding;
+  }
+}
