@@ -91,6 +91,7 @@ import type { ReceiptCheck } from './receipts/verdict.ts';
 import { verifyReceipts } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 import { MqttAdmin } from './mqtt-admin.ts';
+import { SchemasAdmin } from './schemas/schemas-admin.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
@@ -120,6 +121,8 @@ export class Admin {
   readonly transactions: TransactionAdmin;
   /** The MQTT clients of all brokers. */
   readonly mqtt: MqttAdmin;
+  /** The schema registry. */
+  readonly schemas: SchemasAdmin;
   /** Users, rights, roles, quotas and the audit log. */
   readonly security: SecurityAdmin;
   readonly #deps: AdminDeps;
@@ -145,6 +148,7 @@ export class Admin {
     this.brokers = new BrokersAdmin(callsTo('move replicas'));
     this.moves = new MovesAdmin(callsTo('move replicas'));
     this.mqtt = new MqttAdmin(callsTo('serve MQTT'));
+    this.schemas = new SchemasAdmin(this.#calls);
     this.security = new SecurityAdmin(callsTo('keep users and rights'), {
       ...deps,
       listOffsets: (at) => this.listOffsets(at),

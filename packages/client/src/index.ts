@@ -189,3 +189,19 @@ export type {
   TopicPoints,
 } from './backups-admin.ts';
 export type { MqttAdmin, MqttClientsQuery } from './mqtt-admin.ts';
+export type { SchemaType } from '@relevo/schema/schema';
+export type {
+  NewSchema,
+  RegisteredSchema,
+  SchemaCheck,
+  SchemaDeletion,
+  SchemaQuery,
+  SchemaReference,
+  SchemasAdmin,
+  SchemaViolations,
+  SubjectChange,
+  SubjectSettings,
+  SubjectsQuery,
+  SubjectSummary,
+  SubjectVersion,
+} from './schemas/schemas-admin.ts';
