@@ -1,10 +1,13 @@
 /** All formats. It loads their libraries, so import it only when a schema is needed. */
+import { parseAvro } from './avro/parse.ts';
 import { SchemaError } from './schema.ts';
 import type { ParseOptions, Schema, SchemaSource, SchemaType } from './schema.ts';
 
 type Parser = (source: SchemaSource, options?: ParseOptions) => Schema;
 
-const PARSERS: Partial<Record<SchemaType, Parser>> = {};
+const PARSERS: Partial<Record<SchemaType, Parser>> = {
+  AVRO: parseAvro,
+};
 
 /** Throws a `SchemaError`. */
 export function parseSchema(

@@ -1,0 +1,118 @@
+/** The types of a parsed Avro schema. They form a graph, because a record can contain itself. */
+import type { Json, JsonObject } from '../exact-json.ts';
+import type { LogicalType } from './logical-types.ts';
+
+export const PRIMITIVES = [
+  'null',
+  'boolean',
+  'int',
+  'long',
+  'float',
+  'double',
+  'bytes',
+  'string',
+] as const;
+export type Kind =
+  (typeof PRIMITIVES)[number] | 'record' | 'enum' | 'fixed' | 'array' | 'map' | 'union';
+
+/** How values are represented: in a user's program, or as JSON. */
+export type Form = 'typed' | 'json';
+
+export interface Field {
+  readonly name: string;
+  readonly type: AvroType;
+  readonly aliases: readonly string[];
+  readonly default: Json | undefined;
+  readonly json: JsonObject;
+}
+
+const NONE: readonly never[] = [];
+const NO_INDEXES: ReadonlyMap<string, number> = new Map();
+
+/** One class serves all kinds, so that the payload check sees objects of a single shape. */
+export class AvroType {
+  readonly kind: Kind;
+  /** The full name of a named type, or else the kind. It is unique in a union. */
+  readonly name: string;
+  readonly shortName: string;
+  /** The attributes as the schema spells them. */
+  readonly json: JsonObject;
+  /** The aliases are full names. */
+  aliases: readonly string[] = NONE;
+  fields: readonly Field[] = NONE;
+  symbols: readonly string[] = NONE;
+  branches: readonly AvroType[] = NONE;
+  /** The position of each field, symbol or branch, by its name. */
+  indexes: ReadonlyMap<string, number> = NO_INDEXES;
+  /** The type of an array's items, or of a map's values. */
+  items: AvroType = this;
+  size = 0;
+  logical: LogicalType | undefined = undefined;
+  #byShape: Partial<Record<Form, Map<string, AvroType[]>>> | undefined;
+
+  constructor(kind: Kind, json: JsonObject = {}, name: string = kind) {
+    this.kind = kind;
+    this.json = json;
+    this.name = name;
+    this.shortName = name.slice(name.lastIndexOf('.') + 1);
+  }
+
+  get named(): boolean {
+    return this.kind === 'record' || this.kind === 'enum' || this.kind === 'fixed';
+  }
+
+  get namespace(): string {
+    return this.name.slice(0, -this.shortName.length - 1);
+  }
+
+  /** How messages call the type. */
+  get label(): string {
+    return this.logical?.name ?? (this.named ? `${this.kind} ${this.name}` : this.kind);
+  }
+
+  field(name: string): Field | undefined {
+    return this.fields[this.indexes.get(name) ?? this.fields.length];
+  }
+
+  branch(name: string): AvroType | undefined {
+    return this.branches[this.indexes.get(name) ?? this.branches.length];
+  }
+
+  /** What the values look like to a program. Except for `array` and `object`, it is their static type. */
+  shape(form: Form): string {
+    const typed = form === 'typed';
+    if (this.logical) return typed && this.logical.name === 'timestamp-millis' ? 'Date' : 'string';
+    switch (this.kind) {
+      case 'int':
+      case 'float':
+      case 'double':
+        return 'number';
+      case 'long':
+        return typed ? 'bigint' : 'number';
+      case 'bytes':
+      case 'fixed':
+        return typed ? 'Uint8Array' : 'string';
+      case 'enum':
+        return 'string';
+      case 'record':
+      case 'map':
+        return 'object';
+      default:
+        return this.kind;
+    }
+  }
+
+  /** The branches of a union that have this shape. If there are several, their values are wrapped. */
+  branchesLike(shape: string, form: Form): readonly AvroType[] {
+    let groups = (this.#byShape ??= {})[form];
+    if (groups === undefined) {
+      groups = this.#byShape[form] = new Map();
+      for (const branch of this.branches) {
+        const group = groups.get(branch.shape(form)) ?? [];
+        group.push(branch);
+        groups.set(branch.shape(form), group);
+      }
+    }
+    return groups.get(shape) ?? NONE;
+  }
+}

@@ -1,0 +1,221 @@
+/** Builds the values of a reader's schema from a payload of a writer's. */
+import { ExactNumber, setOwn } from '../exact-json.ts';
+import { guidOf } from '../framing.ts';
+import { PayloadError } from '../schema.ts';
+import type { AvroType, Field, Form } from './avro-type.ts';
+import { Encoder } from './encoder.ts';
+import { decimalText, floorDivide, isTemporal, temporalText } from './logical-types.ts';
+import { NO_DEFAULT, mismatch } from './resolution.ts';
+import type { Resolution } from './resolution.ts';
+import { Scanner } from './scanner.ts';
+import { STEPS_MAX } from './walk.ts';
+
+interface DecoderOptions {
+  readonly form: Form;
+  readonly resolution: Resolution;
+  readonly steps: number;
+}
+
+/** A default is decoded anew for each record, so that records share no arrays or objects. */
+const encodedDefaults = new WeakMap<Field, Uint8Array>();
+
+export class Decoder extends Scanner {
+  readonly #form: Form;
+  readonly #resolution: Resolution;
+
+  constructor(writer: AvroType, bytes: Uint8Array, { form, resolution, steps }: DecoderOptions) {
+    super(writer, bytes, steps);
+    this.#form = form;
+    this.#resolution = resolution;
+  }
+
+  decode(reader: AvroType): unknown {
+    const value = this.#read(reader, this.root);
+    this.end();
+    return value;
+  }
+
+  #read(expected: AvroType, written: AvroType): unknown {
+    const writer = written.kind === 'union' ? this.choice(written.branches, 'union') : written;
+    const reader =
+      expected === written
+        ? writer
+        : (this.#resolution.target(expected, writer) ?? this.fail(mismatch(expected, writer)));
+    const value = this.#value(reader, writer);
+    this.#spendOnText(typeof value === 'string' ? value.length : 8);
+    if (expected.kind !== 'union') return value;
+    const shape = reader.shape(this.#form);
+    const ambiguous =
+      expected.branchesLike(shape, this.#form).length > 1 ||
+      // JSON has only a string for NaN.
+      (shape === 'number' &&
+        typeof value === 'string' &&
+        expected.branchesLike('string', 'json').length > 0);
+    if (!ambiguous) return value;
+    this.#spendOnText(200 + reader.name.length);
+    return { [reader.name]: value };
+  }
+
+  /** JSON text is copied once for each level around it. */
+  #spendOnText(length: number): void {
+    this.spend(this.#form === 'json' ? 12 + Math.ceil((length * (8 + this.depth)) / 32) : 12);
+  }
+
+  #value(reader: AvroType, writer: AvroType): unknown {
+    switch (writer.kind) {
+      case 'boolean':
+        return this.boolean();
+      case 'int':
+        return this.#integer(this.int(), reader, writer);
+      case 'long':
+        return this.#integer(this.#exactLong(), reader, writer);
+      case 'float':
+        return this.#float(this.buffer.readFloatLE(this.take(4)), reader);
+      case 'double':
+        return this.#float(this.buffer.readDoubleLE(this.take(8)), reader);
+      case 'string':
+      case 'bytes':
+      case 'fixed':
+        return this.#binary(reader, writer);
+      case 'enum': {
+        const symbol = this.choice(writer.symbols, 'enum');
+        const known = reader.indexes.has(symbol) ? symbol : reader.json['default'];
+        return typeof known === 'string'
+          ? known
+          : this.fail(`the reader's ${reader.label} lacks the symbol`);
+      }
+      case 'array': {
+        const items: unknown[] = [];
+        this.blocks(writer, () => items.push(this.#read(reader.items, writer.items)));
+        return items;
+      }
+      case 'map': {
+        const map = {};
+        this.blocks(writer, () => {
+          const key = this.#string(this.long());
+          this.#spendOnText(300 + key.length);
+          setOwn(map, key, this.#read(reader.items, writer.items));
+        });
+        return map;
+      }
+      case 'record':
+        return this.#record(reader, writer);
+      default:
+        return null;
+    }
+  }
+
+  #record(reader: AvroType, writer: AvroType): object {
+    const { targets, added } = this.#resolution.plan(reader, writer);
+    const record = {};
+    this.count(targets.length);
+    this.spend(15);
+    for (const [source, fields] of targets) {
+      this.enter(source.name);
+      const start = this.at;
+      if (fields.length === 0) this.skip(source.type);
+      for (const { name, type } of fields) {
+        // Aliases can give one written field to several fields of the reader.
+        this.spend(this.at - start);
+        this.at = start;
+        this.#spendOnText(name.length);
+        setOwn(record, name, this.#read(type, source.type));
+      }
+      this.depth--;
+    }
+    for (const field of added) {
+      this.enter(field.name);
+      setOwn(record, field.name, this.#default(field));
+      this.depth--;
+    }
+    return record;
+  }
+
+  #default(field: Field): unknown {
+    if (field.default === undefined) this.fail(NO_DEFAULT);
+    this.spend(30);
+    try {
+      let bytes = encodedDefaults.get(field);
+      if (bytes === undefined) {
+        const encoder = new Encoder(STEPS_MAX);
+        bytes = encoder.payload(field.type, field.default, 'default');
+        encodedDefaults.set(field, bytes);
+        this.spend(STEPS_MAX - encoder.stepsLeft);
+      }
+      const options = {
+        form: this.#form,
+        resolution: this.#resolution,
+        steps: this.stepsLeft - bytes.length,
+      };
+      const decoder = new Decoder(field.type, bytes, options);
+      const value = decoder.decode(field.type);
+      this.stepsLeft = decoder.stepsLeft;
+      return value;
+    } catch (error) {
+      if (!(error instanceof PayloadError)) throw error;
+      return this.fail(`the default cannot be used: ${error.message}`);
+    }
+  }
+
+  #exactLong(): number | bigint {
+    const start = this.at;
+    const value = this.long();
+    if (Number.isSafeInteger(value)) return value;
+    this.spend(40);
+    let zigzag = 0n;
+    for (let at = this.at - 1; at >= start; at--)
+      zigzag = (zigzag << 7n) | BigInt((this.bytes[at] ?? 0) & 0x7f);
+    return (zigzag >> 1n) ^ -(zigzag & 1n);
+  }
+
+  #integer(value: number | bigint, reader: AvroType, writer: AvroType): unknown {
+    if (reader.kind === 'float') return this.#float(Math.fround(Number(value)), reader);
+    if (reader.kind === 'double') return Number(value);
+    const [to, from] = [reader.logical, writer.logical];
+    if (!isTemporal(to)) return reader.shape(this.#form) === 'bigint' ? BigInt(value) : value;
+    if (isTemporal(from) && from !== to) {
+      if ((from.family === 'time') !== (to.family === 'time')) this.fail(mismatch(reader, writer));
+      value = floorDivide(BigInt(value) * from.unitNs, to.unitNs);
+    }
+    this.spend(100);
+    if (reader.shape(this.#form) !== 'Date') return temporalText(BigInt(value), to);
+    const date = new Date(Number(value));
+    return Number.isNaN(date.getTime())
+      ? this.fail('the timestamp is out of range for a Date')
+      : date;
+  }
+
+  #float(value: number, reader: AvroType): unknown {
+    if (this.#form === 'typed') return value;
+    if (!Number.isFinite(value)) return String(value);
+    if (Object.is(value, -0)) return new ExactNumber('-0.0');
+    this.spend(10);
+    // People expect 0.1 for the float that is nearest to it, not 0.10000000149011612.
+    for (let digits = 6; reader.kind === 'float' && digits <= 9; digits++) {
+      this.spend(25);
+      const short = Number(value.toPrecision(digits));
+      if (Math.fround(short) === value) return short;
+    }
+    return value;
+  }
+
+  #string(length: number): string {
+    return this.buffer.toString('utf8', this.utf8(length), this.at);
+  }
+
+  #binary(reader: AvroType, writer: AvroType): unknown {
+    const [to, from] = [reader.logical, writer.logical];
+    // Bytes without a logical type can be anything, but the bytes of a decimal are neither text nor a UUID.
+    if (to && from ? to.family !== from.family : (to ?? from) && reader.kind !== writer.kind)
+      this.fail(`${writer.label} cannot be read as ${reader.label}`);
+    this.spend(10);
+    if (reader.kind === 'string') return this.#string(this.lengthOf(writer));
+    const start = this.take(this.lengthOf(writer));
+    if (to?.family === 'decimal')
+      return decimalText(this.unscaled(start), (from?.family === 'decimal' ? from : to).scale);
+    if (!to && this.#form === 'json') return this.buffer.toString('base64', start, this.at);
+    this.spend(50);
+    const bytes = this.bytes.subarray(start, this.at);
+    return to ? guidOf(bytes) : new Uint8Array(bytes);
+  }
+}

@@ -1,0 +1,126 @@
+/**
+ * The static type of the values of a literal schema. It follows `AvroType.shape`. Throughout, `S` is a schema,
+ * `NS` the namespace around it, and `D` the union of all named types. With `Input`, fields with a default are optional.
+ */
+export type Infer<S, D, Input, NS extends string = ''> = S extends readonly (infer B)[]
+  ? Union<Resolve<B, NS, D>, D, Input>
+  : Value<Resolve<S, NS, D>, D, Input>;
+
+/** The named types that a schema defines. */
+export type Definitions<S, NS extends string = ''> = S extends readonly (infer B)[]
+  ? Definitions<B, NS>
+  : S extends Named
+    ? | Define<S, NS>
+      | (S extends { fields: readonly (infer F)[] }
+          ? Definitions<TypeOf<F>, Define<S, NS>['namespace']>
+          : never)
+    : S extends { items: infer I } | { values: infer I }
+      ? Definitions<I, NS>
+      : never;
+
+export interface Primitives {
+  null: null;
+  boolean: boolean;
+  int: number;
+  long: bigint;
+  float: number;
+  double: number;
+  bytes: Uint8Array;
+  string: string;
+}
+
+/** A schema in its object form, with its name in a union and the namespace inside it. */
+export interface Resolved<Name extends string = string, NS extends string = string, S = unknown> {
+  name: Name;
+  namespace: NS;
+  schema: S;
+}
+
+type Named = { type: 'record' | 'error' | 'enum' | 'fixed'; name: string };
+type TypeOf<F> = F extends { type: infer T } ? T : never;
+type Qualify<Name extends string, NS extends string> = Name extends `${string}.${string}`
+  ? Name
+  : NS extends ''
+    ? Name
+    : `${NS}.${Name}`;
+type NamespaceOf<Name> = Name extends `${infer Head}.${infer Rest}`
+  ? Rest extends `${string}.${string}`
+    ? `${Head}.${NamespaceOf<Rest>}`
+    : Head
+  : '';
+type FullName<S extends Named, NS extends string> = Qualify<
+  S['name'],
+  S extends { namespace: infer Own extends string } ? Own : NS
+>;
+type Define<S extends Named, NS extends string> = Resolved<
+  FullName<S, NS>,
+  NamespaceOf<FullName<S, NS>>,
+  S
+>;
+type Or<T, Otherwise> = [T] extends [never] ? Otherwise : T;
+
+type Resolve<S, NS extends string, D> = S extends Named
+  ? Define<S, NS>
+  : S extends { type: infer Name extends keyof Primitives | 'array' | 'map' }
+    ? Resolved<Name, NS, S>
+    : S extends { type: infer Name extends string }
+      ? Or<Extract<D, { name: Qualify<Name, NS> }>, Or<Extract<D, { name: Name }>, Resolved>>
+      : S extends string
+        ? Resolve<{ type: S }, NS, D>
+        : Resolved;
+
+type Textual =
+  | { type: 'enum' }
+  | { type: 'bytes' | 'fixed'; logicalType: 'decimal' }
+  | { type: 'fixed'; logicalType: 'uuid'; size: 16 }
+  | { type: 'int'; logicalType: 'date' | 'time-millis' }
+  | {
+      type: 'long';
+      logicalType: 'time-micros' | `${'local-' | ''}timestamp-${'millis' | 'micros' | 'nanos'}`;
+    };
+
+interface Shapes extends Primitives {
+  fixed: Uint8Array;
+  array: [];
+  map: { object: true };
+  record: { object: true };
+  error: { object: true };
+}
+
+type Shape<R> = R extends { schema: { type: 'long'; logicalType: 'timestamp-millis' } }
+  ? Date
+  : R extends { schema: Textual }
+    ? string
+    : R extends { schema: { type: infer Kind extends keyof Shapes } }
+      ? Shapes[Kind]
+      : unknown;
+
+type Union<R, D, Input, All = R> = R extends Resolved
+  ? Shape<R> extends Shape<Exclude<All, { name: R['name'] }>>
+    ? { [Name in R['name']]: Value<R, D, Input> }
+    : Value<R, D, Input>
+  : never;
+
+type Value<R, D, Input> =
+  R extends Resolved<string, infer NS, infer S>
+    ? S extends { type: 'record' | 'error'; fields: readonly (infer F)[] }
+      ? Fields<Properties<F, Input extends true ? { default: unknown } : never>, D, Input, NS>
+      : S extends { type: 'array'; items: infer I }
+        ? Input extends true
+          ? readonly Infer<I, D, Input, NS>[]
+          : Infer<I, D, Input, NS>[]
+        : S extends { type: 'map'; values: infer V }
+          ? { [key: string]: Infer<V, D, Input, NS> }
+          : S extends { type: 'enum'; symbols: readonly (infer Symbol)[] }
+            ? Symbol
+            : Shape<R>
+    : never;
+
+type NameOf<F> = F extends { name: infer Name extends string } ? Name : never;
+type Properties<F, Optional> = { [Each in Exclude<F, Optional> as NameOf<Each>]: Each } & {
+  [Each in Extract<F, Optional> as NameOf<Each>]?: Each;
+};
+/** The intersection makes editors show the properties in place of this alias. */
+type Fields<P, D, Input, NS extends string> = {
+  [Name in keyof P]: Infer<TypeOf<P[Name]>, D, Input, NS>;
+} & {};

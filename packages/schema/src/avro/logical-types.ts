@@ -1,0 +1,132 @@
+/** Logical types, and their values as text. Nothing here rounds. */
+import { Buffer } from 'node:buffer';
+import { ExactNumber, decimalOf } from '../exact-json.ts';
+import type { JsonObject } from '../exact-json.ts';
+
+/** Converting between digits and bytes takes more than linear time. */
+const DECIMAL_DIGITS_MAX = 1000;
+export const DECIMAL_BYTES_MAX = 512;
+
+export type LogicalType = Decimal | Temporal | { readonly family: 'uuid'; readonly name: 'uuid' };
+
+export interface Decimal {
+  readonly family: 'decimal';
+  readonly name: string;
+  readonly precision: number;
+  readonly scale: number;
+}
+
+export interface Temporal {
+  readonly family: 'date' | 'time' | 'timestamp' | 'local-timestamp';
+  readonly name: string;
+  readonly unitNs: bigint;
+  /** The number of digits after the seconds. */
+  readonly digits: number;
+}
+
+const SECOND_NS = 1_000_000_000n;
+const DAY_NS = 86_400n * SECOND_NS;
+
+const TEMPORALS = new Map<unknown, Temporal>([
+  ['date', { family: 'date', name: 'date', unitNs: DAY_NS, digits: 0 }],
+]);
+for (const family of ['time', 'timestamp', 'local-timestamp'] as const) {
+  for (const [unit, digits] of Object.entries({ millis: 3, micros: 6, nanos: 9 })) {
+    const name = `${family}-${unit}`;
+    const unitNs = 10n ** BigInt(9 - digits);
+    if (name !== 'time-nanos') TEMPORALS.set(name, { family, name, unitNs, digits });
+  }
+}
+
+/** The specification says to ignore a logical type that is unknown or invalid. */
+export function logicalTypeOf(kind: string, json: JsonObject): LogicalType | undefined {
+  const { logicalType: name, precision, scale = 0, size } = json;
+  if (name === 'uuid') return kind === 'fixed' && size === 16 ? { family: name, name } : undefined;
+  if (name !== 'decimal') {
+    const base = name === 'date' || name === 'time-millis' ? 'int' : 'long';
+    return kind === base ? TEMPORALS.get(name) : undefined;
+  }
+  if ((kind !== 'bytes' && kind !== 'fixed') || !isCount(precision) || !isCount(scale))
+    return undefined;
+  if (kind === 'fixed' && precision > digitsIn(Number(size))) return undefined;
+  const digits = Math.min(precision, DECIMAL_DIGITS_MAX);
+  if (digits === 0 || scale > digits) return undefined;
+  return { family: name, name: `decimal(${precision}, ${scale})`, precision: digits, scale };
+}
+
+export const isCount = (value: unknown): value is number =>
+  typeof value === 'number' && value >= 0 && (value | 0) === value;
+
+export const isTemporal = (type: LogicalType | undefined): type is Temporal =>
+  type !== undefined && 'unitNs' in type;
+
+/** The decimal digits that a signed integer of this many bytes holds, with a fraction. */
+export const digitsIn = (bytes: number): number => (8 * bytes - 1) * Math.log10(2);
+
+export const floorDivide = (a: bigint, b: bigint): bigint => a / b - (a % b < 0n ? 1n : 0n);
+
+export function decimalText(unscaled: bigint, scale: number): string {
+  if (scale === 0) return String(unscaled);
+  const digits = String(unscaled < 0n ? -unscaled : unscaled).padStart(scale + 1, '0');
+  return `${unscaled < 0n ? '-' : ''}${digits.slice(0, -scale)}.${digits.slice(-scale)}`;
+}
+
+/** The number times 10^scale, if that is an integer of at most `precision` digits. */
+export function unscaledOf(value: unknown, precision: number, scale: number): bigint | undefined {
+  if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return undefined;
+  const numeric = typeof value === 'number' || typeof value === 'bigint';
+  const text = value instanceof ExactNumber ? value.text : numeric ? String(value) : value;
+  if (typeof text !== 'string' || !/^-?\d{1,2000}(\.\d{1,2000})?(e[+-]?\d{1,9})?$/i.test(text))
+    return undefined;
+  const { sign, digits, exponent } = decimalOf(new ExactNumber(text));
+  if (sign === 0) return 0n;
+  const zeros = exponent + scale;
+  if (zeros < 0 || digits.length + zeros > precision) return undefined;
+  return BigInt(sign) * BigInt(digits + '0'.repeat(zeros));
+}
+
+/** Two's complement, big-endian. Without `size`, it is as short as possible. */
+export function bytesOfInteger(value: bigint, size?: number): Uint8Array {
+  size ??= ((value < 0n ? ~value : value).toString(2).length >> 3) + 1;
+  return Buffer.from(
+    BigInt.asUintN(size * 8, value)
+      .toString(16)
+      .padStart(size * 2, '0'),
+    'hex',
+  );
+}
+
+/** ISO 8601. A count beyond the calendar or the clock, as some use for infinity, gives its digits. */
+export function temporalText(count: bigint, { family, unitNs, digits }: Temporal): string {
+  const ns = count * unitNs;
+  const seconds = floorDivide(ns, SECOND_NS);
+  const date = new Date(Number(seconds) * 1000);
+  if (Number.isNaN(date.getTime()) || (family === 'time' && (ns < 0n || ns >= DAY_NS)))
+    return String(count);
+  const iso = date.toISOString();
+  if (family === 'date') return iso.slice(0, -14);
+  const fraction = String(ns - seconds * SECOND_NS).padStart(9, '0');
+  const zone = family === 'timestamp' ? 'Z' : '';
+  return iso.slice(family === 'time' ? -13 : 0, -4) + fraction.slice(0, digits) + zone;
+}
+
+const ISO_8601 =
+  /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(?:\.(\d{1,9}))?)?(Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?$/i;
+
+/** The reverse of `temporalText`. A timestamp needs an offset, and the other types have none. */
+export function temporalCount(text: string, type: Temporal): bigint | undefined {
+  if (/^-?\d{1,19}$/.test(text))
+    return temporalText(BigInt(text), type) === text ? BigInt(text) : undefined;
+  const { family, unitNs } = type;
+  const full =
+    family === 'date' ? `${text}T00:00` : family === 'time' ? `1970-01-01T${text}` : text;
+  const [, day, time, seconds = ':00', fraction = '', zone, sign, hours = 0, minutes = 0] =
+    ISO_8601.exec(full) ?? [];
+  if (day === undefined || (zone !== undefined) !== (family === 'timestamp')) return undefined;
+  const date = new Date(`${day}T${time}${seconds}Z`);
+  // A Date takes the 30th of February for a day in March.
+  if (date.getUTCDate() !== Number(day.slice(-2))) return undefined;
+  const offset = (sign === '-' ? -60 : 60) * (Number(hours) * 60 + Number(minutes));
+  const ns = BigInt(date.getTime() / 1000 - offset) * SECOND_NS + BigInt(fraction.padEnd(9, '0'));
+  return ns % unitNs === 0n ? ns / unitNs : undefined;
+}

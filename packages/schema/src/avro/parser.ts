@@ -1,0 +1,282 @@
+/** Turns the text of a schema and of its references into types. Like Java's parser, it allows comments. */
+import { Buffer } from 'node:buffer';
+import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
+import type { Json, JsonObject } from '../exact-json.ts';
+import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
+import { PayloadError, SchemaError } from '../schema.ts';
+import type { SchemaSource } from '../schema.ts';
+import type { SchemaDefinition } from '../typed-schema.ts';
+import { AvroType, PRIMITIVES } from './avro-type.ts';
+import type { Field } from './avro-type.ts';
+import { canonicalText } from './canonical.ts';
+import { Encoder } from './encoder.ts';
+import { isCount, logicalTypeOf } from './logical-types.ts';
+import { STEPS_MAX } from './walk.ts';
+
+/** `strict` checks names and defaults. `literal` also refuses an invalid decimal, whose inferred type would be wrong. */
+type Checks = 'none' | 'strict' | 'literal';
+
+const NAME_LENGTH_MAX = 500;
+/** The types, fields, symbols and aliases of a schema and its references. */
+const PARTS_MAX = 100_000;
+const NAME = /^[\p{L}_][\p{L}\p{Nd}_]*$/u;
+const FULL_NAME = /^(?:[\p{L}_][\p{L}\p{Nd}_]*(?:\.|$))+$/u;
+const STRING_OR_COMMENT = /"[^"\\]*(?:\\.[^"\\]*)*"?|\/\/.*|\/\*[^]*?(?:\*\/|$)/g;
+
+/** Throws a `SchemaError`. `imported` has the names that the references define. */
+export function parseTypes(
+  { text, imports }: SchemaSource,
+  checks: Checks = 'none',
+): { root: AvroType; imported: ReadonlySet<string> } {
+  const bytes = Buffer.byteLength(text);
+  if (bytes > SCHEMA_BYTES_MAX)
+    throw new SchemaError(`the schema has more than ${SCHEMA_BYTES_MAX} bytes`);
+  if (imports.length > IMPORTS_MAX)
+    throw new SchemaError(`the schema has more than ${IMPORTS_MAX} references`);
+  if (imports.reduce((sum, each) => sum + Buffer.byteLength(each.text), bytes) > SOURCE_BYTES_MAX)
+    throw new SchemaError(`the schema and its references have more than ${SOURCE_BYTES_MAX} bytes`);
+  const scope: Scope = { types: new Map(), parts: 0 };
+  for (const each of imports)
+    new Parser(each.text, scope, 'none', `reference "${each.name}", `).parse();
+  const imported = new Set(scope.types.keys());
+  return { root: new Parser(text, scope, checks, '').parse(), imported };
+}
+
+export function sourceOf(root: SchemaDefinition): SchemaSource {
+  const names = new Map<string, string>();
+  const visit = ({ references }: SchemaDefinition): void => {
+    for (const { name, definition } of references) {
+      if (names.has(definition.text)) continue;
+      visit(definition);
+      names.set(definition.text, name);
+    }
+  };
+  visit(root);
+  return { text: root.text, imports: Array.from(names, ([text, name]) => ({ name, text })) };
+}
+
+interface Scope {
+  readonly types: Map<string, AvroType>;
+  parts: number;
+}
+
+/** A place in the JSON text, as a list that is linked to the parent. */
+type Place = readonly [parent: Place, key: string | number] | undefined;
+
+class Parser {
+  readonly #text: string;
+  readonly #scope: Scope;
+  readonly #checks: Checks;
+  readonly #origin: string;
+  readonly #defaults: [Field, Place][] = [];
+  readonly #unfinished = new Set<string>();
+
+  constructor(text: string, scope: Scope, checks: Checks, origin: string) {
+    const blank = (token: string) => (token[0] === '"' ? token : token.replace(/./g, ' '));
+    this.#text = /\/[/*]/.test(text) ? text.replace(STRING_OR_COMMENT, blank) : text;
+    this.#scope = scope;
+    this.#checks = checks;
+    this.#origin = origin;
+  }
+
+  parse(): AvroType {
+    let json;
+    try {
+      json = parseExactJson(this.#text);
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+      throw new SchemaError(this.#origin + error.message, { cause: error });
+    }
+    const root = this.#type(json, '', undefined);
+    // A default can have the type of a record around it, so all types must be complete by now.
+    const encoder = new Encoder(STEPS_MAX / 2);
+    for (const [field, place] of this.#defaults) {
+      try {
+        encoder.payload(field.type, field.default, 'lax-default');
+      } catch (error) {
+        if (!(error instanceof PayloadError)) throw error;
+        this.#fail(place, `the default of "${field.name}" is invalid: ${error.message}`);
+      }
+    }
+    return root;
+  }
+
+  #type(given: Json | undefined, namespace: string, place: Place): AvroType {
+    this.#count(place);
+    if (Array.isArray(given)) return this.#union(given, namespace, place);
+    const json = typeof given === 'string' ? { type: given } : given;
+    if (given === undefined) this.#fail(place, `"${place?.[1]}" is missing`);
+    if (given === null) this.#fail(place, 'the type "null" needs quotes');
+    if (!isJsonObject(json)) this.#fail(place, 'a type must be a name, an object or an array');
+    const name = this.#name(json['type'], [place, 'type']);
+    const primitive = PRIMITIVES.find((each) => each === name);
+    if (primitive) return this.#withLogicalType(new AvroType(primitive, json), place);
+    if (json === given) {
+      const kind = name === 'error' ? 'record' : COMPLEX.find((each) => each === name);
+      if (kind === 'array' || kind === 'map') {
+        const [type, key] = [new AvroType(kind, json), kind === 'map' ? 'values' : 'items'];
+        type.items = this.#type(json[key], namespace, [place, key]);
+        return type;
+      }
+      if (kind) return this.#definition(kind, json, namespace, place);
+    }
+    const { types } = this.#scope;
+    const found = types.get(fullName(name, namespace)) ?? types.get(name);
+    if (found) return found;
+    const hint = COMPLEX.some((each) => each === name)
+      ? `write {"type": "${name}", …} in its place`
+      : `define it before this place, add a reference, or use one of ${PRIMITIVES.join(', ')}`;
+    return this.#fail([place, 'type'], `the type "${name}" is unknown; ${hint}`);
+  }
+
+  #union(json: Json[], namespace: string, place: Place): AvroType {
+    const type = new AvroType('union');
+    type.branches = this.#list(json, place, (each, at) =>
+      Array.isArray(each)
+        ? this.#fail(at, 'a union cannot contain a union')
+        : this.#type(each, namespace, at),
+    );
+    type.indexes = this.#indexes(
+      type.branches.map((each) => each.name),
+      place,
+    );
+    return type;
+  }
+
+  #definition(
+    kind: 'record' | 'enum' | 'fixed',
+    json: JsonObject,
+    around: string,
+    place: Place,
+  ): AvroType {
+    const at = (key: string): Place => [place, key];
+    const given = this.#name(json['namespace'] ?? around, at('namespace'));
+    const name = this.#name(
+      fullName(this.#name(json['name'], at('name')), given),
+      at('name'),
+      FULL_NAME,
+    );
+    const type = new AvroType(kind, json, name);
+    if (type.shortName === '' || name.startsWith('.') || PRIMITIVES.some((each) => each === name))
+      this.#fail(at('name'), `a type cannot be called "${name}"`);
+    const { namespace } = type;
+    const earlier = this.#scope.types.get(name);
+    const clash = () => this.#fail(at('name'), `"${name}" already has another definition`);
+    if (this.#unfinished.has(name)) clash();
+    this.#unfinished.add(name);
+    if (!earlier) this.#scope.types.set(name, type);
+    type.aliases = this.#aliases(json, place, (alias) => fullName(alias, namespace));
+    if (kind === 'record') {
+      type.fields = this.#list(json['fields'], at('fields'), (each, inner) =>
+        this.#field(each, namespace, inner),
+      );
+      type.indexes = this.#indexes(
+        type.fields.map((each) => each.name),
+        at('fields'),
+      );
+    } else if (kind === 'enum') {
+      type.symbols = this.#list(json['symbols'], at('symbols'), (each, inner) =>
+        this.#name(each, inner, NAME),
+      );
+      type.indexes = this.#indexes(type.symbols, at('symbols'));
+      if (typeof json['default'] === 'string' && !type.indexes.has(json['default']))
+        this.#fail(at('default'), 'the default is not one of the symbols');
+    } else {
+      type.size = isCount(json['size'])
+        ? json['size']
+        : this.#fail(at('size'), '"size" must be a number of bytes');
+    }
+    this.#unfinished.delete(name);
+    if (!earlier) return this.#withLogicalType(type, place);
+    // Two references may each contain the same type.
+    const textOf = (each: AvroType) => canonicalText(each, (other) => other !== name, true);
+    return textOf(earlier) === textOf(type) ? earlier : clash();
+  }
+
+  #field(json: Json, namespace: string, place: Place): Field {
+    if (!isJsonObject(json)) this.#fail(place, 'a field must be an object with "name" and "type"');
+    const name = this.#name(json['name'], [place, 'name'], NAME);
+    const type = this.#type(json['type'], namespace, [place, 'type']);
+    const { order = 'ascending' } = json;
+    if (typeof order !== 'string' || !/^(ascending|descending|ignore)$/i.test(order))
+      this.#fail([place, 'order'], '"order" must be ascending, descending or ignore');
+    let value = json['default'];
+    // Java reads a quoted default of these types as a number.
+    if ((type.kind === 'float' || type.kind === 'double') && typeof value === 'string')
+      if (Number.isFinite(Number(value)) && value.trim() !== '') value = Number(value);
+    const field = { name, type, aliases: this.#aliases(json, place, String), default: value, json };
+    if (value !== undefined && this.#checks !== 'none')
+      this.#defaults.push([field, [place, 'default']]);
+    return field;
+  }
+
+  #withLogicalType(type: AvroType, place: Place): AvroType {
+    type.logical = logicalTypeOf(type.kind, type.json);
+    if (this.#checks === 'literal' && type.json['logicalType'] === 'decimal' && !type.logical)
+      this.#fail(
+        place,
+        'a decimal needs bytes or a large enough fixed, a precision, and a scale from 0 to the precision',
+      );
+    return type;
+  }
+
+  #aliases({ aliases }: JsonObject, place: Place, qualify: (alias: string) => string): string[] {
+    if (aliases === undefined) return [];
+    return [
+      ...new Set(
+        this.#list(aliases, [place, 'aliases'], (each, at) => qualify(this.#name(each, at))),
+      ),
+    ];
+  }
+
+  #list<T>(json: Json | undefined, place: Place, parse: (item: Json, place: Place) => T): T[] {
+    if (!Array.isArray(json)) this.#fail(place, `"${place?.[1]}" must be an array`);
+    this.#count(place, json.length);
+    return json.map((item, index) => parse(item, [place, index]));
+  }
+
+  #indexes(names: readonly string[], place: Place): Map<string, number> {
+    const indexes = new Map<string, number>();
+    for (const [index, name] of names.entries()) {
+      if (indexes.has(name)) this.#fail([place, index], `"${name}" occurs twice`);
+      indexes.set(name, index);
+    }
+    return indexes;
+  }
+
+  #name(json: Json | undefined, place: Place, pattern?: RegExp): string {
+    if (json === undefined) this.#fail(place, `"${place?.[1]}" is missing`);
+    if (typeof json !== 'string') this.#fail(place, 'expected a name in double quotes');
+    if (json.length > NAME_LENGTH_MAX)
+      this.#fail(place, `a name has more than ${NAME_LENGTH_MAX} characters`);
+    if (this.#checks !== 'none' && pattern?.test(json) === false)
+      this.#fail(
+        place,
+        `the name "${json}" must consist of letters, digits and _, and not begin with a digit`,
+      );
+    return json;
+  }
+
+  #count(place: Place, parts = 1): void {
+    if ((this.#scope.parts += parts) > PARTS_MAX)
+      this.#fail(
+        place,
+        `the schema has more than ${PARTS_MAX} types, fields, branches, symbols and aliases`,
+      );
+  }
+
+  #fail(place: Place, cause: string): never {
+    const path = [];
+    for (let at = place; at !== undefined; at = at[0]) path.unshift(at[1]);
+    throw new SchemaError(`${this.#origin}${positionInJson(this.#text, path)}: ${cause}`);
+  }
+}
+
+const COMPLEX = ['record', 'enum', 'fixed', 'array', 'map'] as const;
+
+/** A leading dot stands for the empty namespace. */
+function fullName(name: string, namespace: string): string {
+  const dot = name.lastIndexOf('.');
+  if (dot === 0) return name.slice(1);
+  return dot > 0 || namespace === '' ? name : `${namespace}.${name}`;
+}

@@ -1,0 +1,184 @@
+/**
+ * Schema resolution: which part of a reader's schema takes which part of a writer's. The verdict is that of
+ * `SchemaCompatibility` in Avro's Java library, which Confluent's registry calls.
+ */
+import { DEPTH_MAX } from '../limits.ts';
+import { PayloadError } from '../schema.ts';
+import type { Finding } from '../schema.ts';
+import type { AvroType, Field, Kind } from './avro-type.ts';
+import { listOf } from './encoder.ts';
+import { STEPS_MAX } from './walk.ts';
+
+export const FINDINGS_MAX = 20;
+
+/** The kinds that can read each kind besides itself. */
+const PROMOTIONS: Partial<Record<Kind, readonly Kind[]>> = {
+  int: ['long', 'float', 'double'],
+  long: ['float', 'double'],
+  float: ['double'],
+  string: ['bytes'],
+  bytes: ['string'],
+};
+
+/** Compares two types that are no unions, without looking inside. Namespaces do not count. */
+const matches = (reader: AvroType, writer: AvroType): boolean =>
+  reader.kind === writer.kind
+    ? reader.size === writer.size &&
+      (reader.shortName === writer.shortName || reader.aliases.includes(writer.name))
+    : PROMOTIONS[writer.kind]?.includes(reader.kind) === true;
+
+export function mismatch(reader: AvroType, writer: AvroType): string {
+  if (reader.kind === 'union') return `the reader's union has no branch for ${writer.label}`;
+  const text = `${writer.label} cannot be read as ${reader.label}`;
+  if (reader.kind !== writer.kind || !reader.named) return text;
+  if (reader.size !== writer.size)
+    return `${text}: the sizes are ${writer.size} and ${reader.size}`;
+  return `${text}; give the reader the alias "${writer.namespace}.${writer.shortName}"`;
+}
+
+export const NO_DEFAULT =
+  "the writer's schema lacks this field, and the reader's has no default for it";
+
+/** Remembers a result for each pair of a reader and a writer. */
+export class Pairs<T> {
+  readonly #byReader = new Map<AvroType, Map<AvroType, T>>();
+
+  get(reader: AvroType, writer: AvroType): T | undefined {
+    return this.#byReader.get(reader)?.get(writer);
+  }
+
+  set(reader: AvroType, writer: AvroType, value: T): T {
+    const byWriter = this.#byReader.get(reader) ?? new Map<AvroType, T>();
+    this.#byReader.set(reader, byWriter.set(writer, value));
+    return value;
+  }
+}
+
+interface RecordPlan {
+  /** For each field of the writer, the fields of the reader that get its value. */
+  readonly targets: readonly (readonly [source: Field, targets: readonly Field[]])[];
+  /** The fields that only the reader has. */
+  readonly added: readonly Field[];
+}
+
+/** The methods share one budget of steps, and throw a `PayloadError` when it is used up. */
+export class Resolution {
+  #stepsLeft = STEPS_MAX;
+  readonly #verdicts = new Pairs<readonly Finding[]>();
+  readonly #candidates = new Pairs<readonly AvroType[]>();
+  readonly #branches = new Pairs<AvroType | undefined>();
+  readonly #plans = new Pairs<RecordPlan>();
+
+  spend(steps: number, depth = 0): void {
+    if (depth > 3 * DEPTH_MAX) this.#stepsLeft = -1;
+    if ((this.#stepsLeft -= steps) < 0)
+      throw new PayloadError({
+        path: '',
+        message: 'the schemas are too large or too deep to compare',
+      });
+  }
+
+  /** Each path begins with a dot or a bracket. */
+  incompatibilities(reader: AvroType, writer: AvroType, depth = 0): readonly Finding[] {
+    this.spend(15, depth);
+    if (!writer.named) return this.#compare(reader, writer, depth + 1);
+    const known = this.#verdicts.get(reader, writer);
+    if (known) return known;
+    this.spend(30);
+    // A record that is met again inside itself is compatible if all the rest is.
+    if (reader.kind === 'record') this.#verdicts.set(reader, writer, []);
+    return this.#verdicts.set(reader, writer, this.#compare(reader, writer, depth + 1));
+  }
+
+  /** The type that takes the values of `writer`, which is no union: `reader` itself, or one of its branches. */
+  target(reader: AvroType, writer: AvroType): AvroType | undefined {
+    if (reader.kind !== 'union' && !reader.named)
+      return matches(reader, writer) ? reader : undefined;
+    const candidates = this.#candidatesFor(reader, writer);
+    if (candidates.length < 2) return candidates[0];
+    const fits = (each: AvroType) => this.incompatibilities(each, writer).length === 0;
+    return (
+      this.#branches.get(reader, writer) ??
+      this.#branches.set(reader, writer, candidates.find(fits) ?? candidates[0])
+    );
+  }
+
+  plan(reader: AvroType, writer: AvroType): RecordPlan {
+    const known = this.#plans.get(reader, writer);
+    if (known) return known;
+    this.spend(20 * writer.fields.length);
+    const targets = new Map<Field, Field[]>(writer.fields.map((field) => [field, []]));
+    const added: Field[] = [];
+    for (const field of reader.fields) {
+      const [source] = this.#sources(field, writer);
+      (source ? targets.get(source) : added)?.push(field);
+    }
+    return this.#plans.set(reader, writer, { targets: [...targets], added });
+  }
+
+  #sources({ name, aliases }: Field, writer: AvroType): Field[] {
+    this.spend(15 + 10 * aliases.length);
+    return [name, ...aliases]
+      .map((each) => writer.field(each))
+      .filter((each) => each !== undefined);
+  }
+
+  /** The branch with the same name comes first, and the others keep their order. */
+  #candidatesFor(reader: AvroType, writer: AvroType): readonly AvroType[] {
+    const known = this.#candidates.get(reader, writer);
+    if (known) return known;
+    this.spend(30);
+    const found: AvroType[] = [];
+    for (const each of reader.kind === 'union' ? reader.branches : [reader]) {
+      this.spend((1 + each.aliases.length) * (2 + (writer.name.length >> 7)));
+      if (matches(each, writer)) found[each.name === writer.name ? 'unshift' : 'push'](each);
+    }
+    return this.#candidates.set(reader, writer, found);
+  }
+
+  #compare(reader: AvroType, writer: AvroType, depth: number): readonly Finding[] {
+    const findings: Finding[] = [];
+    const add = (path: string, message: string): void => {
+      this.spend(5);
+      if (findings.length < FINDINGS_MAX) findings.push({ path, message });
+    };
+    const inside = (prefix: string, to: AvroType, from: AvroType): void => {
+      for (const { path, message } of this.incompatibilities(to, from, depth))
+        add(prefix + path, message);
+    };
+    if (writer.kind === 'union') {
+      for (const branch of writer.branches) inside('', reader, branch);
+    } else if (reader.kind === 'union') {
+      const verdicts = this.#candidatesFor(reader, writer).map((each) =>
+        this.incompatibilities(each, writer, depth),
+      );
+      const best = verdicts.find((each) => each.length === 0) ?? verdicts[0];
+      if (best) return best;
+      add('', mismatch(reader, writer));
+    } else if (!this.target(reader, writer)) add('', mismatch(reader, writer));
+    else if (reader.kind === 'array' || reader.kind === 'map')
+      inside('[]', reader.items, writer.items);
+    else if (reader.kind === 'enum' && typeof reader.json['default'] !== 'string') {
+      const missing = this.missingSymbols(reader, writer);
+      if (missing) add('', `the reader's ${reader.label} has no default, and lacks ${missing}`);
+    } else {
+      for (const field of reader.fields) {
+        const [source, second] = this.#sources(field, writer);
+        const path = `.${field.name}`;
+        if (second) add(path, "its name and aliases match several of the writer's fields");
+        else if (source) inside(path, field.type, source.type);
+        else if (field.default === undefined) add(path, NO_DEFAULT);
+      }
+    }
+    return findings;
+  }
+
+  /** Lists the symbols that only the writer has, for a message. */
+  missingSymbols(reader: AvroType, writer: AvroType): string {
+    this.spend(4 * writer.symbols.length);
+    return listOf(
+      writer.symbols.filter((each) => !reader.indexes.has(each)),
+      (each) => `"${each}"`,
+    );
+  }
+}

@@ -1,0 +1,94 @@
+/** Avro for typed topics. */
+import { exactJsonText } from '../exact-json.ts';
+import { PayloadError } from '../schema.ts';
+import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
+import { Decoder } from './decoder.ts';
+import { Encoder } from './encoder.ts';
+import type { Definitions, Infer, Primitives } from './infer.ts';
+import { parseTypes, sourceOf } from './parser.ts';
+import { Resolution } from './resolution.ts';
+import { STEPS_MAX } from './walk.ts';
+
+/** A program may spend more on a value than a broker, which serves others on the same thread. */
+const CLIENT_STEPS_MAX = 20 * STEPS_MAX;
+
+export interface AvroSchema<In, Out = In, Named = never> extends TypedSchema<In, Out> {
+  /** The full name of the type, or its kind if it has no name. */
+  readonly name: string;
+  /** Only the compiler sees this property. It carries the named types to schemas that refer to this one. */
+  readonly '~named'?: { readonly types: Named };
+}
+
+/** A schema whose named types another one uses. Without a subject, it is registered under its full name. */
+export type AvroReference =
+  | AvroSchema<never, unknown, unknown>
+  | { readonly subject: string; readonly schema: AvroSchema<never, unknown, unknown> }
+  | SchemaDefinition['references'][number];
+
+type NamedBy<R> = R extends { schema: infer S }
+  ? NamedBy<S>
+  : R extends AvroSchema<never, unknown, infer Named>
+    ? unknown extends Named
+      ? never
+      : Named
+    : never;
+/** The condition holds only for `any`, such as the result of `JSON.parse`. */
+type Inferred<S, Named> = unknown extends S
+  ? AvroSchema<unknown>
+  : AvroSchema<Infer<S, Named, true>, Infer<S, Named, false>, Named>;
+
+/**
+ * An Avro schema for a topic's keys or values, whose static types are inferred from the literal. Longs are bigints,
+ * decimals are strings, and a `timestamp-millis` is a Date. Throws a `SchemaError` if the schema is invalid.
+ */
+export function avro<
+  const S extends object | keyof Primitives,
+  const R extends readonly AvroReference[],
+>(
+  schema: S,
+  options?: { readonly references?: R },
+): Inferred<S, Definitions<S> | NamedBy<R[number]>>;
+/** An Avro schema from JSON text or an object, with the static types that you state. */
+export function avro<In = unknown, Out = In>(
+  schema: string | object,
+  options?: { readonly references?: readonly AvroReference[] },
+): AvroSchema<In, Out>;
+export function avro(
+  schema: string | object,
+  { references = [] }: { readonly references?: readonly AvroReference[] } = {},
+): AvroSchema<never, unknown, unknown> {
+  const isText = typeof schema === 'string' && !/^\w+$/.test(schema);
+  const definition = {
+    text: isText ? schema : exactJsonText(schema),
+    references: references.map(referenceOf),
+  };
+  // Text may come from a registry that has let an invalid name or default pass.
+  const { root } = parseTypes(sourceOf(definition), isText ? 'none' : 'literal');
+  return {
+    schemaType: 'AVRO',
+    definition,
+    name: root.name,
+    recordName: root.kind === 'record' ? root.name : undefined,
+    encode: (value) => ({
+      bytes: new Encoder(CLIENT_STEPS_MAX).payload(root, value, 'typed'),
+      message: [],
+    }),
+    reader: (source) => {
+      const writer = source && parseTypes(source).root;
+      const options = {
+        form: 'typed',
+        resolution: new Resolution(),
+        steps: CLIENT_STEPS_MAX,
+      } as const;
+      return ({ bytes }) => {
+        if (!writer) throw new PayloadError({ path: '', message: 'Avro data needs a schema id' });
+        return new Decoder(writer, bytes, options).decode(root);
+      };
+    },
+  };
+}
+
+function referenceOf(reference: AvroReference): SchemaDefinition['references'][number] {
+  const { name, definition } = 'schema' in reference ? reference.schema : reference;
+  return { name, subject: 'subject' in reference ? reference.subject : name, definition };
+}

@@ -1,0 +1,33 @@
+import { DEPTH_MAX } from '../limits.ts';
+import { PayloadError } from '../schema.ts';
+
+/** The work that a broker spends on one call. A step stands for about 20 ns. */
+export const STEPS_MAX = 10_000_000;
+
+/** A pass over one value. It knows the current field, and counts its work. */
+export class Walk {
+  /** The first `depth` entries lead to the current value. Map keys are data, so positions stand for them. */
+  protected readonly path: (string | number)[] = [];
+  protected depth = 0;
+  stepsLeft: number;
+
+  constructor(steps: number) {
+    this.stepsLeft = steps;
+  }
+
+  protected spend(steps: number): void {
+    if ((this.stepsLeft -= steps) < 0) this.fail('the value is too large or too complex');
+  }
+
+  protected enter(key: string | number): void {
+    if (this.depth >= DEPTH_MAX) this.fail(`the nesting is deeper than ${DEPTH_MAX} levels`);
+    this.path[this.depth++] = key;
+  }
+
+  protected fail(message: string): never {
+    let path = '';
+    for (const key of this.path.slice(0, this.depth))
+      path += typeof key === 'number' ? `[${key}]` : path === '' ? key : `.${key}`;
+    throw new PayloadError({ path, message });
+  }
+}

@@ -1,0 +1,89 @@
+/** Finds changes that Avro calls compatible, although they change or lose what old records say. */
+import { PayloadError } from '../schema.ts';
+import type { Finding } from '../schema.ts';
+import type { AvroType } from './avro-type.ts';
+import { Encoder } from './encoder.ts';
+import { FINDINGS_MAX, Pairs, Resolution } from './resolution.ts';
+import { STEPS_MAX } from './walk.ts';
+
+/** Each path begins with a dot or a bracket. */
+export function warningsOf(readerRoot: AvroType, writerRoot: AvroType): Finding[] {
+  const resolution = new Resolution();
+  const encoder = new Encoder(STEPS_MAX / 2);
+  const seen = new Pairs<true>();
+  const findings: Finding[] = [];
+
+  function visit(expected: AvroType, writer: AvroType, path: string, depth: number): void {
+    resolution.spend(20, depth);
+    if (writer.kind === 'union')
+      return writer.branches.forEach((each) => visit(expected, each, path, depth + 1));
+    const reader = resolution.target(expected, writer);
+    if (!reader || seen.get(reader, writer) || findings.length >= FINDINGS_MAX) return;
+    if (reader.named) seen.set(reader, writer, true);
+    const message = changeOfMeaning(reader, writer, resolution);
+    if (message !== undefined) findings.push({ path, message });
+    if (reader.kind === 'array' || reader.kind === 'map')
+      visit(reader.items, writer.items, `${path}[]`, depth + 1);
+    if (reader.kind !== 'record') return;
+
+    const { targets, added } = resolution.plan(reader, writer);
+    for (const [source, fields] of targets)
+      for (const { name, type } of fields) visit(type, source.type, `${path}.${name}`, depth + 1);
+    const dropped = targets.filter(([, fields]) => fields.length === 0).map(([source]) => source);
+    for (const field of added) {
+      if (field.default === undefined || findings.length >= FINDINGS_MAX) continue;
+      const warn = (text: string) =>
+        findings.push({ path: `${path}.${field.name}`, message: text });
+      const old = dropped.find(
+        ({ type }) => resolution.incompatibilities(field.type, type).length === 0,
+      );
+      if (old)
+        warn(
+          `if this is "${old.name}" renamed, add that name to its aliases; otherwise the default replaces the written values`,
+        );
+      try {
+        encoder.payload(field.type, field.default, 'default');
+      } catch (error) {
+        if (!(error instanceof PayloadError)) throw error;
+        warn(`the default cannot be used: ${error.message}`);
+      }
+    }
+  }
+
+  visit(readerRoot, writerRoot, '', 0);
+  return findings;
+}
+
+function changeOfMeaning(
+  reader: AvroType,
+  writer: AvroType,
+  resolution: Resolution,
+): string | undefined {
+  const [to, from] = [reader.logical, writer.logical];
+  const change = `${meaningOf(writer) ?? writer.label} is read as ${meaningOf(reader) ?? reader.label}`;
+  if (to?.family === 'decimal' && from?.family === 'decimal') {
+    if (to.scale !== from.scale)
+      return `${change}, which moves the decimal point in most Avro libraries`;
+    return to.precision < from.precision
+      ? `${change}, which has too few digits for some values`
+      : undefined;
+  }
+  if (meaningOf(reader) !== meaningOf(writer))
+    return `${change}, which gives the same data another meaning`;
+  if (
+    (reader.kind === 'float' && writer.kind !== 'float') ||
+    (reader.kind === 'double' && writer.kind === 'long')
+  )
+    return `${change}, which rounds large values`;
+  if (reader.kind === 'string' && writer.kind === 'bytes')
+    return `${change}, which works only for UTF-8`;
+  const fallback = reader.json['default'];
+  if (reader.kind !== 'enum' || typeof fallback !== 'string') return undefined;
+  const missing = resolution.missingSymbols(reader, writer);
+  return missing ? `the default "${fallback}" replaces ${missing}` : undefined;
+}
+
+/** Logical types that are not converted here, such as `duration`, still have a meaning to others. */
+function meaningOf({ logical, json: { logicalType } }: AvroType): string | undefined {
+  return logical?.name ?? (typeof logicalType === 'string' ? logicalType.slice(0, 100) : undefined);
+}
