@@ -38,13 +38,17 @@ export function setOwn<T>(object: Record<string, T>, name: string, value: T): vo
  * Like `JSON.parse`, but it skips a byte order mark. Throws a `SyntaxError` that begins with
  * `line 1, column 2: ` and quotes nothing of the text.
  */
-export function parseExactJson(text: string, depthMax: number = DEPTH_MAX): Json {
-  return new Parser(text, depthMax).document();
+export function parseExactJson(
+  text: string,
+  depthMax: number = DEPTH_MAX,
+  valuesMax: number = Infinity,
+): Json {
+  return new Parser(text, depthMax, valuesMax).document();
 }
 
 /** Finds the value at `path` in valid JSON, or else its nearest parent: `line 1, column 2`. */
 export function positionInJson(text: string, path: readonly (string | number)[]): string {
-  const parser = new Parser(text, Infinity, path.map(String));
+  const parser = new Parser(text, Infinity, Infinity, path.map(String));
   parser.document();
   return parser.position(parser.foundAt);
 }
@@ -88,13 +92,16 @@ const EXPONENT_MAX = 1e9;
 class Parser {
   foundAt = 0;
   #at = 0;
+  #values = 0;
   readonly #text: string;
   readonly #depthMax: number;
+  readonly #valuesMax: number;
   readonly #sought: readonly string[] | undefined;
 
-  constructor(text: string, depthMax: number, sought?: readonly string[]) {
+  constructor(text: string, depthMax: number, valuesMax: number, sought?: readonly string[]) {
     this.#text = text.startsWith('\uFEFF') ? text.slice(1) : text;
     this.#depthMax = depthMax;
+    this.#valuesMax = valuesMax;
     this.#sought = sought;
   }
 
@@ -118,6 +125,8 @@ class Parser {
   #value(depth: number, sought: readonly string[] | undefined): Json {
     const first = this.#peek();
     if (sought !== undefined) this.foundAt = this.#at;
+    if (++this.#values > this.#valuesMax)
+      this.#fail(`there are more than ${this.#valuesMax} values`);
     if (first === '"') return this.#string();
     if (first !== '[' && first !== '{') return this.#scalar();
     if (depth >= this.#depthMax) this.#fail(`the nesting is deeper than ${this.#depthMax} levels`);

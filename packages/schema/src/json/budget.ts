@@ -1,0 +1,28 @@
+/** A step takes about as long as the check of one keyword. */
+const STEPS_MAX = 4_000_000;
+/** Subschemas that are being applied at once. The call stack has room for them. */
+const NESTING_MAX = 1000;
+
+export class BudgetError extends Error {
+  override readonly name = 'BudgetError';
+}
+
+/** Ends a piece of work that takes too long. It counts steps, so it needs no clock. */
+export class Budget {
+  spent = 0;
+  #nesting = 0;
+
+  spend(steps: number): void {
+    this.spent += steps;
+    if (this.spent > STEPS_MAX) throw new BudgetError(`it takes more than ${STEPS_MAX} steps`);
+  }
+
+  enter(levels: number): void {
+    this.#nesting += levels;
+    if (this.#nesting > NESTING_MAX) throw new BudgetError('the subschemas are nested too deeply');
+  }
+
+  leave(levels: number): void {
+    this.#nesting -= levels;
+  }
+}

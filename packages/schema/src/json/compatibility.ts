@@ -1,0 +1,455 @@
+/**
+ * Proves that every value of the writer's schema is valid under the reader's. What cannot be proved is
+ * refused, so a compatible change may be refused, but an incompatible one never passes.
+ *
+ * The writer is a conjunction of nodes. Leaving out one of its keywords only widens it, which is safe.
+ * Each keyword of the reader must follow from the writer. If that fails, the writer is split at a union,
+ * and each case is proved alone. For recursive schemas, a pair that is being compared counts as proved:
+ * it comes up again only for a smaller part of the value.
+ */
+import { exactJsonText } from '../exact-json.ts';
+import type { Json } from '../exact-json.ts';
+import type { Finding } from '../schema.ts';
+import { Budget, BudgetError } from './budget.ts';
+import { Equivalence } from './equivalence.ts';
+import {
+  ALL_TYPES,
+  ANY,
+  NEVER,
+  TYPES,
+  clipped,
+  compareNumbers,
+  conjunctsOf,
+  isMultiple,
+  keyOf,
+  numberText,
+  propertySchemas,
+  typeOf,
+  typesText,
+} from './node.ts';
+import type { Bound, Node, Union } from './node.ts';
+import { findingOf, validate, violation } from './validate.ts';
+import type { Violation } from './validate.ts';
+
+const FINDINGS_MAX = 20;
+const DISJOINT_DEPTH_MAX = 3;
+
+export function incompatibilities(reader: Node, writer: Node): Finding[] {
+  try {
+    return new Proof().run(reader, writer).map(findingOf);
+  } catch (error) {
+    if (!(error instanceof BudgetError)) throw error;
+    const message = `the schemas are too complex to compare: ${error.message}; simplify their unions, or set the subject's compatibility to NONE`;
+    return [{ path: '', message }];
+  }
+}
+
+/** The values of the `types` that match all `parts` and none of the `excluded`. */
+interface Writer {
+  readonly parts: readonly Node[];
+  readonly types: number;
+  readonly excluded: readonly Node[];
+  /** The unions of the parts at which the writer has not been split yet. */
+  readonly unions: readonly Union[];
+}
+
+const EVERYTHING: Writer = { parts: [], types: ALL_TYPES, excluded: [], unions: [] };
+const stricter = (what: string): Violation =>
+  violation(
+    `the reader demands ${what}, which the writer does not guarantee; keep the writer's rule, or use a new property`,
+  );
+
+class Proof {
+  readonly #budget = new Budget();
+  readonly #equivalence = new Equivalence(this.#budget);
+  readonly #results = new Map<string, readonly Violation[]>();
+  /** The pairs that count as proved. When one fails, those after it may have relied on it. */
+  readonly #assumed: string[] = [];
+
+  run(reader: Node, writer: Node): readonly Violation[] {
+    return this.#equivalence.holds(writer, reader)
+      ? []
+      : this.#prove(this.#and(EVERYTHING, [writer]), reader);
+  }
+
+  #and(writer: Writer, nodes: readonly Node[], types = ALL_TYPES): Writer {
+    this.#budget.spend(20 + writer.excluded.length);
+    const parts = conjunctsOf([...writer.parts, ...nodes], this.#budget);
+    const result = {
+      parts,
+      types: writer.types & types,
+      excluded: [...writer.excluded],
+      unions: [...writer.unions],
+    };
+    for (const part of parts.slice(writer.parts.length)) {
+      result.types &= part.types;
+      result.unions.push(...part.unions);
+      if (part.not) result.excluded.push(part.not);
+    }
+    return result;
+  }
+
+  /** Compares the schemas of a property or an item. */
+  #descend(step: string | number, nodes: readonly Node[], reader: Node): Violation[] {
+    this.#budget.spend(20 + 3 * nodes.length);
+    const key = this.#equivalence.key([reader, ...nodes]);
+    let found = this.#results.get(key);
+    if (found === undefined) {
+      const mark = this.#assumed.push(key) - 1;
+      this.#results.set(key, []);
+      found = this.#prove(this.#and(EVERYTHING, nodes), reader);
+      if (found.length > 0)
+        for (const each of this.#assumed.splice(mark)) this.#results.delete(each);
+      this.#results.set(key, found);
+    }
+    return found.map(({ path, message }) => {
+      this.#budget.spend(5 + path.length);
+      return { path: [...path, step], message };
+    });
+  }
+
+  #holds(writer: Writer, reader: Node): boolean {
+    return this.#prove(writer, reader).length === 0;
+  }
+
+  #prove(writer: Writer, reader: Node): Violation[] {
+    this.#budget.spend(40 + 20 * writer.parts.length);
+    if (reader === ANY || writer.types === 0) return [];
+    const intricate =
+      reader.inPlace.length > reader.allOf.length ||
+      reader.unevaluatedItems ||
+      reader.unevaluatedProperties;
+    if (intricate && writer.parts.some((part) => this.#equivalence.holds(part, reader))) return [];
+    this.#budget.enter(3);
+    let found = this.#collect(this.#keywords(writer, reader));
+    if (found.length > 0 && writer.unions[0])
+      found = this.#collect(this.#cases(writer, writer.unions[0], reader));
+    this.#budget.leave(3);
+    return found;
+  }
+
+  #collect(violations: Iterable<Violation>): Violation[] {
+    const found = new Map<string, Violation>();
+    for (const each of violations) {
+      const key = keyOf([each.message, ...each.path], this.#budget);
+      if (found.set(key, each).size === FINDINGS_MAX) break;
+    }
+    return [...found.values()];
+  }
+
+  *#cases(writer: Writer, { keyword, branches }: Union, reader: Node): Iterable<Violation> {
+    for (const [index, branch] of branches.entries()) {
+      const excluded =
+        keyword === 'oneOf'
+          ? writer.excluded.concat(branches.toSpliced(index, 1))
+          : writer.excluded;
+      yield* this.#prove(
+        this.#and({ ...writer, excluded, unions: writer.unions.slice(1) }, [branch]),
+        reader,
+      );
+    }
+  }
+
+  /** Lists the writer's values, if it has only a few. */
+  #values({ parts, types }: Writer): Json[] | undefined {
+    const listed =
+      parts.find(({ values }) => values)?.values?.values() ??
+      (types < TYPES.integer ? [null, true, false] : undefined);
+    return (
+      listed &&
+      [...listed].filter((value) => {
+        this.#budget.spend(2);
+        return (
+          typeOf(value, this.#budget) & types &&
+          parts.every((part) => !validate(part, value, this.#budget))
+        );
+      })
+    );
+  }
+
+  *#keywords(writer: Writer, reader: Node): Iterable<Violation> {
+    const { parts, types } = writer;
+    const values = this.#values(writer);
+    for (const value of values ?? []) {
+      if (!validate(reader, value, this.#budget)) continue;
+      const text = exactJsonText(value);
+      this.#budget.spend(text.length);
+      yield violation(
+        `the writer allows ${clipped(text)}, but the reader does not; keep this value`,
+      );
+    }
+    if (values) return;
+    if (types & ~reader.types) {
+      yield violation(
+        `the writer allows ${typesText(types & ~reader.types)}, but the reader ${reader.types === 0 ? 'nothing' : `only ${typesText(reader.types)}`}; keep the writer's type, or use a new property`,
+      );
+      return;
+    }
+    if (reader.values) yield stricter('one of a list of values');
+    for (const bound of reader.bounds) {
+      if (types & bound.types && !this.#implies(writer, bound))
+        yield stricter(`${bound.keyword} ${numberText(bound.limit)}`);
+    }
+    const { multipleOf, pattern, format } = reader;
+    if (types & TYPES.number && multipleOf) {
+      const divisors = [
+        ...parts.map((part) => part.multipleOf),
+        (types & TYPES.number) === TYPES.integer && 1,
+      ];
+      if (!divisors.some((each) => each && isMultiple(each, multipleOf, this.#budget)))
+        yield stricter(`multipleOf ${numberText(multipleOf)}`);
+    }
+    if (types & TYPES.string) {
+      // A broker does not check formats, but the validators of many consumers do.
+      if (format && !parts.some((part) => part.format === format))
+        yield stricter(`the format ${clipped(format)}`);
+      else if (pattern && !parts.some((part) => part.pattern?.source === pattern.source))
+        yield stricter(`the pattern ${clipped(pattern.source)}`);
+    }
+    if (types & TYPES.array) yield* this.#array(writer, reader);
+    if (types & TYPES.object) yield* this.#object(writer, reader);
+    for (const each of reader.allOf) yield* this.#prove(writer, each);
+    for (const union of reader.unions) yield* this.#union(writer, union);
+    if (reader.not && !this.#disjoint(writer, reader.not) && !this.#excludes(writer, reader.not))
+      yield stricter('a "not"');
+    if (reader.condition) {
+      const [test, then, otherwise] = reader.condition;
+      const same = parts.find(
+        ({ condition }) => condition && this.#equivalence.holds(condition[0], test),
+      )?.condition;
+      if (!this.#disjoint(writer, test))
+        yield* this.#prove(this.#and(writer, [test, same?.[1] ?? ANY]), then);
+      if (!this.#holds(writer, test))
+        yield* this.#prove(this.#and(writer, [same?.[2] ?? ANY]), otherwise);
+    }
+  }
+
+  /** Says whether the writer keeps within a bound, for the types to which that applies. */
+  #implies(writer: Writer, bound: Bound): boolean {
+    this.#budget.spend(10 * writer.parts.length);
+    const { side, types } = bound;
+    const known = writer.parts.flatMap(({ bounds }) =>
+      bounds.filter((each) => each.types === types && each.side === side),
+    );
+    const add = (limit: number): number => known.push({ ...bound, limit, exclusive: false });
+    if (types !== TYPES.number && side > 0) add(0);
+    for (const part of writer.parts) {
+      if (types === TYPES.array && side < 0 && part.items === NEVER) add(part.prefixItems.length);
+      if (types === TYPES.object && side > 0) add(part.required.length);
+    }
+    return known.some(({ limit, exclusive }) => {
+      if ((writer.types & types) === TYPES.integer && typeof limit === 'number') {
+        limit = side * (exclusive ? Math.floor(side * limit) + 1 : Math.ceil(side * limit));
+        exclusive = false;
+      }
+      const distance = side * compareNumbers(limit, bound.limit, this.#budget);
+      return distance > 0 || (distance === 0 && (exclusive || !bound.exclusive));
+    });
+  }
+
+  *#array(writer: Writer, reader: Node): Iterable<Violation> {
+    const { parts } = writer;
+    const atMost = (limit: number): boolean =>
+      this.#implies(writer, {
+        keyword: 'maxItems',
+        types: TYPES.array,
+        limit,
+        side: -1,
+        exclusive: false,
+      });
+    const length = parts.reduce(
+      (most, part) => Math.max(most, part.prefixItems.length),
+      reader.prefixItems.length,
+    );
+    for (let index = 0; index <= length && !atMost(index); index++) {
+      const written = parts.map(
+        (part) =>
+          part.prefixItems[index] ??
+          part.items ??
+          (part.inPlace.length > 0 || part.contains ? ANY : part.unevaluatedItems) ??
+          ANY,
+      );
+      yield* this.#descend(
+        index < length ? index : '[]',
+        written,
+        reader.prefixItems[index] ?? reader.items ?? reader.unevaluatedItems ?? ANY,
+      );
+    }
+    if (reader.uniqueItems && !parts.some((part) => part.uniqueItems) && !atMost(1))
+      yield stricter('unique items');
+    if (reader.contains === undefined) return;
+    const { node, min, max } = reader.contains;
+    const follows = ({ contains }: Node): boolean =>
+      contains !== undefined &&
+      contains.min >= min &&
+      contains.max <= max &&
+      (max === Infinity
+        ? this.#descend('[]', [contains.node], node).length === 0
+        : this.#equivalence.holds(contains.node, node));
+    if (!parts.some(follows)) yield stricter('a "contains"');
+  }
+
+  #property({ parts }: Writer, name: string): Node[] {
+    this.#budget.spend(5 + 5 * parts.length);
+    return parts.flatMap((part) =>
+      part.propertyNames && validate(part.propertyNames, name, this.#budget)
+        ? [NEVER]
+        : propertySchemas(part, name, this.#budget),
+    );
+  }
+
+  #names(nodes: readonly Node[], of: (node: Node) => Iterable<string>): Set<string> {
+    const names = new Set<string>();
+    for (const node of nodes) {
+      for (const name of of(node)) {
+        this.#budget.spend(2);
+        names.add(name);
+      }
+    }
+    return names;
+  }
+
+  *#object(writer: Writer, reader: Node): Iterable<Violation> {
+    const { parts } = writer;
+    const required = this.#names(parts, (part) => part.required);
+    for (const name of reader.required) {
+      if (!required.has(name))
+        yield {
+          path: [name],
+          message:
+            'the reader requires this property, but the writer may leave it out; make it optional',
+        };
+    }
+    for (const name of this.#names([reader, ...parts], (node) => node.properties.keys())) {
+      const written = this.#property(writer, name);
+      for (const schema of propertySchemas(reader, name, this.#budget)) {
+        const found = this.#descend(name, written, schema);
+        if (found.length === 0) continue;
+        if (schema === NEVER) {
+          yield {
+            path: [name],
+            message:
+              "the writer may write this property, but the reader's object is closed and lacks it; keep it as an optional property. Only the BACKWARD levels let a closed object gain a property",
+          };
+        } else if (!parts.some((part) => part.properties.has(name))) {
+          yield {
+            path: [name],
+            message:
+              'the writer\'s object is open, so its records may hold this property with another type. Objects with "additionalProperties": false can gain optional properties; close this one while the compatibility is NONE',
+          };
+        } else yield* found;
+      }
+    }
+    for (const [{ source }, schema] of reader.patternProperties)
+      yield* this.#otherProperties(writer, reader, schema, source);
+    if (reader.additionalProperties)
+      yield* this.#otherProperties(writer, reader, reader.additionalProperties);
+    else if (reader.unevaluatedProperties) {
+      yield violation(
+        'changes beside this "unevaluatedProperties" cannot be judged; use "additionalProperties" in each branch',
+      );
+    }
+    if (reader.propertyNames) {
+      const names = this.#and(
+        EVERYTHING,
+        parts.flatMap((part) => part.propertyNames ?? []),
+        TYPES.string,
+      );
+      if (!this.#holds(names, reader.propertyNames)) yield stricter('certain "propertyNames"');
+    }
+    for (const [name, schema] of reader.dependencies) {
+      if (this.#property(writer, name).includes(NEVER)) continue;
+      const all = parts.flatMap((part) => part.dependencies);
+      this.#budget.spend(3 * all.length);
+      const given = all.filter(([each]) => each === name).map(([, node]) => node);
+      yield* this.#prove(this.#and(writer, given, TYPES.object), schema);
+    }
+  }
+
+  /** Compares the properties that nobody declares: those of one of the reader's patterns, or of none. */
+  #otherProperties(writer: Writer, reader: Node, schema: Node, source?: string): Violation[] {
+    const covered = this.#names(source === undefined ? [reader] : [], (node) =>
+      node.patternProperties.map(([each]) => each.source),
+    );
+    let found: Violation[] = [];
+    for (const { patternProperties, additionalProperties } of [ANY, ...writer.parts]) {
+      this.#budget.spend(patternProperties.length);
+      const same = patternProperties.find(([each]) => each.source === source);
+      const others = patternProperties
+        .filter(([each]) => !covered.has(each.source))
+        .map(([, node]) => node);
+      found = (same ? [same[1]] : [...others, additionalProperties ?? ANY]).flatMap((node) =>
+        this.#descend('*', [node], schema),
+      );
+      if (found.length === 0) return found;
+    }
+    return schema === NEVER
+      ? [
+          violation(
+            "the writer's object allows further properties, but the reader's is closed; leave it open, or close it while the compatibility is NONE",
+          ),
+        ]
+      : found;
+  }
+
+  *#union(whole: Writer, { keyword, branches }: Union): Iterable<Violation> {
+    for (let types = 1; types <= whole.types; types *= 2) {
+      if ((whole.types & types) === 0) continue;
+      const writer = { ...whole, types };
+      let possible = branches.filter((branch) => !this.#disjoint(writer, branch));
+      if (possible.length > 1)
+        possible = possible.filter((branch) => !this.#excludes(writer, branch));
+      if (possible.length === 1 && possible[0]) yield* this.#prove(writer, possible[0]);
+      else if (!possible.some((branch) => this.#holds(writer, branch))) {
+        yield violation(
+          `no branch of the reader's "${keyword}" accepts every ${typesText(types)} of the writer; keep the writer's branches, and add new ones`,
+        );
+      } else if (keyword === 'oneOf') {
+        yield violation(
+          'a value of the writer may match several branches of the reader\'s "oneOf"; use "anyOf", or give each branch a required "const" property',
+        );
+      }
+    }
+  }
+
+  #excludes({ excluded }: Writer, reader: Node): boolean {
+    return excluded.some((node) => this.#equivalence.holds(node, reader));
+  }
+
+  /** Says whether it is certain that no value of the writer matches the reader. */
+  #disjoint(writer: Writer, reader: Node, depth = 0): boolean {
+    this.#budget.spend(5 + writer.parts.length);
+    const types = writer.types & reader.types;
+    if (types === 0) return true;
+    const values = this.#values(writer);
+    if (values) return values.every((value) => validate(reader, value, this.#budget));
+    const common = { ...writer, types };
+    if (reader.allOf.some((each) => this.#disjoint(common, each, depth))) return true;
+    const outside = (bound: Bound): boolean =>
+      (types & ~bound.types) === 0 &&
+      this.#implies(common, { ...bound, side: -bound.side, exclusive: !bound.exclusive });
+    if (reader.bounds.some(outside)) return true;
+    if (depth === DISJOINT_DEPTH_MAX) return false;
+    if (
+      reader.unions.some(({ branches }) =>
+        branches.every((each) => this.#disjoint(common, each, depth + 1)),
+      )
+    )
+      return true;
+    if (types !== TYPES.object) return false;
+    const required = this.#names([reader, ...writer.parts], (node) => node.required);
+    this.#budget.spend(reader.tags.length);
+    return [
+      ...reader.tags.map(([name]) => name).filter((name) => required.has(name)),
+      ...required,
+    ].some((name) => {
+      const written = this.#and(EVERYTHING, this.#property(writer, name));
+      return (
+        written.types === 0 ||
+        propertySchemas(reader, name, this.#budget).some((each) =>
+          this.#disjoint(written, each, depth + 1),
+        )
+      );
+    });
+  }
+}

@@ -1,0 +1,84 @@
+import type { Budget } from './budget.ts';
+import { numberText } from './node.ts';
+import type { Node } from './node.ts';
+
+/** A node's own keywords as a text, and its subschemas in a fixed order. */
+interface Shape {
+  readonly text: string;
+  readonly children: readonly Node[];
+}
+
+interface Pair {
+  readonly a: Node;
+  readonly b: Node;
+  readonly parent: string | undefined;
+}
+
+/** Finds subschemas that differ only in annotations, also through references and cycles. */
+export class Equivalence {
+  readonly #budget: Budget;
+  readonly #ids = new Map<Node, number>();
+  readonly #shapes = new Map<Node, Shape>();
+  readonly #known = new Map<string, boolean>();
+
+  constructor(budget: Budget) {
+    this.#budget = budget;
+  }
+
+  /** Identifies a list of nodes. */
+  key(nodes: readonly Node[]): string {
+    this.#budget.spend(5 * nodes.length);
+    return nodes
+      .map((node) => this.#ids.get(node) ?? this.#ids.set(node, this.#ids.size).size - 1)
+      .join();
+  }
+
+  holds(first: Node, second: Node): boolean {
+    const pairs = new Map<string, Pair>().set(this.key([first, second]), {
+      a: first,
+      b: second,
+      parent: undefined,
+    });
+    for (const [key, { a, b }] of pairs) {
+      if (a === b || this.#known.get(key)) continue;
+      const [x, y] = [this.#shape(a), this.#shape(b)];
+      this.#budget.spend(10 + (x.text.length >> 8));
+      if (this.#known.has(key) || x.text !== y.text) {
+        for (let at: string | undefined = key; at !== undefined; at = pairs.get(at)?.parent)
+          this.#known.set(at, false);
+        return false;
+      }
+      for (const [index, child] of x.children.entries()) {
+        const other = y.children[index] ?? child;
+        const next = this.key([child, other]);
+        if (!pairs.has(next)) pairs.set(next, { a: child, b: other, parent: key });
+      }
+    }
+    for (const key of pairs.keys()) this.#known.set(key, true);
+    return true;
+  }
+
+  #shape(node: Node): Shape {
+    let shape = this.#shapes.get(node);
+    if (shape !== undefined) return shape;
+    this.#budget.spend(50);
+    const children: Node[] = [];
+    const slot = (child: Node | undefined): number => (child ? children.push(child) : 0);
+    const text = JSON.stringify([
+      [node.types, node.multipleOf, node.pattern?.source, node.format, node.uniqueItems],
+      node.values && [...node.values.keys()].sort(),
+      node.bounds.map(({ keyword, limit }) => keyword + numberText(limit)).sort(),
+      node.required.toSorted(),
+      [...node.properties.keys()].sort().map((name) => [name, slot(node.properties.get(name))]),
+      node.patternProperties.map(([{ source }, child]) => [source, slot(child)]),
+      node.dependencies.map(([name, child]) => [name, slot(child)]),
+      node.unions.map(({ keyword, branches }) => [keyword, branches.map(slot)]),
+      node.contains && { ...node.contains, node: slot(node.contains.node) },
+      [node.prefixItems, node.allOf, node.condition].map((list) => list?.map(slot)),
+      [node.items, node.unevaluatedItems, node.not, node.propertyNames].map(slot),
+      [node.additionalProperties, node.unevaluatedProperties].map(slot),
+    ]);
+    this.#shapes.set(node, (shape = { text, children }));
+    return shape;
+  }
+}

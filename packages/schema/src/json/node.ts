@@ -1,0 +1,187 @@
+/** A compiled subschema. The differences between the drafts are gone, and references are resolved. */
+import { ExactNumber, decimalOf } from '../exact-json.ts';
+import type { Json, JsonObject } from '../exact-json.ts';
+import type { Budget } from './budget.ts';
+
+/** Sets of types are bit masks. A number is an integer (4) or has a fraction (8). */
+export const TYPES = {
+  null: 1,
+  boolean: 2,
+  number: 12,
+  integer: 4,
+  string: 16,
+  array: 32,
+  object: 64,
+} as const;
+export const ALL_TYPES = 127;
+
+export type Numeric = number | ExactNumber;
+export type Matcher = (text: string, budget: Budget) => boolean;
+export interface Pattern {
+  readonly source: string;
+  readonly matches: Matcher;
+}
+
+/** A limit of a number, or of the size of a string, array or object. */
+export interface Bound {
+  readonly keyword: string;
+  readonly types: number;
+  readonly limit: Numeric;
+  /** It is 1 for a lower limit, and -1 for an upper one. */
+  readonly side: number;
+  readonly exclusive: boolean;
+}
+
+const NONE: readonly never[] = [];
+const NO_NAMES: ReadonlyMap<string, never> = new Map<string, never>();
+
+export class Node {
+  raw: JsonObject = {};
+  types: number = ALL_TYPES;
+  /** The values of `enum` or `const`, by their `keyOf`. */
+  values: ReadonlyMap<string, Json> | undefined;
+  bounds: readonly Bound[] = NONE;
+  multipleOf: Numeric | undefined;
+  pattern: Pattern | undefined;
+  format: string | undefined;
+  prefixItems: readonly Node[] = NONE;
+  items: Node | undefined;
+  uniqueItems = false;
+  contains: { node: Node; min: number; max: number; evaluates: boolean } | undefined;
+  unevaluatedItems: Node | undefined;
+  properties: ReadonlyMap<string, Node> = NO_NAMES;
+  /** The properties that have one possible value. They tell the branches of a union apart. */
+  tags: readonly (readonly [string, Node])[] = NONE;
+  patternProperties: readonly (readonly [Pattern, Node])[] = NONE;
+  additionalProperties: Node | undefined;
+  unevaluatedProperties: Node | undefined;
+  propertyNames: Node | undefined;
+  required: readonly string[] = NONE;
+  dependencies: readonly (readonly [string, Node])[] = NONE;
+  /** The target of `$ref` is among them. */
+  allOf: readonly Node[] = NONE;
+  unions: readonly Union[] = NONE;
+  not: Node | undefined;
+  condition: readonly [test: Node, then: Node, otherwise: Node] | undefined;
+  /** All subschemas that apply to the value itself, and not to a part of it. */
+  inPlace: readonly Node[] = NONE;
+}
+
+export interface Union {
+  readonly keyword: 'anyOf' | 'oneOf';
+  readonly branches: readonly Node[];
+}
+
+export const ANY: Node = new Node();
+export const NEVER: Node = Object.assign(new Node(), { types: 0 });
+
+/** The nodes with all that they include by `allOf` and `$ref`. */
+export function conjunctsOf(nodes: readonly Node[], budget: Budget): Node[] {
+  const all = new Set(nodes);
+  for (const { allOf } of all) {
+    budget.spend(3 + allOf.length);
+    for (const node of allOf) all.add(node);
+  }
+  return [...all];
+}
+
+/** The subschemas that the node itself applies to a property. */
+export function propertySchemas(node: Node, name: string, budget: Budget): Node[] {
+  budget.spend(2);
+  const declared = node.properties.get(name);
+  const found = declared === undefined ? [] : [declared];
+  for (const [pattern, schema] of node.patternProperties)
+    if (pattern.matches(name, budget)) found.push(schema);
+  return found.length === 0 && node.additionalProperties ? [node.additionalProperties] : found;
+}
+
+export const own = (object: JsonObject, name: string): Json | undefined =>
+  Object.hasOwn(object, name) ? object[name] : undefined;
+
+export function typeOf(value: Json, budget: Budget): number {
+  if (typeof value === 'string') return TYPES.string;
+  if (typeof value === 'number') return Number.isInteger(value) ? 4 : 8;
+  if (typeof value === 'boolean') return TYPES.boolean;
+  if (value === null) return TYPES.null;
+  if (value instanceof ExactNumber) return decimal(value, budget).exponent >= 0 ? 4 : 8;
+  return Array.isArray(value) ? TYPES.array : TYPES.object;
+}
+
+const TYPE_TEXTS = Array.from({ length: ALL_TYPES + 1 }, (_, types) =>
+  ['null', 'boolean', 'integer', 'number', 'string', 'array', 'object']
+    .filter((name, bit) => types & (1 << bit) && !(name === 'integer' && types & 8))
+    .join(' or '),
+);
+export const typesText = (types: number): string => TYPE_TEXTS[types] ?? '';
+
+/** Two values have the same key if JSON Schema calls them equal. */
+export function keyOf(value: Json, budget: Budget): string {
+  let key: string;
+  if (typeof value === 'string') key = `${value.length}"${value}`;
+  else if (value === null || typeof value === 'boolean') key = String(value);
+  else if (typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER)
+    key = String(value);
+  else if (isNumeric(value)) key = Object.values(decimal(value, budget)).join('*');
+  else if (Array.isArray(value)) key = `[${value.map((item) => keyOf(item, budget)).join()}]`;
+  else {
+    const names = namesOf(value, budget).sort();
+    key = `{${names.map((name) => `${keyOf(name, budget)}:${keyOf(value[name] ?? null, budget)}`).join()}}`;
+  }
+  // V8 does not hash strings above 16 KiB, so a set of them is slow.
+  budget.spend(6 + (key.length >> (key.length < 16_000 ? 4 : 1)));
+  return key;
+}
+
+/** Properties that are `undefined` in a program's value count as absent. */
+export function namesOf(object: JsonObject, budget: Budget): string[] {
+  const names = Object.keys(object);
+  budget.spend(names.length * (names.length > 100 ? 12 : 1));
+  return names.filter((name) => object[name] !== undefined);
+}
+
+export const isNumeric = (value: unknown): value is Numeric =>
+  typeof value === 'number' || value instanceof ExactNumber;
+export const numberText = (number: Numeric): string =>
+  typeof number === 'number' ? String(number) : number.text;
+
+/** The result is negative if `a` is less than `b`, and zero if they are equal. */
+export function compareNumbers(a: Numeric, b: Numeric, budget: Budget): number {
+  if (typeof a === 'number' && typeof b === 'number') return a - b;
+  const [x, y] = [decimal(a, budget), decimal(b, budget)];
+  if (x.sign !== y.sign) return x.sign - y.sign;
+  const magnitude = x.digits.length + x.exponent - y.digits.length - y.exponent;
+  return x.sign * (magnitude || Number(x.digits > y.digits) - Number(x.digits < y.digits));
+}
+
+export function isMultiple(value: Numeric, divisor: Numeric, budget: Budget): boolean {
+  if (Number.isSafeInteger(value) && Number.isSafeInteger(divisor))
+    return Number(value) % Number(divisor) === 0;
+  const [x, y] = [decimal(value, budget), decimal(divisor, budget)];
+  if (x.sign === 0) return true;
+  // A divisor has fewer than four factors of 2 or 5 for each digit, so more zeros change nothing.
+  const zeros = Math.min(x.exponent - y.exponent, 4 * y.digits.length);
+  budget.spend(x.digits.length + 4 * y.digits.length);
+  return zeros >= 0 && (BigInt(x.digits) * 10n ** BigInt(zeros)) % BigInt(y.digits) === 0n;
+}
+
+function decimal(number: Numeric, budget: Budget): ReturnType<typeof decimalOf> {
+  budget.spend(10 + (typeof number === 'number' ? 0 : number.text.length >> 2));
+  return decimalOf(number);
+}
+
+export const clipped = (text: string): string =>
+  text.length > 80 ? `${text.slice(0, 80)}…` : text;
+
+/** Writes a path as `items[2].price`. The step `*` stands for any property, and `[]` for any item. */
+export const pathText = (path: readonly (string | number)[]): string =>
+  path
+    .map((step, index) => {
+      if (step === '[]') return step;
+      if (typeof step === 'number') return `[${step}]`;
+      if (!/^[\p{L}\w$*@-]{1,80}$/u.test(step)) return `[${JSON.stringify(clipped(step))}]`;
+      return index === 0 ? step : `.${step}`;
+    })
+    .join('');
+
+export const titleOf = ({ raw }: Node): string | undefined =>
+  typeof raw['title'] === 'string' ? raw['title'] : undefined;

@@ -1,0 +1,83 @@
+import { exactJsonText } from '../exact-json.ts';
+import type { Json } from '../exact-json.ts';
+import { PayloadError, SchemaError } from '../schema.ts';
+import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
+import { incompatibilities } from './compatibility.ts';
+import { compile } from './compile.ts';
+import { titleOf } from './node.ts';
+import type { Node } from './node.ts';
+import { compilePattern } from './pattern.ts';
+import { decode, payloadOfText } from './payload.ts';
+import { check } from './validate.ts';
+import { warnings } from './warnings.ts';
+
+/** Throws a `SchemaError`. */
+export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): Schema {
+  const { root, json } = compile(source, { ...options, compilePattern });
+  return new JsonSchema(root, json);
+}
+
+class JsonSchema implements Schema {
+  readonly type = 'JSON';
+  readonly canonical: string;
+  readonly #root: Node;
+  readonly #json: Json;
+
+  constructor(root: Node, json: Json) {
+    this.#root = root;
+    this.#json = json;
+    this.canonical = exactJsonText(json);
+  }
+
+  normalized(): string {
+    return exactJsonText(this.#json, { sorted: true });
+  }
+
+  recordName(): string | undefined {
+    return titleOf(this.#root);
+  }
+
+  incompatibilities(writer: Schema): Finding[] {
+    return incompatibilities(this.#root, this.#rootOf(writer));
+  }
+
+  warnings(writer: Schema): Finding[] {
+    return warnings(this.#root, this.#rootOf(writer));
+  }
+
+  check(payload: Payload): Finding | undefined {
+    try {
+      return check(this.#root, decode(payload).value);
+    } catch (error) {
+      if (error instanceof PayloadError) return error.finding;
+      throw error;
+    }
+  }
+
+  checkRead(payload: Payload): Finding | undefined {
+    return this.check(payload);
+  }
+
+  /** JSON can be shown even if it does not fit the schema. */
+  toJson(payload: Payload): string {
+    return oneLine(decode(payload).text);
+  }
+
+  fromJson(json: string): Payload {
+    // UTF-8 cannot hold half of a surrogate pair, but an escape can.
+    const text = json
+      .replace(/^\uFEFF/, '')
+      .replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
+    const finding = this.check(payloadOfText(text));
+    if (finding) throw new PayloadError(finding);
+    return payloadOfText(oneLine(text));
+  }
+
+  #rootOf(other: Schema): Node {
+    if (other instanceof JsonSchema) return other.#root;
+    throw new SchemaError(`a JSON Schema cannot be compared with ${other.type}`);
+  }
+}
+
+/** Valid JSON has line breaks only between its tokens. */
+const oneLine = (json: string): string => json.replace(/[\r\n]\s*/g, '').trim();

@@ -1,0 +1,243 @@
+/**
+ * ECMAScript's regular expressions without backtracking. A pattern becomes a Thompson automaton. The
+ * sets of its instructions that a text reaches are cached as the states of a DFA, so that a character
+ * usually costs one look-up. A look-around is an automaton of its own. All work is counted.
+ */
+import { RegExpParser, RegExpSyntaxError } from '@eslint-community/regexpp';
+import type { AST } from '@eslint-community/regexpp';
+import { DEPTH_MAX } from '../limits.ts';
+import type { Budget } from './budget.ts';
+import type { Matcher } from './node.ts';
+
+const PATTERN_LENGTH_MAX = 10_000;
+/** All schemas share one cache, because a short pattern can have a large automaton. */
+const CACHE_BYTES_MAX = 32 * 1024 * 1024;
+const cache = new Map<string, Automaton>();
+let cacheBytes = 0;
+
+/** Throws a `SyntaxError` if the pattern is invalid or not supported. */
+export function compilePattern(source: string, parsing: Budget): Matcher {
+  // Whether a schema is within the limits must not depend on the cache.
+  const cached = cache.get(source);
+  if (cached === undefined) build(source, parsing);
+  else parsing.spend(cached.buildSteps);
+  return (text, budget) => (cache.get(source) ?? build(source, budget)).matches(text, 0, budget);
+}
+
+function build(source: string, budget: Budget): Automaton {
+  if (source.length > PATTERN_LENGTH_MAX)
+    throw new SyntaxError(`it is longer than ${PATTERN_LENGTH_MAX} characters`);
+  const before = budget.spent;
+  budget.spend(200 + source.length * 20);
+  const { tree, unicode } = parse(source, true);
+  const automaton = new Automaton(tree, unicode, 0, budget);
+  automaton.buildSteps = budget.spent - before;
+  allocate(source.length * 200);
+  cache.set(source, automaton);
+  return automaton;
+}
+
+function parse(source: string, unicode: boolean): { tree: AST.Pattern; unicode: boolean } {
+  try {
+    const parser = new RegExpParser({ ecmaVersion: 2024 });
+    return { tree: parser.parsePattern(source, 0, source.length, { unicode }), unicode };
+  } catch (error) {
+    if (error instanceof RangeError) throw new SyntaxError('its groups are nested too deeply');
+    if (!(error instanceof RegExpSyntaxError)) throw error;
+    // Many patterns have escapes such as `\_`, which only the older grammar allows.
+    if (unicode) return parse(source, false);
+    throw new SyntaxError(`${error.message.split(': ').at(-1)} at character ${error.index}`);
+  }
+}
+
+function allocate(bytes: number): void {
+  cacheBytes += bytes;
+  if (cacheBytes <= CACHE_BYTES_MAX) return;
+  cache.clear();
+  cacheBytes = 0;
+}
+
+type CharacterTest = (code: number) => boolean;
+type Assertion = (text: string, at: number, budget: Budget) => boolean;
+
+/** An instruction reads a character, asserts something, or only forks. The final one has no `next`. */
+interface Instruction {
+  readonly id: number;
+  readonly next: Instruction[];
+  readonly reads: CharacterTest | undefined;
+  readonly asserts: Assertion | undefined;
+  readonly steps: number;
+}
+
+interface State {
+  readonly instructions: readonly Instruction[];
+  /** The successors by character code plus one. The end of the text comes first. A boolean is the verdict. */
+  readonly next: (State | boolean | undefined)[];
+}
+
+const END = -1;
+const atStart: Assertion = (_, at) => at === 0;
+const atEnd: Assertion = (text, at) => at === text.length;
+
+class Automaton {
+  buildSteps = 0;
+  #size = 0;
+  readonly #states = new Map<string, State>();
+  readonly #start: State;
+  readonly #unicode: boolean;
+  readonly #nested: boolean;
+  readonly #backward: boolean;
+
+  constructor(
+    tree: AST.Pattern | AST.LookaroundAssertion,
+    unicode: boolean,
+    depth: number,
+    budget: Budget,
+  ) {
+    this.#unicode = unicode;
+    this.#nested = tree.type === 'Assertion';
+    this.#backward = tree.type === 'Assertion' && tree.kind === 'lookbehind';
+    const first = this.#alternatives(tree.alternatives, this.#add([]), depth, budget);
+    // A match may begin anywhere in the text.
+    if (!this.#nested) first.next.push(this.#add([first], { reads: () => true }));
+    this.#start = { instructions: [first], next: [] };
+  }
+
+  matches(text: string, from: number, budget: Budget): boolean {
+    const direction = this.#backward ? -1 : 1;
+    let state: State | boolean = this.#start;
+    let at = from;
+    while (typeof state !== 'boolean') {
+      const index = direction < 0 ? at - 1 : at;
+      let code = index >= 0 && index < text.length ? text.charCodeAt(index) : END;
+      if (code > 0x7f) {
+        budget.spend(1);
+        const point = text.codePointAt(direction < 0 ? at - 2 : at) ?? 0;
+        if (point > 0xffff && this.#unicode) code = point;
+      }
+      state = state.next[code + 1] ?? this.#advance(state, code, text, at, budget);
+      at += code > 0xffff ? 2 * direction : direction;
+    }
+    budget.spend(2 + (Math.abs(at - from) >> 2));
+    return state;
+  }
+
+  #advance(state: State, code: number, text: string, at: number, budget: Budget): State | boolean {
+    const reached = new Set(state.instructions);
+    const after = new Set<Instruction>();
+    let [matched, cacheable] = [false, true];
+    budget.spend(20);
+    for (const { next, reads, asserts, steps } of reached) {
+      budget.spend(steps + 3 * next.length);
+      matched ||= next.length === 0;
+      if (asserts !== undefined) {
+        // The start has a state of its own, and the end a code. All else depends on the position.
+        cacheable &&= !this.#nested && (asserts === atStart || asserts === atEnd);
+        if (!asserts(text, at, budget)) continue;
+      }
+      if (reads !== undefined && (code === END || !reads(code))) continue;
+      for (const instruction of next) (reads === undefined ? reached : after).add(instruction);
+    }
+    const result = matched || (after.size > 0 && this.#state([...after], budget));
+    if (cacheable) {
+      const slots = Math.max(8, Math.min(1024, code - state.next.length));
+      allocate(12 * slots);
+      budget.spend(slots >> 3);
+      state.next[code + 1] = result;
+    }
+    return result;
+  }
+
+  #state(instructions: Instruction[], budget: Budget): State {
+    const key = instructions.map(({ id }) => id).join();
+    let state = this.#states.get(key);
+    if (state === undefined) {
+      budget.spend(20);
+      allocate(200 + 16 * instructions.length);
+      this.#states.set(key, (state = { instructions, next: [] }));
+    }
+    return state;
+  }
+
+  #add(next: Instruction[], { reads, asserts, steps = 1 }: Partial<Instruction> = {}): Instruction {
+    allocate(200 + 50 * steps);
+    return { id: this.#size++, next, reads, asserts, steps };
+  }
+
+  #alternatives(
+    list: AST.Alternative[],
+    next: Instruction,
+    depth: number,
+    budget: Budget,
+  ): Instruction {
+    if (depth > DEPTH_MAX) throw new SyntaxError('its groups are nested too deeply');
+    budget.spend(10 * list.length);
+    const prepend = (rest: Instruction, element: AST.Element): Instruction =>
+      this.#element(element, rest, depth + 1, budget);
+    return this.#add(
+      list.map(({ elements }) =>
+        this.#backward ? elements.reduce(prepend, next) : elements.reduceRight(prepend, next),
+      ),
+    );
+  }
+
+  #element(tree: AST.Element, next: Instruction, depth: number, budget: Budget): Instruction {
+    const steps = tree.type === 'CharacterClass' ? 1 + tree.elements.length : 1;
+    budget.spend(30 + 4 * steps);
+    switch (tree.type) {
+      case 'Group':
+      case 'CapturingGroup':
+        return this.#alternatives(tree.alternatives, next, depth, budget);
+      case 'Assertion':
+        return this.#add([next], { asserts: this.#assertion(tree, depth, budget) });
+      case 'Quantifier': {
+        let first = this.#add([next]);
+        const once = (): Instruction => this.#element(tree.element, first, depth, budget);
+        if (tree.max === Infinity) first.next.push(once());
+        else
+          for (let left = tree.max - tree.min; left > 0; left--) first = this.#add([once(), next]);
+        for (let count = 0; count < tree.min; count++) first = once();
+        return first;
+      }
+      default:
+        return this.#add([next], { reads: characterTest(tree), steps });
+    }
+  }
+
+  #assertion(tree: AST.Assertion, depth: number, building: Budget): Assertion {
+    if ('alternatives' in tree) {
+      const inner = new Automaton(tree, this.#unicode, depth, building);
+      return (text, at, budget) => inner.matches(text, at, budget) !== tree.negate;
+    }
+    if (tree.kind !== 'word') return tree.kind === 'start' ? atStart : atEnd;
+    return (text, at) =>
+      (/\w/.test(text.charAt(at - 1)) !== /\w/.test(text.charAt(at))) !== tree.negate;
+  }
+}
+
+const characterSets = new Map<string, RegExp>();
+
+function characterTest(tree: AST.Node): CharacterTest {
+  switch (tree.type) {
+    case 'Character':
+      // Other dialects give a meaning to `\A` or `\p{Alnum}`, which would be read as plain letters.
+      if (/^\\[^\W\d_bfnrtv]$/.test(tree.raw))
+        throw new SyntaxError(`ECMAScript has no such ${tree.raw} escape`);
+      return (code) => code === tree.value;
+    case 'CharacterClassRange':
+      return (code) => code >= tree.min.value && code <= tree.max.value;
+    case 'CharacterClass': {
+      const tests = tree.elements.map(characterTest);
+      return (code) => tests.some((test) => test(code)) !== tree.negate;
+    }
+    case 'CharacterSet':
+      // The parser allows only a fixed list here, such as `\d` and `\p{Letter}`. Each reads one character.
+      return (code) => {
+        let set = characterSets.get(tree.raw);
+        if (set === undefined) characterSets.set(tree.raw, (set = new RegExp(tree.raw, 'u')));
+        return set.test(String.fromCodePoint(code));
+      };
+    default:
+      throw new SyntaxError('back-references are not supported, because they need backtracking');
+  }
+}

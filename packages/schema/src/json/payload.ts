@@ -1,0 +1,132 @@
+/** Turns payloads into JSON values and back, without changing a value on the way. */
+import { Buffer } from 'node:buffer';
+import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '../exact-json.ts';
+import type { Json } from '../exact-json.ts';
+import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
+import { PayloadError } from '../schema.ts';
+import type { Finding, Payload } from '../schema.ts';
+import { pathText } from './node.ts';
+import type { Node } from './node.ts';
+import { check, findingOf, inside, violation } from './validate.ts';
+import type { Violation } from './validate.ts';
+
+/** The scalars, arrays and objects in one document. Parsing builds each of them. */
+export const VALUES_MAX = 250_000;
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+/** Finds every number in an array or object that a double may not hold, and some text in strings. */
+const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
+
+const invalid = (message: string, cause?: unknown): PayloadError =>
+  new PayloadError({ path: '', message }, { cause });
+
+export const payloadOfText = (text: string): Payload => ({ bytes: Buffer.from(text), message: [] });
+
+/** `exact` says whether the value may hold an `ExactNumber`. Throws a `PayloadError`. */
+export function decode({ bytes }: Payload): { text: string; value: Json; exact: boolean } {
+  if (bytes.length > PAYLOAD_BYTES_MAX)
+    throw invalid(`the payload has more than ${PAYLOAD_BYTES_MAX} bytes`);
+  let text: string;
+  try {
+    text = utf8.decode(bytes);
+  } catch (error) {
+    throw invalid('invalid JSON: the text is not UTF-8', error);
+  }
+  if (bytes[0] === 0xef && text.startsWith('\uFEFF'))
+    throw invalid('invalid JSON: it begins with a byte order mark');
+  const value = parseNatively(text);
+  if (value !== undefined) return { text, value, exact: false };
+  try {
+    return { text, value: parseExactJson(text, DEPTH_MAX, VALUES_MAX), exact: true };
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    throw invalid(`invalid JSON: ${error.message}`);
+  }
+}
+
+/** `JSON.parse` is several times as fast. The result is undefined where the exact parser must decide. */
+function parseNatively(text: string): Json | undefined {
+  if (text.length > VALUES_MAX) return undefined;
+  LONG_NUMBER.lastIndex = 0;
+  for (let match; (match = LONG_NUMBER.exec(text));) {
+    const number = Number(match[1]);
+    if (number > Number.MAX_SAFE_INTEGER || String(number) !== match[1]) return undefined;
+  }
+  try {
+    const value = JSON.parse(text) as Json;
+    return typeof value === 'number' || isDeeper(value, DEPTH_MAX) ? undefined : value;
+  } catch {
+    // The exact parser reports the same error with its position, and without quoting the text.
+    return undefined;
+  }
+}
+
+function isDeeper(value: unknown, levels: number): boolean {
+  if (typeof value !== 'object' || value === null) return false;
+  if (levels === 0) return true;
+  for (const item of Array.isArray(value) ? value : Object.values(value)) {
+    if (typeof item === 'object' && isDeeper(item, levels - 1)) return true;
+  }
+  return false;
+}
+
+/** Copies a value for a program. A fraction becomes the nearest double, but no integer may lose digits. */
+export function withDoubles(value: Json, path: readonly (string | number)[] = []): unknown {
+  if (Array.isArray(value)) return value.map((item, index) => withDoubles(item, [...path, index]));
+  if (isJsonObject(value))
+    return Object.fromEntries(
+      Object.entries(value).map(([name, item]) => [name, withDoubles(item, [...path, name])]),
+    );
+  if (!(value instanceof ExactNumber)) return value;
+  const number = Number(value.text);
+  if (
+    Number.isFinite(number) &&
+    (/[.e]/i.test(value.text) || decimalOf(number).digits === decimalOf(value).digits)
+  )
+    return number;
+  throw new PayloadError({
+    path: pathText(path),
+    message: 'has more digits than a JavaScript number holds; write it as a string',
+  });
+}
+
+/** Says why a program's value is no JSON, or does not fit the schema. */
+export function checkValue(root: Node, value: unknown): Finding | undefined {
+  const found = validateJson(value);
+  return found ? findingOf(found) : check(root, value as Json);
+}
+
+export const isRecord = (value: unknown): value is Record<string, unknown> =>
+  isJsonObject(value) &&
+  Object.prototype.toString.call(value) === '[object Object]' &&
+  typeof value['toJSON'] !== 'function';
+
+/** Finds what `JSON.stringify` would change, and what readers would refuse. */
+function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violation | undefined {
+  if (++count.values > VALUES_MAX) return violation(`there are more than ${VALUES_MAX} values`);
+  if (
+    typeof value === 'string' ||
+    typeof value === 'boolean' ||
+    value === null ||
+    Number.isFinite(value)
+  )
+    return undefined;
+  if (depth >= DEPTH_MAX) return violation(`the nesting is deeper than ${DEPTH_MAX} levels`);
+  if (!Array.isArray(value) && !isRecord(value)) {
+    const kind =
+      typeof value === 'number' ? value : Object.prototype.toString.call(value).slice(8, -1);
+    return violation(`JSON cannot hold this ${kind}; convert it to plain data`);
+  }
+  for (const [step, item] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
+    if (item === undefined && typeof step === 'string') continue;
+    const found = validateJson(item, depth + 1, count);
+    if (found) return inside(step, found);
+  }
+  return undefined;
+}
+
+/** Writes a value that `checkValue` has passed. */
+export function encode(value: unknown): Payload {
+  const payload = payloadOfText(JSON.stringify(value));
+  if (payload.bytes.length <= PAYLOAD_BYTES_MAX) return payload;
+  throw invalid(`the payload has more than ${PAYLOAD_BYTES_MAX} bytes`);
+}

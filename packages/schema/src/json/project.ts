@@ -1,0 +1,81 @@
+/** Reads a value of another version of a schema into this one. */
+import { isJsonObject, setOwn } from '../exact-json.ts';
+import type { Json, JsonObject } from '../exact-json.ts';
+import { PayloadError } from '../schema.ts';
+import { Budget } from './budget.ts';
+import { NEVER, conjunctsOf, keyOf, namesOf, own, propertySchemas } from './node.ts';
+import type { Node } from './node.ts';
+import { isRecord } from './payload.ts';
+import { mayMatch, tooComplex, validate } from './validate.ts';
+
+/** Leaves out the properties that closed objects do not know. The result may still be invalid. */
+export function project(
+  root: Node,
+  value: Json,
+  { defaults }: { readonly defaults: boolean },
+): Json {
+  try {
+    return projected(root, value, defaults, new Budget());
+  } catch (error) {
+    throw new PayloadError(tooComplex(error));
+  }
+}
+
+function projected(node: Node, value: Json, defaults: boolean, budget: Budget): Json {
+  budget.spend(1);
+  if (typeof value !== 'object' || value === null) return value;
+  const into = (item: Json, schema: Node | undefined): Json =>
+    schema ? projected(schema, item, defaults, budget) : item;
+  budget.enter(1);
+  let result = node.allOf.reduce(into, value);
+  for (const { branches } of node.unions) {
+    const given = result;
+    const possible = branches.filter((branch) => mayMatch(branch, given, budget));
+    const chosen = possible.length === 1 ? possible[0] : bestBranch(possible, given, budget);
+    result = into(given, chosen);
+  }
+  if (node.condition)
+    result = into(result, node.condition[validate(node.condition[0], result, budget) ? 2 : 1]);
+  if (Array.isArray(result)) {
+    budget.spend(result.length);
+    result = result.map((item, index) => into(item, node.prefixItems[index] ?? node.items));
+  } else if (isJsonObject(result) && isRecord(result)) {
+    const kept: JsonObject = {};
+    for (const name of namesOf(result, budget)) {
+      const schemas = propertySchemas(node, name, budget);
+      if (schemas[0] === NEVER && !node.properties.has(name)) continue;
+      if (node.unevaluatedProperties === NEVER && !mayEvaluate(node, name, budget)) continue;
+      setOwn(kept, name, schemas.reduce(into, result[name] ?? null));
+    }
+    if (defaults) fillDefaults(node, kept, budget);
+    result = kept;
+  }
+  budget.leave(1);
+  return result;
+}
+
+/** Chooses the branch that fits and keeps most of the value. */
+function bestBranch(branches: readonly Node[], value: Json, budget: Budget): Node | undefined {
+  let best = branches.find((branch) => !validate(branch, value, budget));
+  let most = 0;
+  for (const branch of best ? [] : branches) {
+    const kept = projected(branch, value, false, budget);
+    const size = validate(branch, kept, budget) ? 0 : keyOf(kept, budget).length;
+    if (size > most) [best, most] = [branch, size];
+  }
+  return best;
+}
+
+const mayEvaluate = (node: Node, name: string, budget: Budget): boolean =>
+  propertySchemas(node, name, budget).length > 0 ||
+  (node.unevaluatedProperties ?? NEVER) !== NEVER ||
+  node.inPlace.some((each) => mayEvaluate(each, name, budget));
+
+function fillDefaults(node: Node, object: JsonObject, budget: Budget): void {
+  for (const [name, schema] of node.properties) {
+    if (own(object, name) !== undefined) continue;
+    const value = conjunctsOf([schema], budget).find(({ raw }) => 'default' in raw)?.raw['default'];
+    // JSON Schema allows a default that is itself invalid, such as null for a string.
+    if (value !== undefined && !validate(schema, value, budget)) setOwn(object, name, value);
+  }
+}

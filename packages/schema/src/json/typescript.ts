@@ -1,0 +1,145 @@
+/** Writes the TypeScript type of a JSON Schema. Every valid value has the type, which may be wider. */
+import { ExactNumber, isJsonObject } from '../exact-json.ts';
+import type { Json } from '../exact-json.ts';
+import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
+import { ALL_TYPES, ANY, NEVER, TYPES } from './node.ts';
+import type { Node } from './node.ts';
+import { compile, sourceOf } from './compile.ts';
+import { compilePattern } from './pattern.ts';
+
+export function generateJsonSchema(name: string, definition: SchemaDefinition): GeneratedCode {
+  const writer = new TypeWriter(name, compile(sourceOf(definition), { compilePattern }).root);
+  const lines = writer.declarations();
+  // Each definition is written once, however many others refer to it.
+  const constants = new Map<SchemaDefinition, string>();
+  const referencesOf = ({ references }: SchemaDefinition): string =>
+    `[${references.map((each) => `{ name: ${quote(each.name)}, subject: ${quote(each.subject)}, definition: ${constantOf(each.definition)} }`).join(', ')}]`;
+  const constantOf = (each: SchemaDefinition): string => {
+    const known = constants.get(each);
+    if (known !== undefined) return known;
+    const constant = `${name}_reference${constants.size + 1}`;
+    constants.set(each, constant);
+    lines.push(
+      `const ${constant} = { text: ${quote(each.text)}, references: ${referencesOf(each)} };`,
+    );
+    return constant;
+  };
+  const options =
+    definition.references.length === 0 ? '' : `, { references: ${referencesOf(definition)} }`;
+  lines.push(
+    `export const ${name}Schema = jsonSchema<${name}>(${quote(definition.text)}${options});`,
+  );
+  return {
+    imports: ["import { jsonSchema } from '@relevo/client/json-schema';"],
+    code: `${lines.join('\n\n')}\n`,
+  };
+}
+
+class TypeWriter {
+  readonly #prefix: string;
+  /** The root and the targets of references have names, so that cycles end. */
+  readonly #names = new Map<Node, string>();
+  readonly #taken = new Set<string>();
+
+  constructor(name: string, root: Node) {
+    this.#prefix = name;
+    this.#names.set(root, name);
+  }
+
+  declarations(): string[] {
+    // The map grows while it is read.
+    return Array.from(
+      this.#names,
+      ([node, name]) => `${comment(node, '')}export type ${name} = ${this.#type(node, '')};`,
+    );
+  }
+
+  #named(node: Node, reference: string): string {
+    let name = this.#names.get(node);
+    if (name !== undefined) return name;
+    name = `${this.#prefix}_${reference
+      .split('/')
+      .at(-1)
+      ?.replace(/\.json$|\W/g, '')}`;
+    while (this.#taken.has(name)) name += this.#names.size;
+    this.#taken.add(name);
+    this.#names.set(node, name);
+    return name;
+  }
+
+  #type(node: Node, indent: string, allowed = ALL_TYPES): string {
+    if (node.values) return union([...node.values.values()].map(literal));
+    const types = node.types & allowed;
+    const reference = node.raw['$ref'];
+    const parts = [
+      ...node.allOf.map((each, index) => [
+        index === 0 && typeof reference === 'string'
+          ? this.#named(each, reference)
+          : this.#type(each, indent, types),
+      ]),
+      ...node.unions.map(({ branches }) => branches.map((each) => this.#type(each, indent, types))),
+    ].map(union);
+    const shaped =
+      node.properties.size + node.required.length + node.prefixItems.length > 0 ||
+      node.items ||
+      node.additionalProperties;
+    if (shaped || (parts.length === 0 && types !== ALL_TYPES)) {
+      const own: string[] = (['string', 'number', 'boolean', 'null'] as const).filter(
+        (type) => types & TYPES[type],
+      );
+      if (types & TYPES.array) own.unshift(this.#array(node, indent));
+      if (types & TYPES.object) own.unshift(this.#object(node, indent));
+      parts.unshift(union(own));
+    }
+    return parts.length > 1 ? parts.map(grouped).join(' & ') : (parts[0] ?? 'unknown');
+  }
+
+  #array({ prefixItems, items = ANY, bounds }: Node, indent: string): string {
+    const rest = `${grouped(this.#type(items, indent))}[]`;
+    if (prefixItems.length === 0) return rest;
+    const min = Number(bounds.find(({ keyword }) => keyword === 'minItems')?.limit ?? 0);
+    const first = prefixItems.map(
+      (each, index) => grouped(this.#type(each, indent)) + (index < min ? '' : '?'),
+    );
+    return `[${[...first, ...(items === NEVER ? [] : [`...${rest}`])].join(', ')}]`;
+  }
+
+  #object(node: Node, outer: string): string {
+    const indent = `${outer}  `;
+    const required = new Set(node.required);
+    const lines = [...new Set([...node.properties.keys(), ...required])].map((name) => {
+      const each = node.properties.get(name) ?? ANY;
+      const key = /^[a-z_$][\w$]*$/i.test(name) ? name : quote(name);
+      return `${comment(each, indent)}${indent}${key}${required.has(name) ? '' : '?'}: ${this.#type(each, indent)};`;
+    });
+    const patterns = node.patternProperties.map(([, each]) => each);
+    // An object that is open only by default gets no index signature, so that a misspelled name does not compile.
+    if (lines.length === 0) {
+      lines.push(
+        `${indent}[name: string]: ${union([...patterns, node.additionalProperties ?? ANY].map((each) => this.#type(each, indent)))};`,
+      );
+    } else if (patterns.length > 0 || (node.additionalProperties ?? NEVER) !== NEVER)
+      lines.push(`${indent}[name: string]: unknown;`);
+    return `{\n${lines.join('\n')}\n${outer}}`;
+  }
+}
+
+const quote = (text: string): string =>
+  JSON.stringify(text).replace(/[\u2028\u2029]/g, (end) => `\\u${end.charCodeAt(0).toString(16)}`);
+const union = (types: readonly string[]): string => [...new Set(types)].join(' | ') || 'never';
+const grouped = (type: string): string => (/[|&]/.test(type) ? `(${type})` : type);
+
+function literal(value: Json): string {
+  if (value instanceof ExactNumber) return 'number';
+  if (Array.isArray(value)) return `[${value.map(literal).join(', ')}]`;
+  if (!isJsonObject(value)) return typeof value === 'string' ? quote(value) : String(value);
+  return `{ ${Object.entries(value)
+    .map(([name, item]) => `${quote(name)}: ${literal(item)}`)
+    .join('; ')} }`;
+}
+
+/** The text can neither end the comment nor be a directive such as `@ts-ignore`. */
+function comment({ raw: { description } }: Node, indent: string): string {
+  if (typeof description !== 'string') return '';
+  return `${indent}/** ${description.replace(/\s+/g, ' ').replaceAll('*/', '*\\/').replaceAll('@', '\\@')} */\n`;
+}

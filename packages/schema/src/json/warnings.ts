@@ -1,0 +1,103 @@
+/** Finds changes under which old records stay valid, but mean something else. */
+import { exactJsonText } from '../exact-json.ts';
+import type { Finding } from '../schema.ts';
+import { Budget, BudgetError } from './budget.ts';
+import { clipped, conjunctsOf, keyOf, pathText } from './node.ts';
+import type { Node } from './node.ts';
+
+const WARNINGS_MAX = 20;
+/** Kafka Connect keeps a decimal's scale in `connect.parameters`. */
+const MEANINGS = ['default', 'contentEncoding', 'contentMediaType', 'connect.parameters'];
+
+export function warnings(reader: Node, writer: Node): Finding[] {
+  const budget = new Budget();
+  const found: Finding[] = [];
+  const visited = new Map<Node, Set<Node>>();
+  const queue: [Node, Node, (string | number)[]][] = [];
+  const visit = (
+    read: Node | undefined,
+    written: Node | undefined,
+    path: (string | number)[],
+  ): void => {
+    budget.spend(10 + path.length);
+    if (!read || !written || visited.get(read)?.has(written)) return;
+    visited.set(read, (visited.get(read) ?? new Set<Node>()).add(written));
+    queue.push([read, written, path]);
+  };
+  try {
+    visit(reader, writer, []);
+    for (const [read, written, path] of queue) {
+      if (found.length >= WARNINGS_MAX) break;
+      const [now, before] = [summaryOf(read, budget), summaryOf(written, budget)];
+      if ((now.types & before.types) === 0) continue;
+      for (const [index, keyword] of MEANINGS.entries()) {
+        const [a, b] = [before.meanings[index], now.meanings[index]];
+        if (a === undefined || b === undefined || keyOf(a, budget) === keyOf(b, budget)) continue;
+        found.push({
+          path: pathText(path),
+          message: `"${keyword}" changes from ${clipped(exactJsonText(a))} to ${clipped(exactJsonText(b))}, so old records are read with another meaning; use a new property`,
+        });
+      }
+      const lost = [...before.properties.keys()].find((name) => !now.properties.has(name));
+      const added = [...now.properties.keys()].find((name) => !before.properties.has(name));
+      if (lost !== undefined && added !== undefined) {
+        found.push({
+          path: pathText([...path, added]),
+          message: `if this is a new name for ${pathText([lost])}, the values of old records do not follow it; keep the old name`,
+        });
+      }
+      for (const [name, each] of now.properties)
+        visit(each, before.properties.get(name), [...path, name]);
+      for (const [index, each] of now.prefixItems.entries())
+        visit(each, before.prefixItems[index], [...path, index]);
+      visit(now.items, before.items, [...path, '[]']);
+      visit(now.others, before.others, [...path, '*']);
+      // Each branch of the writer is compared with the branch of the reader that is most like it.
+      const candidates = (now.branches ?? (before.branches ? [read] : [])).map((node) => ({
+        node,
+        ...summaryOf(node, budget),
+      }));
+      for (const branch of before.branches ?? (now.branches ? [written] : [])) {
+        const old = summaryOf(branch, budget);
+        let [best, most]: [Node | undefined, number] = [undefined, -Infinity];
+        for (const { node, types, tags, properties } of candidates) {
+          budget.spend(2 + old.properties.size);
+          if ((types & old.types) === 0 || tags !== old.tags) continue;
+          const likeness =
+            2 * [...old.properties.keys()].filter((name) => properties.has(name)).length -
+            properties.size;
+          if (likeness > most) [best, most] = [node, likeness];
+        }
+        visit(best, branch, path);
+      }
+    }
+  } catch (error) {
+    if (!(error instanceof BudgetError)) throw error;
+    found.push({
+      path: '',
+      message: `the search for changes of meaning is incomplete: ${error.message}`,
+    });
+  }
+  return found;
+}
+
+function summaryOf(node: Node, budget: Budget) {
+  const parts = conjunctsOf([node], budget);
+  const properties = parts.flatMap((part) => [...part.properties]);
+  budget.spend(40 * parts.length + 8 * properties.length);
+  return {
+    types: parts.reduce((all, { types }) => all & types, node.types),
+    tags: parts
+      .flatMap(({ tags }) =>
+        tags.map(([name, { values }]) => keyOf([name, ...(values?.keys() ?? [])], budget)),
+      )
+      .sort()
+      .join(),
+    meanings: MEANINGS.map((keyword) => parts.find(({ raw }) => keyword in raw)?.raw[keyword]),
+    properties: new Map(properties),
+    prefixItems: parts.find((part) => part.prefixItems.length > 0)?.prefixItems ?? [],
+    items: parts.find((part) => part.items)?.items,
+    others: parts.find((part) => part.additionalProperties)?.additionalProperties,
+    branches: parts.find((part) => part.unions.length > 0)?.unions[0]?.branches,
+  };
+}
