@@ -1,13 +1,14 @@
 /** All formats. It loads their libraries, so import it only when a schema is needed. */
 import { parseAvro } from './avro/parse.ts';
 import { parseJsonSchema } from './json/parse.ts';
-import { SchemaError } from './schema.ts';
+import { parseProtobuf } from './protobuf/parse.ts';
 import type { ParseOptions, Schema, SchemaSource, SchemaType } from './schema.ts';
 
 type Parser = (source: SchemaSource, options?: ParseOptions) => Schema;
 
-const PARSERS: Partial<Record<SchemaType, Parser>> = {
+const PARSERS: Record<SchemaType, Parser> = {
   AVRO: parseAvro,
+  PROTOBUF: parseProtobuf,
   JSON: parseJsonSchema,
 };
 
@@ -17,7 +18,5 @@ export function parseSchema(
   source: SchemaSource,
   options?: ParseOptions,
 ): Schema {
-  const parse = PARSERS[type];
-  if (parse === undefined) throw new SchemaError(`${type} is not supported`);
-  return parse(source, options);
+  return PARSERS[type](source, options);
 }

@@ -53,8 +53,11 @@ export interface Schema {
   check(payload: Payload): Finding | undefined;
   /** The first reason why this schema cannot read one payload of `writer`. Never throws. */
   checkRead(payload: Payload, writer: Schema): Finding | undefined;
-  /** The value as JSON text, with all digits. Throws a `PayloadError`. */
-  toJson(payload: Payload): string;
+  /**
+   * The value as JSON text, with all digits. Throws a `PayloadError`. With `asRow`, Protobuf's fields have their declared
+   * names, and one that is not set is its declared default, or null.
+   */
+  toJson(payload: Payload, options?: { readonly asRow?: boolean }): string;
   /** The reverse of `toJson`. `message` names a Protobuf message; default: the first. Throws a `PayloadError`. */
   fromJson(json: string, message?: string): Payload;
 }

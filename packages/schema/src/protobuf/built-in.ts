@@ -1,0 +1,109 @@
+/** The imports that clients expect a registry to have. Only names, numbers and types matter here. */
+import type { DescFile } from '@bufbuild/protobuf';
+import * as wkt from '@bufbuild/protobuf/wkt';
+
+export const WELL_KNOWN_FILES: ReadonlyMap<string, DescFile> = new Map(
+  Object.values(wkt).flatMap((value) =>
+    typeof value === 'object' && 'dependencies' in value ? [[value.proto.name, value]] : [],
+  ),
+);
+
+/** The members are separated by semicolons, and numbered in their order. */
+const numbered = (members: string, first = 1): string =>
+  members
+    .split(';')
+    .map((member, at) => `${member} = ${first + at};`)
+    .join('');
+const message = (name: string, fields: string, rest = ''): string =>
+  `message ${name} { ${numbered(fields)} ${rest} }`;
+const enumOf = (name: string, values: string): string => `enum ${name} { ${numbered(values, 0)} }`;
+const uses = (name: string): string => `import "google/protobuf/${name}.proto";`;
+
+const DATE = 'int32 year; int32 month; int32 day';
+const TIME = 'int32 hours; int32 minutes; int32 seconds; int32 nanos';
+const META_OPTIONS = {
+  File: 'file',
+  Message: 'message',
+  Field: 'field',
+  Enum: 'enum',
+  EnumValue: 'enum_value',
+};
+
+const PACKAGES = {
+  'google.type': {
+    calendar_period: enumOf(
+      'CalendarPeriod',
+      'CALENDAR_PERIOD_UNSPECIFIED; DAY; WEEK; FORTNIGHT; MONTH; QUARTER; HALF; YEAR',
+    ),
+    color:
+      uses('wrappers') +
+      message('Color', 'float red; float green; float blue; google.protobuf.FloatValue alpha'),
+    date: message('Date', DATE),
+    datetime:
+      uses('duration') +
+      message(
+        'DateTime',
+        `${DATE}; ${TIME}`,
+        'oneof time_offset { google.protobuf.Duration utc_offset = 8; TimeZone time_zone = 9; }',
+      ) +
+      message('TimeZone', 'string id; string version'),
+    dayofweek: enumOf(
+      'DayOfWeek',
+      'DAY_OF_WEEK_UNSPECIFIED; MONDAY; TUESDAY; WEDNESDAY; THURSDAY; FRIDAY; SATURDAY; SUNDAY',
+    ),
+    decimal: message('Decimal', 'string value'),
+    expr: message('Expr', 'string expression; string title; string description; string location'),
+    fraction: message('Fraction', 'int64 numerator; int64 denominator'),
+    interval:
+      uses('timestamp') +
+      message(
+        'Interval',
+        'google.protobuf.Timestamp start_time; google.protobuf.Timestamp end_time',
+      ),
+    latlng: message('LatLng', 'double latitude; double longitude'),
+    localized_text: message('LocalizedText', 'string text; string language_code'),
+    money: message('Money', 'string currency_code; int64 units; int32 nanos'),
+    month: enumOf(
+      'Month',
+      `MONTH_UNSPECIFIED; JANUARY; FEBRUARY; MARCH; APRIL; MAY; JUNE; JULY; AUGUST; SEPTEMBER;
+      OCTOBER; NOVEMBER; DECEMBER`,
+    ),
+    phone_number: `message PhoneNumber { ${message('ShortCode', 'string region_code; string number')}
+      oneof kind { string e164_number = 1; ShortCode short_code = 2; } string extension = 3; }`,
+    postal_address: message(
+      'PostalAddress',
+      `int32 revision; string region_code; string language_code; string postal_code;
+      string sorting_code; string administrative_area; string locality; string sublocality;
+      repeated string address_lines; repeated string recipients; string organization`,
+    ),
+    quaternion: message('Quaternion', 'double x; double y; double z; double w'),
+    timeofday: message('TimeOfDay', TIME),
+  },
+  confluent: {
+    meta:
+      uses('descriptor') +
+      message(
+        'Meta',
+        'string doc; map<string, string> params; repeated string tags; repeated Rule rules',
+      ) +
+      message('Rule', 'string name; string doc; string expr; string sql') +
+      Object.entries(META_OPTIONS)
+        .map(([of, name]) => `extend google.protobuf.${of}Options { Meta ${name}_meta = 1088; }`)
+        .join(''),
+  },
+  'confluent.type': {
+    decimal: message('Decimal', 'bytes value; uint32 precision; int32 scale'),
+    variant: message('Variant', 'bytes metadata; bytes value'),
+  },
+  // Some of Confluent's clients know the decimal under this path.
+  'confluent.types': { decimal: 'import public "confluent/type/decimal.proto";' },
+};
+
+export const BUILT_IN_TEXTS: ReadonlyMap<string, string> = new Map(
+  Object.entries(PACKAGES).flatMap(([name, files]) =>
+    Object.entries(files).map(([file, body]) => [
+      `${name.replace('.', '/')}/${file}.proto`,
+      `syntax = "proto3"; package ${name}; ${body}`,
+    ]),
+  ),
+);

@@ -1,0 +1,174 @@
+/** Turns a schema and its imports into linked descriptors. Each may be .proto text or a FileDescriptorProto in base64. */
+import { Buffer } from 'node:buffer';
+import { create, createFileRegistry, fromBinary, toBinary } from '@bufbuild/protobuf';
+import type { DescFile, DescMessage } from '@bufbuild/protobuf';
+import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
+import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
+import { assert } from '@relevo/base/assert';
+import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
+import { findingText, SchemaError } from '../schema.ts';
+import type { SchemaSource } from '../schema.ts';
+import type { SchemaDefinition } from '../typed-schema.ts';
+import { BUILT_IN_TEXTS, WELL_KNOWN_FILES } from './built-in.ts';
+import { Walk } from './check.ts';
+import { EDITIONS, Grammar, parsedFile } from './grammar.ts';
+import type { ParsedFile } from './grammar.ts';
+import { joined, layoutsOf } from './layout.ts';
+import type { Layouts } from './layout.ts';
+import { Linker } from './link.ts';
+import type { Definitions } from './link.ts';
+import { DESCRIPTOR_LAYOUTS, setOptions } from './options.ts';
+import type { FailAt } from './tokens.ts';
+import { budget } from './values.ts';
+import type { Spend } from './values.ts';
+
+/** A step is about the work for one token. A plain field has five. */
+const STEPS_MAX = 80_000;
+/** A schema has no file name. Confluent's registry gives it this one. */
+const ROOT = 'default';
+
+export interface Compiled {
+  readonly file: DescFile;
+  readonly layouts: Layouts;
+}
+
+export const schemaBudget = (): Spend =>
+  budget(
+    STEPS_MAX,
+    () =>
+      new SchemaError(
+        `the schema is too large: with its imports, it may have about ${STEPS_MAX} tokens`,
+      ),
+  );
+
+export const serialize = (file: DescFile): string =>
+  Buffer.from(toBinary(FileDescriptorProtoSchema, file.proto)).toString('base64');
+
+/** The name may lack the package. The default is the first message. */
+export function messageNamed(
+  { file, layouts }: Compiled,
+  name: string | undefined,
+): DescMessage | undefined {
+  if (name === undefined) return file.messages[0];
+  return [name, joined(file.proto.package, name)]
+    .map((each) => layouts.get(each)?.desc)
+    .find((desc) => desc?.file === file);
+}
+
+export function compileDefinition(root: SchemaDefinition): Compiled {
+  const all = new Map(root.references.map(({ name, definition }) => [name, definition]));
+  for (const { references } of all.values()) {
+    for (const { name, definition } of references) if (!all.has(name)) all.set(name, definition);
+  }
+  return compile({
+    text: root.text,
+    imports: [...all].map(([name, { text }]) => ({ name, text })),
+  });
+}
+
+export function compile({ text: rootText, imports }: SchemaSource, strict = false): Compiled {
+  const bytes = imports.reduce(
+    (sum, { text }) => sum + Buffer.byteLength(text),
+    Buffer.byteLength(rootText),
+  );
+  if (bytes > SOURCE_BYTES_MAX || imports.length > IMPORTS_MAX) {
+    throw new SchemaError(
+      `a schema may have ${IMPORTS_MAX} imports, and ${SOURCE_BYTES_MAX} bytes with them`,
+    );
+  }
+  const texts = new Map(imports.map(({ name, text }) => [name, text]));
+  const spend = schemaBudget();
+  const definitions: Definitions = new Map();
+  const started = new Set<string>();
+  const loaded = new Map<string, FileDescriptorProto>();
+
+  const load = (name: string, text: string): ParsedFile => {
+    started.add(name);
+    const failAt: FailAt = failureIn(name, text);
+    const wellKnown = WELL_KNOWN_FILES.get(name);
+    const file = wellKnown ? parsedFile(wellKnown.proto) : read(text, spend, failAt);
+    file.proto.name = name;
+    const visible = new Set<string>();
+    for (const path of file.proto.dependency) {
+      const fail = (cause: string): never =>
+        failAt(file.positions.get(path), `the import ${JSON.stringify(path)} ${cause}`);
+      if (visible.has(path)) fail('is listed twice');
+      visible.add(path);
+      if (loaded.has(path)) continue;
+      if (started.has(path)) fail('leads back to this file');
+      load(
+        path,
+        WELL_KNOWN_FILES.has(path)
+          ? ''
+          : (texts.get(path) ??
+              BUILT_IN_TEXTS.get(path) ??
+              fail('is not built in, and no reference has that name')),
+      );
+    }
+    for (const path of visible) {
+      const { publicDependency = [], dependency = [] } = loaded.get(path) ?? {};
+      spend(publicDependency.length / 16);
+      for (const index of publicDependency) visible.add(dependency[index] ?? path);
+    }
+    const linker = new Linker(file, {
+      definitions,
+      visible: visible.add(name),
+      strict: strict && name === ROOT,
+      spend,
+      failAt,
+    });
+    linker.declare();
+    setOptions(file, undefined, spend, failAt);
+    if (!wellKnown) linker.link();
+    loaded.set(name, file.proto);
+    return file;
+  };
+
+  const root = load(ROOT, rootText);
+  const file = createFileRegistry(
+    create(FileDescriptorSetSchema, { file: [...loaded.values()] }),
+  ).getFile(ROOT);
+  assert(file !== undefined, 'the registry has the files that it was given');
+  const layouts = layoutsOf(file);
+  setOptions(root, layouts, spend, failureIn(ROOT, rootText));
+  return { file, layouts };
+}
+
+function failureIn(name: string, text: string): FailAt {
+  return (at, message) => {
+    const lines = text.slice(0, at).split(/\r\n?|\n/);
+    const position =
+      at === undefined ? '' : `line ${lines.length}, column ${(lines.at(-1)?.length ?? 0) + 1}: `;
+    throw new SchemaError(`${name === ROOT ? '' : `${name}: `}${position}${message}`);
+  };
+}
+
+function read(text: string, spend: Spend, failAt: FailAt): ParsedFile {
+  if (text.trim() === '') failAt(0, 'the schema is empty');
+  // Every statement has a semicolon or a brace, and base64 has neither.
+  if (/[^\w+/=\r\n-]/.test(text.trim())) return new Grammar(text, spend, failAt).file();
+  const bytes = Buffer.from(text.trim(), 'base64');
+  const layout = DESCRIPTOR_LAYOUTS.get(FileDescriptorProtoSchema.typeName);
+  assert(layout !== undefined, 'descriptor.proto describes files');
+  const walk = new Walk(bytes, 'writer');
+  const finding = walk.check(layout);
+  if (finding !== undefined)
+    failAt(
+      undefined,
+      `the schema is neither .proto text nor a FileDescriptorProto in base64: ${findingText(finding)}`,
+    );
+  spend(walk.fieldCount / 2);
+  const proto = fromBinary(FileDescriptorProtoSchema, bytes);
+  if (proto.syntax === 'proto2') proto.syntax = '';
+  if (
+    proto.syntax === 'editions'
+      ? ![...EDITIONS.values()].includes(proto.edition)
+      : !['', 'proto3'].includes(proto.syntax)
+  ) {
+    failAt(undefined, 'only proto2, proto3 and the editions 2023 and 2024 are supported');
+  }
+  if (proto.optionDependency.length > 0)
+    failAt(undefined, '"import option" is not supported; use "import"');
+  spend(proto.publicDependency.length + proto.weakDependency.length);
+  return parsedFile(proto);
+}

@@ -1,0 +1,166 @@
+/** Messages as the wire has them: an extension is a field like any other, and a map is a list of entries. */
+import { ScalarType } from '@bufbuild/protobuf';
+import type { DescEnum, DescExtension, DescField, DescFile, DescMessage } from '@bufbuild/protobuf';
+import { nestedTypes } from '@bufbuild/protobuf/reflect';
+import { WireType } from '@bufbuild/protobuf/wire';
+import { FeatureSet_FieldPresence as Presence } from '@bufbuild/protobuf/wkt';
+import { scalarName, wireTypeOf } from './scalars.ts';
+import type { ScalarName } from './scalars.ts';
+
+export interface Field {
+  /** The key and the value of a map have the map's descriptor. */
+  readonly desc: DescField | DescExtension;
+  /** The name of an extension is its full name in brackets. */
+  readonly name: string;
+  readonly number: number;
+  readonly wireType: WireType;
+  /** An enum is an `int32`, and a message is `bytes`. */
+  readonly scalar: ScalarName;
+  readonly enum: DescEnum | undefined;
+  readonly message: Layout | undefined;
+  readonly label: 'implicit' | 'optional' | 'required' | 'repeated' | 'map';
+}
+
+export class Layout {
+  /** A map entry has no descriptor. */
+  readonly desc: DescMessage | undefined;
+  readonly name: string;
+  readonly fields: Field[] = [];
+  readonly required: Field[] = [];
+  readonly byNumber: Map<number, Field> = new Map();
+  /** Fields are listed under their JSON names too. */
+  readonly byName: Map<string, Field> = new Map();
+  readonly extensionRanges: readonly Range[];
+
+  constructor(desc?: DescMessage) {
+    this.desc = desc;
+    this.name = desc?.typeName ?? 'a map entry';
+    this.extensionRanges = desc?.proto.extensionRange.toSorted((a, b) => a.start - b.start) ?? [];
+  }
+
+  add(field: Field, jsonName: string = field.name): void {
+    this.fields.push(field);
+    if (field.label === 'required') this.required.push(field);
+    this.byNumber.set(field.number, field);
+    if (!this.byName.has(field.name)) this.byName.set(field.name, field);
+    this.byName.set(jsonName, field);
+  }
+}
+
+export type Layouts = ReadonlyMap<string, Layout>;
+
+/** Returns the messages of a file and of all that it imports, by full name. */
+export function layoutsOf(root: DescFile): Layouts {
+  const files = new Set([root]);
+  for (const file of files) for (const imported of file.dependencies) files.add(imported);
+  const types = [...files].flatMap((file) => [...nestedTypes(file)]);
+  const messages = types.filter((type) => type.kind === 'message');
+  const layouts = new Map(messages.map((desc) => [desc.typeName, new Layout(desc)]));
+  const extensions = types.filter((type) => type.kind === 'extension');
+  for (const desc of [...messages.flatMap(({ fields }) => fields), ...extensions]) {
+    const owner = desc.kind === 'field' ? desc.parent : desc.extendee;
+    layouts.get(owner.typeName)?.add(fieldOf(desc, layouts), desc.jsonName);
+  }
+  return layouts;
+}
+
+function fieldOf(desc: DescField | DescExtension, layouts: Layouts): Field {
+  const isGroup = 'delimitedEncoding' in desc && desc.delimitedEncoding;
+  const field = (
+    name: string,
+    number: number,
+    label: Field['label'],
+    of: ScalarType | DescEnum | Layout,
+  ): Field => {
+    const message = of instanceof Layout ? of : undefined;
+    const scalar = typeof of === 'number' ? scalarName(of) : message ? 'bytes' : 'int32';
+    const wireType = isGroup ? WireType.StartGroup : wireTypeOf(scalar);
+    return {
+      desc,
+      name,
+      number,
+      wireType,
+      scalar,
+      enum: of === desc.enum ? of : undefined,
+      message,
+      label,
+    };
+  };
+  const type =
+    layouts.get(desc.message?.typeName ?? '') ?? desc.enum ?? desc.scalar ?? ScalarType.BYTES;
+  const name = desc.kind === 'field' ? desc.name : desc.jsonName;
+  if (desc.fieldKind !== 'map') {
+    return field(
+      name,
+      desc.number,
+      desc.fieldKind === 'list' ? 'repeated' : LABELS[desc.presence],
+      type,
+    );
+  }
+  const entry = new Layout();
+  entry.add(field('key', 1, 'implicit', desc.mapKey));
+  entry.add(field('value', 2, 'implicit', type));
+  return field(name, desc.number, 'map', entry);
+}
+
+const LABELS = {
+  [Presence.EXPLICIT]: 'optional',
+  [Presence.IMPLICIT]: 'implicit',
+  [Presence.LEGACY_REQUIRED]: 'required',
+} as const;
+
+export const isList = ({ label }: Field): boolean => label === 'repeated' || label === 'map';
+
+export const isPackable = ({ label, scalar }: Field): boolean =>
+  label === 'repeated' && scalar !== 'bytes' && scalar !== 'string';
+
+export const typeNameOf = (field: Field): string =>
+  field.label === 'map' ? 'map' : (field.message?.name ?? field.enum?.typeName ?? field.scalar);
+
+export const joined = (parent: string, name: string): string =>
+  parent === '' ? name : `${parent}.${name}`;
+
+const enumNumbers = new WeakMap<DescEnum, Map<string, number>>();
+
+export function enumNumber(desc: DescEnum, name: string): number | undefined {
+  if (!enumNumbers.has(desc))
+    enumNumbers.set(desc, new Map(desc.values.map((value) => [value.name, value.number])));
+  return enumNumbers.get(desc)?.get(name);
+}
+
+/** The end is not part of the range. */
+export interface Range {
+  readonly start: number;
+  readonly end: number;
+}
+
+export function isInRanges(sorted: readonly Range[], number: number): boolean {
+  let low = 0;
+  for (let high = sorted.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if (number >= (sorted[middle]?.end ?? 0)) low = middle + 1;
+    else high = middle;
+  }
+  return number >= (sorted[low]?.start ?? Infinity);
+}
+
+/** Returns the message indexes. They are positions in the descriptor, where map entries count too. */
+export const indexesOf = ({ parent, file, proto }: DescMessage): number[] =>
+  parent === undefined
+    ? [file.proto.messageType.indexOf(proto)]
+    : [...indexesOf(parent), parent.proto.nestedType.indexOf(proto)];
+
+/** Some serializers do not count map entries, so an index that points at an entry is read their way. */
+export function messageAt(
+  file: DescFile,
+  layouts: Layouts,
+  indexes: readonly number[],
+): Layout | undefined {
+  let desc = file.messages[indexes[0] ?? 0];
+  for (let at = 1; at < indexes.length && desc !== undefined; at++) {
+    const index = indexes[at] ?? 0;
+    const name = `${desc.typeName}.${desc.proto.nestedType[index]?.name ?? ''}`;
+    desc = layouts.get(name)?.desc ?? desc.nestedMessages[index];
+  }
+  return desc && layouts.get(desc.typeName);
+}

@@ -1,0 +1,143 @@
+/** Translates options between text and descriptors. An option that no import declares is refused in both forms. */
+import { create, mergeFromBinary, toBinary } from '@bufbuild/protobuf';
+import type { DescMessage, Message } from '@bufbuild/protobuf';
+import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
+import { file_google_protobuf_descriptor } from '@bufbuild/protobuf/wkt';
+import { assert } from '@relevo/base/assert';
+import { findingText, SchemaError } from '../schema.ts';
+import { checkPayload } from './check.ts';
+import type { Declaration, Option, ParsedFile } from './grammar.ts';
+import { enumNumber, isList, joined, layoutsOf, typeNameOf } from './layout.ts';
+import type { Field, Layout, Layouts } from './layout.ts';
+import { lookUp } from './link.ts';
+import { fromLiteral, toLiteral } from './scalars.ts';
+import type { FailAt } from './tokens.ts';
+import { bytesOf, isZero, readFields, writeNested, writeScalar, zeroOf } from './values.ts';
+import type { Spend } from './values.ts';
+
+export const DESCRIPTOR_LAYOUTS: Layouts = layoutsOf(file_google_protobuf_descriptor);
+
+function optionsType(owner: Declaration, layouts: Layouts | undefined): [DescMessage, Layout] {
+  const standard = DESCRIPTOR_LAYOUTS.get(owner.$typeName)?.byName.get('options')?.message;
+  assert(standard?.desc !== undefined, 'every declaration can have options');
+  return [standard.desc, layouts?.get(standard.name) ?? standard];
+}
+
+const isCustom = ({ isExtension, value }: Option): boolean =>
+  isExtension || (Array.isArray(value) && value.some(isCustom));
+
+/** Sets the custom options if `layouts` is given, and else the standard ones, on which the layouts depend. */
+export function setOptions(
+  file: ParsedFile,
+  layouts: Layouts | undefined,
+  spend: Spend,
+  failAt: FailAt,
+): void {
+  const writer = new BinaryWriter();
+  /** `Seen` holds the fields that are set, each under its oneof if it has one. */
+  type Seen = Map<object, { field: Field; inner: Seen }>;
+  const write = (layout: Layout, options: Option[], scope: string, seen: Seen): void => {
+    for (const { at, name, isExtension, value } of options) {
+      spend(1 + value.length / 64);
+      const field = isExtension
+        ? lookUp(name, scope, spend, (fullName) => layout.byName.get(`[${fullName}]`))
+        : (layout.byName.get(name) ?? layout.byName.get(name.toLowerCase()));
+      if (field === undefined)
+        failAt(
+          at,
+          `the option ${name} is not declared for ${layout.name}${isExtension ? '; import its file' : ''}`,
+        );
+      const { message } = field;
+      const earlier = isList(field) ? undefined : seen.get(field.desc.oneof ?? field);
+      if (earlier && (!message || earlier.field !== field))
+        failAt(at, `the option ${earlier.field.name} is already set`);
+      const inner: Seen = earlier?.inner ?? new Map();
+      seen.set(field.desc.oneof ?? field, { field, inner });
+      const mistyped = (): never =>
+        failAt(at, `the option ${name} must be of the type ${typeNameOf(field)}`);
+      if (Array.isArray(value))
+        writeNested(writer, field, () => write(message ?? mistyped(), value, scope, inner));
+      else if (message !== undefined) mistyped();
+      else {
+        const named = field.enum && enumNumber(field.enum, String(value));
+        writeScalar(
+          writer.tag(field.number, field.wireType),
+          field,
+          named ?? fromLiteral(field.scalar, value) ?? mistyped(),
+        );
+      }
+    }
+  };
+  for (const [owner, { scope, list }] of file.options) {
+    const chosen = list.filter((option) => isCustom(option) === (layouts !== undefined));
+    if (chosen.length === 0) continue;
+    const [desc, layout] = optionsType(owner, layouts);
+    write(layout, chosen, joined(file.proto.package, scope), new Map());
+    const target: { options?: Message | undefined } = owner;
+    mergeFromBinary(desc, (target.options ??= create(desc)), writer.finish());
+  }
+}
+
+/** Returns each option as `name = value`, in the order of the field numbers. */
+export function optionTexts(
+  owner: Declaration,
+  scope: string,
+  layouts: Layouts,
+  spend: Spend,
+): string[] {
+  if (owner.options === undefined) return [];
+  const fail = (message: string): never => {
+    throw new SchemaError(
+      `the options of ${'dependency' in owner ? 'the file' : 'name' in owner ? owner.name : scope}: ${message}`,
+    );
+  };
+  const entries = (layout: Layout, bytes: Uint8Array): [Field, string][] => {
+    const found = readFields(layout, bytes, spend, fail);
+    const isEntry = layout.desc === undefined;
+    return (
+      isEntry ? layout.fields : [...found.keys()].sort((a, b) => a.number - b.number)
+    ).flatMap((field) => {
+      const texts = (found.get(field) ?? [zeroOf(field)])
+        .filter((value) => isEntry || field.label !== 'implicit' || !isZero(value))
+        .map((value) => {
+          const text = field.message
+            ? [
+                '{',
+                ...entries(field.message, bytesOf(value)).map(
+                  ([inner, item]) => `${textFormatName(inner)}: ${item}`,
+                ),
+                '}',
+              ].join(' ')
+            : (field.enum?.value[Number(value)]?.name ?? toLiteral(field.scalar, value));
+          spend((field.name.length + text.length) / 64);
+          return text;
+        });
+      // The order of a map has no meaning, except that the last entry for a key wins.
+      const kept =
+        field.label === 'map'
+          ? [...new Map(texts.map((text) => [MAP_KEY.exec(text)?.[0], text])).values()].sort()
+          : texts;
+      return kept.map((text): [Field, string] => [field, text]);
+    });
+  };
+  const [desc, layout] = optionsType(owner, layouts);
+  const bytes = toBinary(desc, owner.options);
+  const finding = checkPayload(layout, bytes, 'writer');
+  if (finding !== undefined) fail(findingText(finding));
+  if (owner.options.uninterpretedOption.length > 0) fail('uninterpreted options are not supported');
+  return entries(layout, bytes).map(([field, text]) => {
+    if (field.desc.kind === 'field') return `${field.name} = ${text}`;
+    // Confluent's clients look for names without a leading dot, so it is written only where it is needed.
+    const { typeName } = field.desc;
+    const isHidden =
+      lookUp(typeName, scope, spend, (name) => layout.byName.get(`[${name}]`)) !== field;
+    return `(${isHidden ? '.' : ''}${typeName}) = ${text}`;
+  });
+}
+
+const MAP_KEY = /^\{ key: (?:"(?:[^"\\]|\\.)*"|\S+)/;
+
+const textFormatName = ({ name, wireType, desc }: Field): string =>
+  wireType === WireType.StartGroup && desc.message?.name.toLowerCase() === name
+    ? desc.message.name
+    : name;

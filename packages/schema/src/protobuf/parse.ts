@@ -1,0 +1,108 @@
+import { Buffer } from 'node:buffer';
+import { assert } from '@relevo/base/assert';
+import { SCHEMA_BYTES_MAX } from '../limits.ts';
+import { PayloadError, SchemaError } from '../schema.ts';
+import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
+import { checkPayload } from './check.ts';
+import { Comparison } from './compatibility.ts';
+import { compile, messageNamed, serialize } from './compile.ts';
+import type { Compiled } from './compile.ts';
+import { JsonDecoder, JsonEncoder } from './json.ts';
+import { indexesOf, messageAt } from './layout.ts';
+import type { Layout } from './layout.ts';
+import { Printer } from './print.ts';
+import { fail } from './values.ts';
+
+/** Takes .proto text or a FileDescriptorProto in base64. Throws a `SchemaError`. */
+export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Schema {
+  const compiled = (text: string): Compiled => {
+    if (Buffer.byteLength(text) > SCHEMA_BYTES_MAX)
+      throw new SchemaError(
+        `the schema or its canonical text has more than ${SCHEMA_BYTES_MAX} bytes`,
+      );
+    return compile({ text, imports: source.imports }, options?.strict);
+  };
+  try {
+    const given = compiled(source.text);
+    const canonical = new Printer(given, 'declared').file();
+    // The canonical text is what is stored, so it must be within the limits too, and it alone decides the behaviour.
+    return new ProtobufSchema(canonical, canonical === source.text ? given : compiled(canonical));
+  } catch (error) {
+    // The library refuses some descriptors with a plain error.
+    if (!(error instanceof Error) || error.constructor !== Error) throw error;
+    throw new SchemaError(`the descriptor is invalid: ${error.message}`, { cause: error });
+  }
+}
+
+class ProtobufSchema implements Schema {
+  readonly type = 'PROTOBUF';
+  readonly canonical: string;
+  private readonly compiled: Compiled;
+
+  constructor(canonical: string, compiled: Compiled) {
+    this.canonical = canonical;
+    this.compiled = compiled;
+  }
+
+  normalized(): string {
+    return new Printer(this.compiled, 'normalized').file();
+  }
+
+  serialized(): string {
+    return serialize(this.compiled.file);
+  }
+
+  recordName(message: readonly number[]): string | undefined {
+    return this.layout(message)?.name;
+  }
+
+  incompatibilities(writer: Schema): Finding[] {
+    return this.compare(writer).incompatibilities;
+  }
+
+  warnings(writer: Schema): Finding[] {
+    return this.compare(writer).warnings;
+  }
+
+  check({ bytes, message }: Payload): Finding | undefined {
+    return checkPayload(this.layout(message), bytes, 'writer');
+  }
+
+  checkRead({ bytes, message }: Payload, writer: Schema): Finding | undefined {
+    const name = writer.recordName(message);
+    const layout = this.compiled.layouts.get(name ?? '');
+    if (name !== undefined && layout === undefined)
+      return { path: '', message: `the reader lacks the message ${name}` };
+    return checkPayload(layout, bytes, 'reader');
+  }
+
+  toJson(payload: Payload, options?: { readonly asRow?: boolean }): string {
+    const finding = this.check(payload);
+    if (finding !== undefined) throw new PayloadError(finding);
+    const layout = this.layout(payload.message);
+    assert(layout !== undefined, 'a valid payload names a message');
+    return new JsonDecoder(this.compiled.layouts, options?.asRow === true).message(
+      layout,
+      payload.bytes,
+    );
+  }
+
+  fromJson(json: string, message?: string): Payload {
+    const { layouts } = this.compiled;
+    const layout = layouts.get(messageNamed(this.compiled, message)?.typeName ?? '');
+    if (layout?.desc === undefined) fail('', `the schema has no message ${message ?? 'at all'}`);
+    return {
+      bytes: new JsonEncoder(layouts).encode(layout, json),
+      message: indexesOf(layout.desc),
+    };
+  }
+
+  private layout(message: readonly number[]): Layout | undefined {
+    return messageAt(this.compiled.file, this.compiled.layouts, message);
+  }
+
+  private compare(writer: Schema): Comparison {
+    assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
+    return new Comparison(this.compiled, writer.compiled);
+  }
+}

@@ -1,0 +1,122 @@
+/** The scalar types, their ranges, and their literals in .proto text. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import { ScalarType } from '@bufbuild/protobuf';
+import { WireType } from '@bufbuild/protobuf/wire';
+
+export type ScalarName = Lowercase<keyof typeof ScalarType>;
+export type Scalar = number | bigint | boolean | string | Uint8Array;
+
+export const SCALAR_TYPES: ReadonlyMap<string, number> = new Map(
+  Object.entries(ScalarType).flatMap(([name, type]) =>
+    typeof type === 'number' ? [[name.toLowerCase(), type]] : [],
+  ),
+);
+
+// Property names are interned strings, which the payload check compares quickly.
+const NAMES = new Map(
+  Object.entries(Object.fromEntries(SCALAR_TYPES)).map(([name, type]) => [
+    type,
+    name as ScalarName,
+  ]),
+);
+
+/** A type that is no scalar counts as `bytes`. */
+export const scalarName = (type: number): ScalarName => NAMES.get(type) ?? 'bytes';
+
+export function wireTypeOf(scalar: ScalarName): WireType {
+  if (scalar === 'string' || scalar === 'bytes') return WireType.LengthDelimited;
+  if (scalar === 'float' || scalar.endsWith('fixed32')) return WireType.Bit32;
+  return scalar === 'double' || scalar.endsWith('fixed64') ? WireType.Bit64 : WireType.Varint;
+}
+
+/** Returns the value as the integer type holds it, or undefined if it is out of range. */
+export function integerOf(scalar: ScalarName, value: bigint): number | bigint | undefined {
+  const bits = scalar.endsWith('64') ? 64 : 32;
+  const isUnsigned = scalar.startsWith('uint') || scalar.startsWith('fixed');
+  if (value !== (isUnsigned ? BigInt.asUintN(bits, value) : BigInt.asIntN(bits, value)))
+    return undefined;
+  return bits === 64 ? value : Number(value);
+}
+
+export const isWellFormed = (text: string): boolean => !/\p{Surrogate}/u.test(text);
+
+/** A float gets only the digits that it needs, so that 0.1 stays 0.1. */
+export function numberText(scalar: ScalarName, value: number): string {
+  for (let digits = 6; scalar === 'float' && value !== 0 && digits <= 9; digits++) {
+    const short = Number(value.toPrecision(digits));
+    if (Math.fround(short) === value) return String(short);
+  }
+  return Object.is(value, -0) ? '-0.0' : String(value);
+}
+
+/** A literal is a word or a number as it was written, or the bytes of a string. */
+export type Literal = string | Buffer;
+
+/** Returns undefined if the literal is no value of the type. */
+export function fromLiteral(scalar: ScalarName, literal: Literal): Scalar | undefined {
+  if (typeof literal !== 'string') {
+    if (scalar === 'bytes') return literal;
+    return scalar === 'string' && isUtf8(literal) ? literal.toString() : undefined;
+  }
+  if (scalar === 'string' || scalar === 'bytes') return undefined;
+  if (scalar === 'bool')
+    return /^([tT]rue|[fF]alse|[tf01])$/.test(literal) ? /^[tT1]/.test(literal) : undefined;
+  const sign = literal.startsWith('-') ? -1 : 1;
+  const digits = literal
+    .replace(/^-/, '')
+    .replace(/^0(?=\d+$)/, '0o')
+    .toLowerCase();
+  if (scalar !== 'float' && scalar !== 'double') {
+    return /^(\d+|0o[0-7]+|0x[\da-f]+)$/.test(digits)
+      ? integerOf(scalar, BigInt(sign) * BigInt(digits))
+      : undefined;
+  }
+  const size = /^inf(inity)?$/.test(digits) ? Infinity : Number(digits.replace(/^([^x]+)f$/, '$1'));
+  if (Number.isNaN(size) && digits !== 'nan') return undefined;
+  return scalar === 'float' ? Math.fround(sign * size) : sign * size;
+}
+
+export function toLiteral(scalar: ScalarName, value: Scalar): string {
+  if (typeof value === 'number')
+    return numberText(scalar, value).replace('Infinity', 'inf').toLowerCase();
+  if (typeof value === 'string') return quoted(value);
+  if (typeof value !== 'object') return String(value);
+  return `"${Buffer.from(value)
+    .toString('latin1')
+    .replace(/[^ -~]|["'\\]/g, octal)}"`;
+}
+
+export const quoted = (text: string): string =>
+  `"${text
+    .replace(/["\\]/g, '\\$&')
+    .replaceAll('\n', '\\n')
+    .replace(/[^ -\uffff]/g, octal)}"`;
+
+const octal = (character: string): string =>
+  `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`;
+
+const ESCAPE =
+  /\\(?:([0-7]{1,3})|[xX]([\da-fA-F]{1,2})|((?:u[dD][89abAB][\da-fA-F]{2}\\)?u[\da-fA-F]{4}|U00(?:0[\da-fA-F]|10)[\da-fA-F]{4})|(.?))/g;
+
+/** Returns the bytes of what stands between quotes, or undefined if an escape is invalid. */
+export function unescaped(text: string): Buffer | undefined {
+  const bytesOf = (unicode: string): string => Buffer.from(unicode).toString('latin1');
+  let isValid = true;
+  const bytes = bytesOf(text).replace(
+    ESCAPE,
+    (_, base8?: string, base16?: string, unicode?: string, letter?: string) => {
+      if (base8 !== undefined) return String.fromCharCode(parseInt(base8, 8));
+      if (base16 !== undefined) return String.fromCharCode(parseInt(base16, 16));
+      if (unicode !== undefined)
+        return bytesOf(
+          String.fromCodePoint(...unicode.split('\\').map((code) => parseInt(code.slice(1), 16))),
+        );
+      const character = letter
+        ? '\x07\b\f\n\r\t\v\\\'"?'['abfnrtv\\\'"?'.indexOf(letter)]
+        : undefined;
+      isValid &&= character !== undefined;
+      return character ?? '';
+    },
+  );
+  return isValid ? Buffer.from(bytes, 'latin1') : undefined;
+}

@@ -1,0 +1,104 @@
+/** The shapes that protobuf-es gives to values, and the check that a value has its shape. */
+import { isUint8Array } from 'node:util/types';
+import { ScalarType } from '@bufbuild/protobuf';
+import type { DescField, DescMessage } from '@bufbuild/protobuf';
+import { FeatureSet_FieldPresence as Presence, isWrapperDesc } from '@bufbuild/protobuf/wkt';
+import { DEPTH_MAX } from '../limits.ts';
+import { joined } from './layout.ts';
+import { integerOf, isWellFormed, scalarName } from './scalars.ts';
+import { fail } from './values.ts';
+
+/** Returns the shape of one value of a field. A Struct is a JSON object, and a single wrapper is its scalar. */
+export function shapeOf({
+  message,
+  scalar,
+  parent,
+  fieldKind,
+  oneof,
+}: DescField): DescMessage | ScalarType | 'json' {
+  if (message === undefined) return scalar ?? ScalarType.INT32;
+  if (message.typeName === 'google.protobuf.Struct' && parent.typeName !== 'google.protobuf.Value')
+    return 'json';
+  return fieldKind === 'message' && !oneof && isWrapperDesc(message)
+    ? message.fields[0].scalar
+    : message;
+}
+
+export const isLongAsString = (field: DescField): boolean =>
+  'longAsString' in field && field.longAsString;
+
+/** The library would drop unknown properties, and convert values of another type without a word. */
+export function validateMessage(
+  desc: DescMessage,
+  value: unknown,
+  path: string,
+  depth: number,
+): void {
+  if (depth > DEPTH_MAX) fail(path, `messages are nested more than ${DEPTH_MAX} deep`);
+  if (!isPlain(value) || (value['$typeName'] ?? desc.typeName) !== desc.typeName)
+    fail(path, `expected ${desc.typeName}`);
+  for (const [name, item] of Object.entries(value)) {
+    if (item == null || name === '$typeName' || name === '$unknown') continue;
+    const at = joined(path, name);
+    const oneof = desc.oneofs.find(({ localName }) => localName === name);
+    const field = Object.hasOwn(desc.field, name) ? desc.field[name] : undefined;
+    if (oneof !== undefined) {
+      if (!isPlain(item) || !('case' in item)) fail(at, 'expected { case, value }');
+      if (item['case'] === undefined) continue;
+      const chosen = oneof.fields.find(({ localName }) => localName === item['case']);
+      validateValue(
+        chosen ?? fail(at, 'the oneof has no such case'),
+        item['value'],
+        `${at}.value`,
+        depth,
+      );
+    } else if (field === undefined || field.oneof)
+      fail(at, `${desc.typeName} has no such property`);
+    else if (field.fieldKind === 'list' || field.fieldKind === 'map') {
+      if (field.fieldKind === 'list' ? !Array.isArray(item) : !isPlain(item))
+        fail(at, `expected a ${field.fieldKind}`);
+      Object.entries(item).forEach(([key, each], index) => {
+        if (field.fieldKind === 'map' && !isMapKey(field.mapKey, key))
+          fail(`${at}[${index}]`, `expected a valid ${scalarName(field.mapKey)} as the key`);
+        validateValue(field, each, `${at}[${index}]`, depth);
+      });
+    } else validateValue(field, item, at, depth);
+  }
+  for (const { presence, localName } of desc.fields) {
+    if (presence === Presence.LEGACY_REQUIRED && value[localName] == null)
+      fail(joined(path, localName), 'the required field is missing');
+  }
+}
+
+const isPlain = (value: unknown): value is Record<string, unknown> =>
+  Object.prototype.toString.call(value) === '[object Object]';
+
+const isMapKey = (type: ScalarType, key: string): boolean =>
+  type === ScalarType.BOOL ? key === 'true' || key === 'false' : isScalar(type, key, true);
+
+function validateValue(field: DescField, value: unknown, path: string, depth: number): void {
+  const shape = shapeOf(field);
+  if (typeof shape === 'object') validateMessage(shape, value, path, depth + 1);
+  else if (shape === 'json' ? !isPlain(value) : !isScalar(shape, value, isLongAsString(field))) {
+    fail(
+      path,
+      `expected a valid ${field.enum?.typeName ?? (shape === 'json' ? 'object' : scalarName(shape))}`,
+    );
+  }
+}
+
+function isScalar(type: ScalarType, value: unknown, takesDigits: boolean): boolean {
+  if (type === ScalarType.STRING) return typeof value === 'string' && isWellFormed(value);
+  if (type === ScalarType.BYTES) return isUint8Array(value);
+  if (type === ScalarType.BOOL) return typeof value === 'boolean';
+  if (type === ScalarType.DOUBLE) return typeof value === 'number';
+  if (type === ScalarType.FLOAT)
+    return (
+      typeof value === 'number' && Number.isFinite(value) === Number.isFinite(Math.fround(value))
+    );
+  const isInteger =
+    typeof value === 'string'
+      ? takesDigits && /^-?\d+$/.test(value)
+      : typeof value === 'bigint' || Number.isSafeInteger(value);
+  return isInteger && integerOf(scalarName(type), BigInt(String(value))) !== undefined;
+}

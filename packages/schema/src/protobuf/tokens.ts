@@ -1,0 +1,107 @@
+/** The tokens of .proto text. */
+import { Buffer } from 'node:buffer';
+import { fromLiteral, unescaped } from './scalars.ts';
+import type { Literal } from './scalars.ts';
+import type { Spend } from './values.ts';
+
+export const NAME_LENGTH_MAX = 512;
+export const IDENTIFIER: RegExp = /^[A-Za-z_]\w*$/;
+export const DOTTED_NAME: RegExp = /^\.?[A-Za-z_]\w*(?:\.[A-Za-z_]\w*)*$/;
+
+const SPACE = /\s+|\/\/[^\r\n]*|\/\*[^]*?\*\//y;
+const TOKEN = /\.?\d(?:[eE][+-]|[\w.])*|[\w.]+|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|\/\*|[^]|$/y;
+
+/** Throws a `SchemaError` for the given offset in the text. */
+export type FailAt = (at: number | undefined, message: string) => never;
+
+export class Tokens {
+  /** The next token. It is empty at the end of the text. */
+  protected token = '';
+  protected at = 0;
+  protected readonly failAt: FailAt;
+  protected readonly spend: Spend;
+  private readonly text: string;
+
+  constructor(text: string, spend: Spend, failAt: FailAt) {
+    this.text = text;
+    this.spend = spend;
+    this.failAt = failAt;
+    this.next();
+  }
+
+  protected next(): string {
+    const taken = this.token;
+    SPACE.lastIndex = this.at += taken.length;
+    while (SPACE.test(this.text)) this.at = SPACE.lastIndex;
+    TOKEN.lastIndex = this.at;
+    this.token = TOKEN.exec(this.text)?.[0] ?? '';
+    this.spend(1);
+    if (this.token === '/*') this.fail('the comment has no end');
+    if (this.token === '"' || this.token === "'") this.fail('the string has no end');
+    if (this.token.length > NAME_LENGTH_MAX && !this.isString())
+      this.fail(`a name or number has more than ${NAME_LENGTH_MAX} characters`);
+    return taken;
+  }
+
+  protected fail(message: string): never {
+    return this.failAt(this.at, message);
+  }
+
+  protected expected(what: string): never {
+    const found = this.token === '' ? 'the end' : JSON.stringify(this.token.slice(0, 40));
+    return this.fail(`expected ${what}, but found ${found}`);
+  }
+
+  protected accept(token: string): boolean {
+    return this.token === token && this.next() === token;
+  }
+
+  protected expect(token: string): void {
+    if (!this.accept(token)) this.expected(`"${token}"`);
+  }
+
+  protected isString(): boolean {
+    return this.token.startsWith('"') || this.token.startsWith("'");
+  }
+
+  protected identifier(): string {
+    return IDENTIFIER.test(this.token) ? this.next() : this.expected('a name');
+  }
+
+  protected dottedName(): string {
+    const { at } = this;
+    let name = /^[\w.]/.test(this.token) ? this.next() : this.expected('a name');
+    while (
+      name.length <= NAME_LENGTH_MAX &&
+      this.token !== '' &&
+      (name.endsWith('.') || this.token.startsWith('.'))
+    )
+      name += this.next();
+    return DOTTED_NAME.test(name) ? name : this.failAt(at, 'the name is invalid');
+  }
+
+  protected literal(): Literal {
+    const parts = [];
+    for (; this.isString(); this.next()) {
+      this.spend(this.token.split('\\').length / 4);
+      parts.push(
+        unescaped(this.token.slice(1, -1)) ?? this.fail('the string has an invalid escape'),
+      );
+    }
+    if (parts.length > 0) return Buffer.concat(parts);
+    const sign = this.accept('-') ? '-' : '';
+    return /^[\w.]/.test(this.token) ? sign + this.next() : this.expected('a value');
+  }
+
+  protected string(): string {
+    const { at } = this;
+    const value = fromLiteral('string', this.literal());
+    return typeof value === 'string' ? value : this.failAt(at, 'expected a string in UTF-8');
+  }
+
+  protected integer(): number {
+    const { at } = this;
+    const value = fromLiteral('int32', this.literal());
+    return typeof value === 'number' ? value : this.failAt(at, 'expected an integer of 32 bits');
+  }
+}

@@ -1,0 +1,114 @@
+/** Protobuf for typed topics. Values have the shape that protobuf-es gives them. */
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import type {
+  DescFile,
+  DescMessage,
+  Message,
+  MessageInitShape,
+  MessageShape,
+} from '@bufbuild/protobuf';
+import type { GenMessage } from '@bufbuild/protobuf/codegenv2';
+import { DEPTH_MAX } from '../limits.ts';
+import { PayloadError, SchemaError } from '../schema.ts';
+import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
+import { BUILT_IN_TEXTS, WELL_KNOWN_FILES } from './built-in.ts';
+import { checkPayload } from './check.ts';
+import { compile, compileDefinition, messageNamed, serialize } from './compile.ts';
+import type { Compiled } from './compile.ts';
+import { indexesOf, layoutsOf, messageAt } from './layout.ts';
+import type { Layouts } from './layout.ts';
+import { validateMessage } from './shapes.ts';
+import { fail } from './values.ts';
+
+const definitions = new WeakMap<DescFile, SchemaDefinition>();
+const compiledDefinitions = new WeakMap<SchemaDefinition, Compiled>();
+
+/** Takes a message that protobuf-es has generated. Each import that is not built in is registered under its path. */
+export function protobuf<Desc extends DescMessage>(
+  message: Desc,
+): TypedSchema<MessageInitShape<Desc>, MessageShape<Desc>>;
+/** Takes .proto text, as the code from `relevo schema types` does. The default `message` is the first of the file. */
+export function protobuf<T extends Message>(
+  definition: SchemaDefinition,
+  message?: string,
+): TypedSchema<MessageInitShape<GenMessage<T>>, T>;
+export function protobuf(
+  from: DescMessage | SchemaDefinition,
+  message?: string,
+): TypedSchema<never, Message> {
+  if ('typeName' in from) return typed(from, layoutsOf(from.file), definitionOf(from.file));
+  const compiled = compiledDefinitions.get(from) ?? compileDefinition(from);
+  compiledDefinitions.set(from, compiled);
+  const desc = messageNamed(compiled, message);
+  if (desc === undefined) throw new SchemaError(`the schema has no message ${message ?? 'at all'}`);
+  return typed(desc, compiled.layouts, from);
+}
+
+function definitionOf(file: DescFile): SchemaDefinition {
+  const definition = definitions.get(file) ?? {
+    text: serialize(file),
+    references: file.dependencies.flatMap((imported) => {
+      const { name } = imported.proto;
+      return WELL_KNOWN_FILES.has(name) || BUILT_IN_TEXTS.has(name)
+        ? []
+        : { name, subject: name, definition: definitionOf(imported) };
+    }),
+  };
+  definitions.set(file, definition);
+  return definition;
+}
+
+function typed(
+  desc: DescMessage,
+  layouts: Layouts,
+  definition: SchemaDefinition,
+): TypedSchema<Record<string, unknown>, Message> {
+  const layout = layouts.get(desc.typeName);
+  const indexes = indexesOf(desc);
+  const checked = (bytes: Uint8Array, role: 'writer' | 'reader'): Uint8Array => {
+    const finding = checkPayload(layout, bytes, role);
+    if (finding !== undefined) throw new PayloadError(finding);
+    return bytes;
+  };
+  // A value with the fields of a newer writer could not be sent again. But extensions are kept as unknown fields.
+  const readUnknownFields = [...layouts.values()].some(
+    ({ name, extensionRanges }) =>
+      extensionRanges.length > 0 && !name.startsWith('google.protobuf.'),
+  );
+  return {
+    schemaType: 'PROTOBUF',
+    definition,
+    recordName: desc.typeName,
+    encode(value) {
+      validateMessage(desc, value, '', 1);
+      return {
+        bytes: checked(
+          inLibrary(() => toBinary(desc, create(desc, value))),
+          'writer',
+        ),
+        message: indexes,
+      };
+    },
+    reader(source) {
+      const writer = source && compile(source);
+      return ({ bytes, message }) => {
+        if (writer === undefined) fail('', 'the data names no schema');
+        const name =
+          messageAt(writer.file, writer.layouts, message)?.name ?? 'no message of its schema';
+        if (name !== desc.typeName) fail('', `expected ${desc.typeName}, but the data is ${name}`);
+        checked(bytes, 'reader');
+        return inLibrary(() =>
+          fromBinary(desc, bytes, { readUnknownFields, recursionLimit: DEPTH_MAX }),
+        );
+      };
+    },
+  };
+}
+
+function inLibrary<T>(convert: () => T): T {
+  try {
+    return convert();
+  } catch (error) {
+    return fail('', 'protobuf-es cannot convert the value; see the cause', error);
+  }
+}

@@ -1,0 +1,104 @@
+/** Reads and writes the fields of one message. JSON and options are both built on this. */
+import { Buffer } from 'node:buffer';
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import type { BinaryWriter } from '@bufbuild/protobuf/wire';
+import { DEPTH_MAX } from '../limits.ts';
+import { PayloadError } from '../schema.ts';
+import { isList } from './layout.ts';
+import type { Field, Layout } from './layout.ts';
+import type { Scalar } from './scalars.ts';
+
+/** Counts work, and throws above a limit. */
+export type Spend = (steps: number) => void;
+
+export function budget(stepsMax: number, error: () => Error): Spend {
+  let left = stepsMax;
+  return (steps) => {
+    if ((left -= steps) < 0) throw error();
+  };
+}
+
+export function fail(path: string, message: string, cause?: unknown): never {
+  throw new PayloadError({ path, message }, cause === undefined ? undefined : { cause });
+}
+
+export const COPIED_BYTES_PER_STEP = 1024;
+const NO_BYTES = new Uint8Array(0);
+
+/** The bytes must have passed the check. The value of a nested message is its bytes. */
+export function readFields(
+  layout: Layout,
+  bytes: Uint8Array,
+  spend: Spend,
+  onUnknown: (message: string) => never,
+): Map<Field, Scalar[]> {
+  const found = new Map<Field, Scalar[]>();
+  const cases = new Map<object, Field>();
+  const reader = new BinaryReader(bytes);
+  while (reader.pos < reader.len) {
+    const [number, wireType] = reader.tag();
+    const field =
+      layout.byNumber.get(number) ??
+      onUnknown(`no import declares the extension ${number} of ${layout.name}`);
+    const { oneof } = field.desc;
+    if (oneof !== undefined) {
+      const earlier = cases.get(oneof);
+      if (earlier !== undefined && earlier !== field) found.delete(earlier);
+      cases.set(oneof, field);
+    }
+    const values = found.get(field) ?? [];
+    found.set(field, values);
+    spend(1);
+    if (wireType === WireType.StartGroup) {
+      const start = reader.pos;
+      let end = start;
+      for (let tag = reader.tag(); tag[1] !== WireType.EndGroup; tag = reader.tag()) {
+        reader.skip(tag[1], tag[0], DEPTH_MAX);
+        end = reader.pos;
+      }
+      // Each level of groups walks the bytes again to find its end.
+      spend((end - start) / 16);
+      values.push(bytes.subarray(start, end));
+    } else if (wireType === field.wireType) values.push(reader[field.scalar]());
+    else {
+      for (const end = reader.uint32() + reader.pos; reader.pos < end; spend(1))
+        values.push(reader[field.scalar]());
+    }
+  }
+  for (const [field, values] of found) {
+    if (values.length === 1 || isList(field)) continue;
+    // The last value of a scalar wins, and the parts of a message are merged.
+    const merged = field.message && Buffer.concat(values.map(bytesOf));
+    spend((merged?.length ?? 0) / COPIED_BYTES_PER_STEP);
+    found.set(field, merged ? [merged] : values.slice(-1));
+  }
+  return found;
+}
+
+export const bytesOf = (value: Scalar | undefined): Uint8Array =>
+  typeof value === 'object' ? value : NO_BYTES;
+
+/** Zero bytes are the zero value of every type. */
+const ZEROS = new Uint8Array(8);
+export const zeroOf = (field: Field): Scalar => new BinaryReader(ZEROS)[field.scalar]();
+
+export const isZero = (value: Scalar): boolean =>
+  typeof value === 'object'
+    ? value.length === 0
+    : typeof value === 'number'
+      ? Object.is(value, 0)
+      : !value;
+
+/** The value must have the field's type. */
+export function writeScalar(writer: BinaryWriter, field: Field, value: Scalar): void {
+  writer[field.scalar](value as never);
+}
+
+export function writeNested(writer: BinaryWriter, field: Field, writeFields: () => void): void {
+  const isGroup = field.wireType === WireType.StartGroup;
+  writer.tag(field.number, field.wireType);
+  if (!isGroup) writer.fork();
+  writeFields();
+  if (isGroup) writer.tag(field.number, WireType.EndGroup);
+  else writer.join();
+}
