@@ -299,6 +299,7 @@ const SERVER_FOLDERS = [
   ...[
     'core',
     'security',
+    'schemas',
     'relay',
     'groups',
     'transactions',

@@ -1,5 +1,5 @@
-import { Catalog } from '@relevo/archive/catalog';
-import { Objects } from '@relevo/archive/objects';
+import { Catalog } from '#compiled/catalog';
+import { Objects } from '#compiled/objects';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import { pointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';

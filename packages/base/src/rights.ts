@@ -11,9 +11,10 @@ export const KAFKA_RESOURCE_TYPES = [
 ] as const;
 
 /** The names of `mqttTopic` are filters: see `mqtt-rules.ts`. */
-export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopic'] = [
+export const RESOURCE_TYPES: readonly [...typeof KAFKA_RESOURCE_TYPES, 'mqttTopic', 'subject'] = [
   ...KAFKA_RESOURCE_TYPES,
   'mqttTopic',
+  'subject',
 ];
 
 /** In the order of Kafka's numbers, from 2. Rules for the last three are kept, but no operation needs them. */

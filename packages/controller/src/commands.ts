@@ -23,6 +23,7 @@ import type { ClusterImage, TopicImage } from './image.ts';
 import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
+import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
 
 /** Defaults from the configuration of the node that decides. Used only while deciding. */
 export interface ClusterDefaults {
@@ -507,6 +508,10 @@ export interface Commands {
   readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
   readonly alterBrokerSettings: { command: AlterBrokerSettings; answer: Nothing };
   readonly alterSecurity: { command: AlterSecurity; answer: Nothing };
+  readonly alterSchemas: {
+    command: SchemaChange & { readonly kind: 'alterSchemas' };
+    answer: SchemaChangeAnswer;
+  };
   readonly claimChange: { command: ClaimChange; answer: ClaimChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };

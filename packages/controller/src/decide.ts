@@ -30,6 +30,7 @@ import { decideAlterPartitions, decideReportReplicas } from './partition-command
 import { decideAllocateProducerIds } from './producer-id-commands.ts';
 import { decideSetReplicationFactor } from './replication-factor.ts';
 import { decideRestoreFromPoint } from './restore-commands.ts';
+import { decideAlterSchemas } from './schemas/schema-commands.ts';
 import { decideAlterSecurity } from './security-commands.ts';
 import {
   decideAlterTopicConfig,
@@ -70,6 +71,7 @@ const DECIDERS: Deciders = {
   alterGroupConfig: decideAlterGroupConfig,
   alterBrokerSettings: decideAlterBrokerSettings,
   alterSecurity: decideAlterSecurity,
+  alterSchemas: decideAlterSchemas,
   claimChange: decideClaim,
   alterPartitions: decideAlterPartitions,
   reportReplicas: decideReportReplicas,

@@ -37,6 +37,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
  * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes; marks in redrive positions.
  * - 13: deleted topics are hidden, and can be restored; tiered storage and restore points.
+ * - 14: the schema registry, rules for subjects, and checks of payloads.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -114,9 +115,12 @@ export const UNDO_LEVEL = 13;
 /** From this level on, the cluster uses its object store. An older leader would not know of the records there. */
 export const ARCHIVE_LEVEL = 13;
 
+/** From this level on, the metadata has schemas, and all brokers check payloads. */
+export const SCHEMAS_LEVEL = 14;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 13 }],
+  [METADATA_VERSION, { min: 0, max: 14 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

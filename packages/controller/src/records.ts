@@ -28,6 +28,8 @@ import type { GroupRecord, GroupsState } from './parts/groups.ts';
 import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
 import { PARTITION_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
+import { SCHEMA_FIELDS, SCHEMA_RECORDS } from './parts/schemas.ts';
+import type { SchemaRecord, SchemasState } from './parts/schemas.ts';
 import { SECURITY_FIELDS, SECURITY_RECORDS } from './parts/security.ts';
 import type { SecurityRecord, SecurityState } from './parts/security.ts';
 import { TOPIC_FIELDS, TOPIC_RECORDS } from './parts/topics.ts';
@@ -41,6 +43,7 @@ export type MetadataState = ClusterState &
   TopicsState &
   ArchiveState &
   GroupsState &
+  SchemasState &
   SecurityState &
   DeletedUsersState &
   ClaimsState &
@@ -56,6 +59,7 @@ export type MetadataRecord =
   | PartitionRecord
   | ArchiveRecord
   | GroupRecord
+  | SchemaRecord
   | UserDeletion
   | SecurityRecord
   | ChangeClaim
@@ -71,6 +75,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...TOPIC_FIELDS,
   ...ARCHIVE_FIELDS,
   ...GROUP_FIELDS,
+  ...SCHEMA_FIELDS,
   ...DELETED_USER_FIELDS,
   ...SECURITY_FIELDS,
   ...CLAIM_FIELDS,
@@ -87,6 +92,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...PARTITION_RECORDS,
   ...ARCHIVE_RECORDS,
   ...GROUP_RECORDS,
+  ...SCHEMA_RECORDS,
   ...DELETED_USER_RECORDS,
   ...SECURITY_RECORDS,
   ...CLAIM_RECORDS,

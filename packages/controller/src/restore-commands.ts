@@ -13,10 +13,13 @@ import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { checkScope } from './archive-commands.ts';
 import type { Decision, Nothing, RestoreFromPoint, TopicFromPoint } from './commands.ts';
+import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage, TopicImage } from './image.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
+import { sizeOf } from './parts/schemas.ts';
 import { placeReplicas } from './placement.ts';
 import type { MetadataRecord, RecordKind } from './records.ts';
+import { SCHEMA_ID_MAX } from './schemas/schema-commands.ts';
 import { imageToRecords } from './snapshot.ts';
 import {
   checkNotReserved,
@@ -31,8 +34,10 @@ import { checkTopicName } from './topic-names.ts';
 /** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
 const EPOCHS_PASSED = 10_000;
 const PRODUCER_IDS_PASSED = 10_000_000;
-/** About 1.5 MB. With the largest topic on top, that still fits into a log entry. */
-const ENTRY_RECORDS = 10_000;
+const SCHEMA_IDS_PASSED = 100_000;
+/** With the largest topic or schema on top, that still fits into a log entry. */
+const ENTRY_BYTES = 1_500_000;
+const RECORD_BYTES = 150;
 
 export function decideRestoreFromPoint(
   image: ClusterImage,
@@ -50,7 +55,9 @@ export function decideRestoreFromPoint(
   const { source, ...restored } = cluster;
   const next = Math.max(source.nextProducerId, image.nextProducerId) + PRODUCER_IDS_PASSED;
   const archive = defined(image.archive, 'the archive of a restore');
+  const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
+    levelOf(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL ? [{ kind: 'schemaIds', last }] : [],
     [{ kind: 'producerIds', next: producerId(next) }],
     ...restoredRecords(image, source).map((record) => [record]),
     ...groups,
@@ -62,17 +69,24 @@ export function decideRestoreFromPoint(
 function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Nothing> {
   const splits: number[] = [];
   let count = 0;
-  for (const { length } of groups) {
-    if (count - (splits.at(-1) ?? 0) >= ENTRY_RECORDS) splits.push(count);
-    count += length;
+  let bytes = 0;
+  for (const group of groups) {
+    if (bytes >= ENTRY_BYTES) {
+      splits.push(count);
+      bytes = 0;
+    }
+    count += group.length;
+    for (const record of group)
+      bytes += record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
   }
   return { records: groups.flat(), atomic: true, splits, response: {} };
 }
 
-export function checkEmpty({ storedTopics, archive }: ClusterImage): void {
+export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
   const topic = [...storedTopics.values()].find(({ name }) => name !== AUDIT_TOPIC);
-  if (topic === undefined && !archive?.restoredFrom) return;
-  const what = topic === undefined ? 'was restored before' : `has the topic "${topic.name}"`;
+  if (topic === undefined && !archive?.restoredFrom && schemas.size === 0) return;
+  const other = archive?.restoredFrom ? 'was restored before' : 'has schemas';
+  const what = topic === undefined ? other : `has the topic "${topic.name}"`;
   throw new ApiError(
     'POLICY_VIOLATION',
     `a restore overwrites nothing, and this cluster ${what}: start one with empty data directories and keep clients ` +
@@ -99,6 +113,7 @@ export const restoredFactor = (image: ClusterImage, source: TopicImage): number 
 const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   ...{ userCredential: true, userDeletion: true, accessRule: true, roleMember: true },
   ...{ clientQuota: true, groupSetting: true, deadLetterOwner: true, brokerSetting: true },
+  ...{ schemaEntry: true, schemaVersion: true, subjectSetting: true, schemaIds: false },
   ...{ clusterIdentity: false, featureLevel: false, undoDefault: false, producerIds: false },
   ...{ brokerEpochs: false, brokerRegistration: false, brokerState: false, brokerRemoval: false },
   ...{ balancerChange: false, brokerDecommission: false, directoryRetirement: false },
@@ -108,7 +123,7 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   ...{ archiveChange: false, pointChange: false, pointerChange: false },
 };
 
-/** Users, rights, quotas and settings. The users and settings that this cluster has already stay as they are. */
+/** Users, rights, quotas, schemas and settings. The users and settings that this cluster has already stay as they are. */
 function restoredRecords(image: ClusterImage, source: ClusterImage): MetadataRecord[] {
   const users = new Set([...image.credentials.values()].map(({ user }) => user));
   const settings = image.brokerSettings.get(ALL_BROKERS);

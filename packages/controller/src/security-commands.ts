@@ -2,7 +2,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { AlterSecurity, Decision, Nothing } from './commands.ts';
-import { METADATA_VERSION, MQTT_LEVEL, SECURITY_LEVEL, levelOf } from './features.ts';
+import {
+  METADATA_VERSION,
+  MQTT_LEVEL,
+  SCHEMAS_LEVEL,
+  SECURITY_LEVEL,
+  levelOf,
+} from './features.ts';
 import type { ClusterImage } from './image.ts';
 import type { SecurityChange } from './parts/security.ts';
 import { flawOfRecord } from './records.ts';
@@ -17,11 +23,12 @@ export function checkSecurityLevel(
   records: readonly SecurityChange[] = [],
 ): void {
   const level = levelOf(features, METADATA_VERSION);
-  const [what, needed] = records.some(
-    (one) => one.kind === 'accessRule' && one.type === 'mqttTopic',
-  )
-    ? ['rules for MQTT', MQTT_LEVEL]
-    : ['users, rights and quotas', SECURITY_LEVEL];
+  const types = records.map((one) => one.kind === 'accessRule' && one.type);
+  const [what, needed] = types.includes('subject')
+    ? ['rules for subjects', SCHEMAS_LEVEL]
+    : types.includes('mqttTopic')
+      ? ['rules for MQTT', MQTT_LEVEL]
+      : ['users, rights and quotas', SECURITY_LEVEL];
   if (level >= needed) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',

@@ -12,6 +12,7 @@ import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
 
 export type CleanupPolicy = '' | 'delete' | 'compact' | 'compact,delete';
 export type FlushMode = 'sync' | 'os';
+export type SchemaValidation = 'off' | 'count' | 'refuse';
 export type TimestampType = 'CreateTime' | 'LogAppendTime';
 
 /** Parsed settings. */
@@ -21,6 +22,17 @@ export interface TopicSettings {
    * `compact,delete`: both. Empty: neither, so all records are kept. Default: delete.
    */
   readonly cleanupPolicy: CleanupPolicy;
+  /** Confluent's name for `key.schema.validation=refuse`. Default: false. */
+  readonly confluentKeySchemaValidation: boolean;
+  /** Like `confluent.value.subject.name.strategy`, for keys. Default: TopicNameStrategy. */
+  readonly confluentKeySubjectNameStrategy: string;
+  /** Confluent's name for `value.schema.validation=refuse`. Default: false. */
+  readonly confluentValueSchemaValidation: boolean;
+  /**
+   * The subject that must have the schema of a value. `TopicNameStrategy`: `TOPIC-value`. `RecordNameStrategy`: the record's
+   * full name. `TopicRecordNameStrategy`: `TOPIC-NAME`. Java's class names work too. Default: TopicNameStrategy.
+   */
+  readonly confluentValueSubjectNameStrategy: string;
   /**
    * Compaction keeps tombstones (records without a value) for this long, so that consumers learn of
    * the deletion. Default: 24 h.
@@ -56,6 +68,8 @@ export interface TopicSettings {
   readonly groupProtectsRetentionMs: number;
   /** Log bytes between two entries of the offset index. Default: 4,096. */
   readonly indexIntervalBytes: number;
+  /** Like `value.schema.validation`, for keys. Default: off. */
+  readonly keySchemaValidation: SchemaValidation;
   /**
    * The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or
    * `PARTITION:BROKER` with commas between them. Default: none.
@@ -103,6 +117,8 @@ export interface TopicSettings {
   readonly retentionBytes: number;
   /** Maximum age of records; -1 to keep them forever. Default: 7 days. */
   readonly retentionMs: number;
+  /** Checked keys and values must name their schema, so plain JSON is invalid. Default: false. */
+  readonly schemaIdRequired: boolean;
   /** A new segment starts when the current one has this size. Default: 1 GiB. */
   readonly segmentBytes: number;
   /**
@@ -112,6 +128,11 @@ export interface TopicSettings {
   readonly segmentMs: number;
   /** Allows a replica that is not in sync to lead if there is no other. Default: false. */
   readonly uncleanLeaderElectionEnable: boolean;
+  /**
+   * Checks values against the topic's schemas. `count` writes the invalid ones and notes their producers; `refuse` does
+   * not write them. Default: off.
+   */
+  readonly valueSchemaValidation: SchemaValidation;
 }
 
 const HOUR_MS = 3600 * 1000;
@@ -122,6 +143,10 @@ const GIB = 1024 * MIB;
 
 export const TOPIC_DEFAULTS: TopicSettings = {
   cleanupPolicy: 'delete',
+  confluentKeySchemaValidation: false,
+  confluentKeySubjectNameStrategy: 'TopicNameStrategy',
+  confluentValueSchemaValidation: false,
+  confluentValueSubjectNameStrategy: 'TopicNameStrategy',
   deleteRetentionMs: DAY_MS,
   flushMode: 'sync',
   followerReplicationThrottledReplicas: '',
@@ -129,6 +154,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   groupProtectsRetentionBytes: 10 * GIB,
   groupProtectsRetentionMs: -1,
   indexIntervalBytes: 4 * KIB,
+  keySchemaValidation: 'off',
   leaderReplicationThrottledReplicas: '',
   localRetentionBytes: -2,
   localRetentionMs: -2,
@@ -145,9 +171,11 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   remoteStorageEnable: false,
   retentionBytes: -1,
   retentionMs: 7 * DAY_MS,
+  schemaIdRequired: false,
   segmentBytes: GIB,
   segmentMs: 7 * DAY_MS,
   uncleanLeaderElectionEnable: false,
+  valueSchemaValidation: 'off',
 };
 
 interface Setting {
@@ -181,10 +209,20 @@ const fraction = (field: keyof TopicSettings): Setting => ({
 
 const SAFE_MAX = Number.MAX_SAFE_INTEGER;
 const INT32_MAX = 2 ** 31 - 1;
+const STRATEGIES = ['', 'io.confluent.kafka.serializers.subject.'].flatMap((path) =>
+  ['Topic', 'Record', 'TopicRecord'].map((name) => `${path}${name}NameStrategy`),
+);
 
 /** All settings that have an effect, by their user-visible names. */
 const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['cleanup.policy', listOf('cleanupPolicy', 'delete', 'compact')],
+  ['confluent.key.schema.validation', oneOf('confluentKeySchemaValidation', 'true', 'false')],
+  ['confluent.key.subject.name.strategy', oneOf('confluentKeySubjectNameStrategy', ...STRATEGIES)],
+  ['confluent.value.schema.validation', oneOf('confluentValueSchemaValidation', 'true', 'false')],
+  [
+    'confluent.value.subject.name.strategy',
+    oneOf('confluentValueSubjectNameStrategy', ...STRATEGIES),
+  ],
   ['delete.retention.ms', integer('deleteRetentionMs', 0, SAFE_MAX)],
   ['flush.mode', oneOf('flushMode', 'sync', 'os')],
   ['follower.replication.throttled.replicas', anyList('followerReplicationThrottledReplicas')],
@@ -192,6 +230,7 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['group.protects.retention.bytes', integer('groupProtectsRetentionBytes', -1, SAFE_MAX)],
   ['group.protects.retention.ms', integer('groupProtectsRetentionMs', -1, SAFE_MAX)],
   ['index.interval.bytes', integer('indexIntervalBytes', 0, INT32_MAX)],
+  ['key.schema.validation', oneOf('keySchemaValidation', 'off', 'count', 'refuse')],
   ['leader.replication.throttled.replicas', anyList('leaderReplicationThrottledReplicas')],
   ['local.retention.bytes', integer('localRetentionBytes', -2, SAFE_MAX)],
   ['local.retention.ms', integer('localRetentionMs', -2, SAFE_MAX)],
@@ -208,9 +247,11 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['remote.storage.enable', oneOf('remoteStorageEnable', 'true', 'false')],
   ['retention.bytes', integer('retentionBytes', -SAFE_MAX, SAFE_MAX, { least: -1 })],
   ['retention.ms', integer('retentionMs', -1, SAFE_MAX)],
+  ['schema.id.required', oneOf('schemaIdRequired', 'true', 'false')],
   ['segment.bytes', integer('segmentBytes', 64 * KIB, INT32_MAX)],
   ['segment.ms', integer('segmentMs', 1, SAFE_MAX, { least: 1000 })],
   ['unclean.leader.election.enable', oneOf('uncleanLeaderElectionEnable', 'true', 'false')],
+  ['value.schema.validation', oneOf('valueSchemaValidation', 'off', 'count', 'refuse')],
 ]);
 
 /** Those that have an effect. */

@@ -39,6 +39,7 @@ import type {
   AppendOptions,
   AppendOutcome,
   AppendRefusal,
+  Objection,
   PartitionAddress,
   TransactionMarker,
   Verification,
@@ -49,7 +50,7 @@ import type { PartitionMetrics } from './partition-metrics.ts';
 import type { RemoteReads } from './archive/remote-reads.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { ReturningProducers } from './returning-producers.ts';
-import { refusalOf } from './refusals.ts';
+import { InvalidRecords, refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
 import { returnsAfterRestore } from './restored-producers.ts';
 
@@ -130,7 +131,7 @@ export class Appends {
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-      const mayGoOn = !needsWork(header) && partition.log.takes(batch.length);
+      const mayGoOn = !needsWork(header, options) && partition.log.takes(batch.length);
       if (mayGoOn && !this.#lanes.isBusy(partition)) {
         this.#checkReturning(partition, options, header);
         this.#append(partition, batch, header, options, deadlineMs, done);
@@ -197,7 +198,7 @@ export class Appends {
   /** The batch has been checked, and all earlier ones of the partition are done. */
   readonly #checked = (
     partition: Partition,
-    { at, bytes, header, limits, options, deadlineMs, done }: CheckedAppend,
+    { at, bytes, header, limits, options, deadlineMs, objection, done }: CheckedAppend,
     failure: Error | undefined,
   ): void => {
     try {
@@ -206,6 +207,7 @@ export class Appends {
       const led = this.#led(at, options);
       this.#checkInSync(led, options, header);
       this.#checkReturning(led, options, header);
+      if (objection !== undefined) this.#checkObjection(led, options, header, objection);
       // What the leader has added to a batch does not count, as long as all brokers can take it.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
@@ -372,6 +374,24 @@ export class Appends {
     log.producers.admit(header);
   }
 
+  /** A repeat passes, and a batch that is out of order gets that error instead. */
+  #checkObjection(
+    partition: Partition,
+    { goesOn }: AppendOptions,
+    header: BatchHeader,
+    objection: Objection,
+  ): void {
+    const { name, log } = partition;
+    const { replica } = roleOf(partition);
+    let refusal = log.producers.check(header) === undefined ? objection() : undefined;
+    if (refusal === undefined) return;
+    // The producer sends the valid records with new numbers, so no later leader may have the batch (I2).
+    if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
+    if (refusal.retriable && goesOn === true && header.producerId !== NO_PRODUCER_ID)
+      this.#returning.refused(name, replica.leaderEpoch, header, this.#deps.clock.monotonicMs());
+    throw refusal;
+  }
+
   /** A repeat is still answered: the producer must learn that the batch is in the log. */
   #checkInSync(partition: Partition, options: AppendOptions, header: BatchHeader): void {
     const { acks, goesOn } = options;
@@ -418,6 +438,8 @@ export class Appends {
       }
       return notWritten(error.code, `${name}: ${error.message}`);
     }
+    if (error instanceof InvalidRecords)
+      return { ...notWritten(error.code, error.message), recordErrors: error.errors };
     if (error instanceof ApiError) return notWritten(error.code, error.message);
     if (error instanceof BatchError) {
       const message = `${name}: the batch was refused: ${error.message}`;

@@ -1,5 +1,5 @@
 /**
- * Decompresses and checks compressed batches before they are appended, in later turns. The
+ * Checks batches that are compressed or have a `RecordCheck` before they are appended, in later turns. The
  * first batches of a new log also wait here until its files are created. Later batches of the same
  * partition must not overtake them, or a producer's sequence numbers would have gaps. So a
  * partition with pending checks has a lane, and all its batches go through it:
@@ -23,9 +23,10 @@ import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX, Hold, tooLarge } from '@relevo/record/compression';
 import type { CompressionCodecs, StreamFlaw } from '@relevo/record/compression';
 import { setInt64 } from '@relevo/record/ints';
-import { recordsSection } from '@relevo/record/records';
+import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { DecompressedCheck } from '@relevo/record/validate';
 import type { BatchLimits, CheckedHeader } from '@relevo/record/validate';
+import type { AppendOptions, Objection } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
 /** Records checked per event-loop turn: a fraction of a millisecond. */
@@ -40,11 +41,16 @@ export interface CheckedBatch {
   readonly limits: BatchLimits;
   /** Monotonic time in ms. */
   readonly deadlineMs: number;
+  readonly options: Pick<AppendOptions, 'check'>;
+  /** It is set here, from `options.check`. */
+  readonly objection?: Objection | undefined;
 }
 
 /** Whether a batch that `validateBatch` has accepted must go through a lane. */
-export const needsWork = ({ compression, newBaseTimestamp }: CheckedHeader): boolean =>
-  compression !== 'none' || newBaseTimestamp !== undefined;
+export const needsWork = (
+  { compression, newBaseTimestamp }: CheckedHeader,
+  { check }: CheckedBatch['options'],
+): boolean => compression !== 'none' || newBaseTimestamp !== undefined || check !== undefined;
 
 export interface DecompressionLanesDeps<Batch extends CheckedBatch> {
   readonly timers: Timers;
@@ -78,7 +84,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
   /** Calls `ready` for the batch later, in the order of the `put` calls of this partition. */
   put(partition: Partition, batch: Batch): void {
     const mustMakeFiles = !partition.log.takes(batch.bytes.length);
-    const state = needsWork(batch.header) || mustMakeFiles ? 'checking' : 'ready';
+    const state = needsWork(batch.header, batch.options) || mustMakeFiles ? 'checking' : 'ready';
     const entry: Entry<Batch> = { partition, batch, state, failure: undefined, hold: new Hold() };
     const lane = this.#lanes.get(partition);
     if (lane === undefined) this.#lanes.set(partition, [entry]);
@@ -115,7 +121,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
   async #check(entry: Entry<Batch>, mustMakeFiles: boolean): Promise<void> {
     try {
       if (mustMakeFiles) await entry.partition.log.make();
-      if (needsWork(entry.batch.header)) await this.#decompress(entry);
+      if (needsWork(entry.batch.header, entry.batch.options)) await this.#decompress(entry);
     } catch (error) {
       entry.failure = error instanceof Error ? error : new Error(messageOf(error));
     }
@@ -127,7 +133,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
 
   async #decompress(entry: Entry<Batch>): Promise<void> {
     const { codecs, crc32c } = this.#deps;
-    const { bytes, limits } = entry.batch;
+    const { bytes, limits, options } = entry.batch;
     let { header } = entry.batch;
     let isIrregular = false;
     const onFlaw = (flaw: StreamFlaw): void => {
@@ -145,6 +151,11 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
       while (entry.state === 'checking' && !check.step(RECORDS_PER_TURN)) await this.#pause();
       if (entry.state !== 'checking') return;
       header = check.correctHeader(bytes, crc32c);
+    }
+    if (options.check !== undefined) {
+      const objection = await options.check(() => new RecordCursor(bytes, 0, header, decompressed));
+      if (entry.state !== 'checking') return;
+      entry.batch = { ...entry.batch, objection };
     }
     if (!isIrregular && header.newBaseTimestamp === undefined) return;
     const baseTimestamp = header.newBaseTimestamp ?? header.baseTimestamp;

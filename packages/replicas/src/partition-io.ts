@@ -2,11 +2,12 @@
  * The interface of a broker's partitions. Client services and coordinators append, read and watch
  * only through it. Nothing below it knows a client protocol.
  */
-import type { ErrorCode } from '@relevo/base/errors';
+import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { Allocate } from '@relevo/base/ports';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
+import type { RecordCursor } from '@relevo/record/records';
 import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
 import type { SkippedEmpty } from './empty-batches.ts';
 
@@ -109,6 +110,27 @@ export interface AppendOptions {
    * valid one it is refused with INVALID_TXN_STATE. Services need none.
    */
   readonly guard?: VerificationGuard | undefined;
+  readonly check?: RecordCheck | undefined;
+}
+
+export type RecordSource = Pick<
+  RecordCursor,
+  'next' | 'key' | 'value' | 'hasHeaders' | 'lastHeader'
+>;
+
+/** Looks at the records of a well-formed batch. Each call of `open` starts at the first one. */
+export type RecordCheck = (open: () => RecordSource) => Promise<Objection | undefined>;
+
+/**
+ * It is called only if the batch would be appended now, and may refuse it. So the repeat of a stored batch succeeds, even
+ * if the rules have changed since.
+ */
+export type Objection = () => ApiError | undefined;
+
+export interface RecordError {
+  /** The position in the batch or call, from 0. */
+  readonly index: number;
+  readonly message: string;
 }
 
 /**
@@ -157,6 +179,8 @@ export interface AppendRefusal extends Refusal {
   readonly written: 'no' | 'unknown';
   /** The indexes in the batch of the records that are wrong; default: it is not about single records. */
   readonly records?: readonly number[];
+  /** The records that a `RecordCheck` has refused. */
+  readonly recordErrors?: readonly RecordError[];
 }
 
 export type AppendOutcome = Appended | AppendRefusal;

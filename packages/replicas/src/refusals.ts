@@ -1,9 +1,10 @@
 /** Explains to clients why this broker cannot serve a partition. */
+import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
-import type { PartitionAddress, Refusal } from './partition-io.ts';
+import type { PartitionAddress, RecordError, Refusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
 /**
@@ -60,4 +61,19 @@ export function notLeaderRefusal(
   const { leader, leaderEpoch } = known;
   const message = `${name} is led by broker ${leader} (epoch ${leaderEpoch}): send the request there`;
   return { code: 'NOT_LEADER_OR_FOLLOWER', message };
+}
+
+/** Records do not fit the schemas of their topic. */
+export class InvalidRecords extends ApiError {
+  readonly errors: readonly RecordError[];
+
+  constructor(topic: string, errors: readonly RecordError[]) {
+    const [first, ...others] = errors;
+    const more = others.length === 0 ? '' : ` (and ${others.length} more)`;
+    super(
+      'INVALID_RECORD',
+      `topic "${topic}" refuses record ${first?.index}${more}: ${first?.message}`,
+    );
+    this.errors = errors;
+  }
 }

@@ -16,6 +16,7 @@ import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
 import { mqttClientsOverGrpc } from './doors/grpc/mqtt-admin-door.ts';
 import { queuesOverGrpc } from './doors/grpc/queue-door.ts';
+import { schemasOverGrpc } from './doors/grpc/schemas-door.ts';
 import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
@@ -48,6 +49,7 @@ import { createRecordServices } from './services/core/record-services.ts';
 import { createRelay } from './services/relay/create-relay.ts';
 import { relayWork } from './services/queues/relayed-worker.ts';
 import { SharesOfLeaders } from './services/queues/shares-of-leaders.ts';
+import { createSchemas } from './services/schemas/create-schemas.ts';
 import type { SecurityServices } from './services/security/create-security.ts';
 import { createStateless } from './services/stateless/create-stateless.ts';
 import type { Topics } from './services/core/topics.ts';
@@ -106,7 +108,14 @@ export function clientServices(
   const env = environmentOf(node);
   const withLimitedLog = (): Environment => ({ ...env, logger: limitedLogger(env) });
 
-  // Records.
+  // Records, and their schemas.
+  const {
+    component: schemaComponent,
+    payloadChecks,
+    ...registry
+  } = createSchemas({
+    ...{ ...withLimitedLog(), nodeId, access, standing, controller, brokerCalls },
+  });
   const {
     component: recordComponent,
     internalTopics,
@@ -114,12 +123,13 @@ export function clientServices(
   } = createRecordServices(config, {
     ...env,
     ...{ access, fetchBudget, topics, partitions, lifecycle, client, controller },
+    checkFor: (caller, topicId) => payloadChecks.forBatch(caller, topicId),
   });
   const { produces, producerIds } = records;
   const { relay, leaders } = createRelay({
     ...env,
     ...records,
-    ...{ brokerCalls, standing, access, fetchBudget, topicDefaults },
+    ...{ brokerCalls, standing, access, fetchBudget, topicDefaults, payloadChecks },
   });
   const offsets = new LogOffsets({ ...env, leaders });
 
@@ -193,7 +203,7 @@ export function clientServices(
   const cluster = { topics, admin, moves, brokerSettings, logs };
   const http = overHttp({
     ...{ ...withLimitedLog(), ...security, ...cluster, ...groupServices },
-    ...{ ...stateless, ...inspection, backups: node.backups },
+    ...{ ...stateless, ...inspection, ...registry, backups: node.backups },
     ...{ config, balancing, undo, relay, fetchBudget, queues, transactionAdmin, mqttClients },
   });
   const kafka = overKafka(config, {
@@ -210,6 +220,8 @@ export function clientServices(
     recordComponent,
     relay,
     recordsOverGrpc({ ...env, ...records, topics, relay }),
+    schemaComponent,
+    schemasOverGrpc(registry),
     ...(extra ?? []),
     groupCoordinators,
     sharePartitions,

@@ -1,5 +1,5 @@
 import { Fetches } from '#compiled/services/core/fetches';
-import { CLUSTER } from '@relevo/server/services/core/caller';
+import { CLUSTER } from '#compiled/services/core/caller';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';

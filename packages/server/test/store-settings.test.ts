@@ -1,8 +1,8 @@
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { readConfig } from '@relevo/server/config/config-file';
-import { openStore, readSecrets } from '@relevo/server/machine-setup';
+import { readConfig } from '#compiled/config/config-file';
+import { openStore, readSecrets } from '#compiled/machine-setup';
 import { afterAll, expect, test } from 'vitest';
 
 const root = mkdtempSync(join(tmpdir(), 'relevo-store-'));

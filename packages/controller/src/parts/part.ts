@@ -52,5 +52,5 @@ export type Plain<Value> = Value extends number
 
 /** The entries in a fixed order, for snapshots. */
 export const sortedByKey = <Key extends string | number, Value>(
-  map: ReadonlyMap<Key, Value>,
+  map: Iterable<[Key, Value]>,
 ): [Key, Value][] => [...map].sort(([a], [b]) => (a < b ? -1 : 1));

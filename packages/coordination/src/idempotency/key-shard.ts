@@ -20,8 +20,8 @@ const EXPIRIES_PER_SWEEP = 5_000;
 const ENTRY_BYTES = 200;
 
 export interface KeyCalls {
-  /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards. */
-  swap: [{ readonly key: string; readonly expected?: string; readonly value: string }, string];
+  /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards, or an empty text. */
+  swap: [{ readonly key: string; readonly expected?: string; readonly value?: string }, string];
 }
 
 export interface KeyShardOptions {
@@ -44,8 +44,8 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
 
   handle({ request: { key, expected, value } }: RequestOf<KeyCalls>, to: CallId): KeyDecision {
     const present = this.#entries.get(key)?.value;
-    if (present !== undefined && present !== expected) {
-      return { ...NOTHING, replies: [{ to, outcome: { response: present } }] };
+    if (value === undefined || (present !== undefined && present !== expected)) {
+      return { ...NOTHING, replies: [{ to, outcome: { response: present ?? '' } }] };
     }
     if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =

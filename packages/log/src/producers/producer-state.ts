@@ -68,6 +68,7 @@ export type LogProducers = Pick<
   | 'entries'
   | 'entryOf'
   | 'isInTransaction'
+  | 'check'
   | 'isNew'
   | 'knows'
   | 'hasOnlyMarker'

@@ -76,6 +76,9 @@ export class ControllerAdmin {
         return { index: this.#deps.image().index };
       }),
       route(methods.alterBrokerSettings, (request) => this.#alterBrokerSettings(request)),
+      route(methods.alterSchemas, (change) =>
+        this.#deps.execute({ kind: 'alterSchemas', ...change }),
+      ),
       route(methods.describeCluster, () => this.#describeCluster()),
       route(methods.getCommittedIndex, async () => {
         await this.#deps.confirmed();

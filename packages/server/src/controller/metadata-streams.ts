@@ -13,6 +13,7 @@ import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/clu
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { snapshotOf } from '../metadata/record-codec.ts';
+import { sizeOf } from '@relevo/controller/parts/schemas';
 
 /** A part is sent at least this often. */
 const PART_INTERVAL_MS = 250;
@@ -21,10 +22,14 @@ const WINDOW_BYTES_MAX = 8 * 1024 * 1024;
 /** The size of the entries in one part. */
 const PART_BYTES_MAX = 1024 * 1024;
 
+type Content = Pick<Partial<MetadataLogPart>, 'snapshot' | 'snapshotRecords' | 'entries'>;
+
 interface Follower {
   readonly stream: MessageStream<MetadataLogPart>;
   /** The last index that was sent. */
   sentIndex: LogIndex;
+  /** The rest of the snapshot at `sentIndex`. */
+  unsent?: Content[];
   /** The send buffer is full. */
   full: boolean;
   heardSinceTick: boolean;
@@ -112,11 +117,17 @@ export class MetadataStreams {
 
   #advance(follower: Follower): void {
     const image = this.#deps.publisher.image();
-    while (!follower.full && follower.sentIndex < image.index) {
+    while (!follower.full) {
+      const piece = follower.unsent?.shift();
+      if (piece !== undefined) {
+        this.#send(follower, piece);
+        continue;
+      }
+      if (follower.sentIndex >= image.index) return;
       const first = this.#window[0]?.index;
       if (first === undefined || follower.sentIndex + 1 < first) {
         follower.sentIndex = image.index;
-        this.#send(follower, { snapshot: snapshotOf(image) });
+        follower.unsent = piecesOf(snapshotOf(image));
         continue;
       }
       const entries: CommittedEntry[] = [];
@@ -139,7 +150,7 @@ export class MetadataStreams {
     }
   }
 
-  #send(follower: Follower, content: Pick<Partial<MetadataLogPart>, 'snapshot' | 'entries'>): void {
+  #send(follower: Follower, content: Content): void {
     const { publisher } = this.#deps;
     const controller = publisher.controller();
     follower.heardSinceTick = true;
@@ -184,4 +195,22 @@ export class MetadataStreams {
       if (this.#followers.size > 0 && !this.#closed) this.#tick();
     });
   }
+}
+
+/** Only the registry counts towards the size of a piece. So older nodes, which know neither, get one message. */
+function piecesOf(snapshot: NonNullable<MetadataLogPart['snapshot']>): Content[] {
+  const pieces: Content[] = [];
+  let [from, size] = [0, 0];
+  for (const [at, { record }] of snapshot.records.entries()) {
+    if (
+      record.case === 'schemaEntry' ||
+      record.case === 'schemaVersion' ||
+      record.case === 'subjectSetting'
+    )
+      size += sizeOf(record.value);
+    if (size < PART_BYTES_MAX) continue;
+    pieces.push({ snapshotRecords: snapshot.records.slice(from, at + 1) });
+    [from, size] = [at + 1, 0];
+  }
+  return [...pieces, { snapshot: { ...snapshot, records: snapshot.records.slice(from) } }];
 }

@@ -29,6 +29,7 @@ import type {
 } from '@relevo/controller/commands';
 import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import {
   alterTopicConfigRequest,
   createPartitionsRequest,
@@ -204,6 +205,22 @@ export class ControllerAdminClient {
       { id, records },
       { about: securityPaths(change, searched), intent },
     );
+  }
+
+  alterSchemas(request: SchemaChange): Promise<SchemaChangeAnswer> {
+    const { subject, change } = request;
+    const claim =
+      change.case === 'settings'
+        ? {
+            about: [...change.value.values.keys()].map((name) => [
+              'settings',
+              'subject',
+              name,
+              subject,
+            ]),
+          }
+        : { about: [['schemas', subject]], intent: change.case ?? '' };
+    return this.#send(methods.alterSchemas, request, claim);
   }
 
   describeCluster(): Promise<ClusterDescription> {

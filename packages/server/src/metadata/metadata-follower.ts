@@ -67,6 +67,8 @@ export class MetadataFollower {
   #lastPartMs = 0;
   #lastLeaderMs = 0;
   #knowsLeader = false;
+  /** The pieces of a snapshot that has not ended yet. */
+  #pieces: MetadataLogPart['snapshotRecords'][] = [];
   #closed = false;
 
   constructor(deps: MetadataFollowerDeps, options: MetadataFollowerOptions) {
@@ -100,6 +102,7 @@ export class MetadataFollower {
       throw new RangeError('the metadata follower needs the address of a controller');
     const channel = transport.dial(address);
     this.#channel = channel;
+    this.#pieces = [];
     this.#lastPartMs = clock.monotonicMs();
     this.#lastLeaderMs = this.#lastPartMs;
     const request = followMetadataRequest({
@@ -132,7 +135,11 @@ export class MetadataFollower {
     const { clock, publisher } = this.#deps;
     this.#lastPartMs = clock.monotonicMs();
     this.#failures = 0;
-    if (part.snapshot !== undefined) publisher.restoreImage(imageOf(part.snapshot));
+    if (part.snapshotRecords.length > 0) this.#pieces.push(part.snapshotRecords);
+    if (part.snapshot !== undefined) {
+      const records = [...this.#pieces.splice(0), part.snapshot.records].flat();
+      publisher.restoreImage(imageOf({ ...part.snapshot, records }));
+    }
     if (part.entries.length > 0) {
       publisher.applyCommitted(
         part.entries.map(({ index, term: entryTerm, data }) => ({

@@ -33,6 +33,8 @@ export interface LeaderAppend extends Address {
   /** For a batch of a transaction. */
   readonly transactionalId?: string;
   readonly fence?: Fence | undefined;
+  /** Why its records are invalid. The leader then accepts it only as the repeat of a stored batch. */
+  readonly invalid?: string | undefined;
 }
 
 /** Keeps out the records of writers that were replaced: see `services/relay/writer-epochs.ts`. */

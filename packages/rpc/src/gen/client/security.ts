@@ -141,7 +141,7 @@ export interface AclRule {
    * all, read, write, create, delete, alter, describe, describeConfigs, alterConfigs, idempotentWrite or clusterAction.
    */
   readonly action: string;
-  /** topic, group, transactionalId, mqttTopic or cluster. A queue is a group. */
+  /** topic, group, transactionalId, mqttTopic, subject or cluster. A queue is a group. */
   readonly type: string;
   /**
    * stands for all. The cluster is called kafka-cluster. For mqttTopic: an MQTT filter, whose levels may be {user}

@@ -11,6 +11,7 @@ import {
   type MessageCodec,
   NO_BYTES,
   bytesSize,
+  int32Size,
   int64Size,
   mapEntrySize,
   messageCodec,
@@ -82,7 +83,12 @@ import {
   type SetReplicationFactorRequest,
   SetReplicationFactorRequestCodec,
 } from '../client/moves.ts';
-import { type Actor, ActorCodec } from '../cluster/metadata-records.ts';
+import {
+  type Actor,
+  ActorCodec,
+  type SchemaEntry,
+  SchemaEntryCodec,
+} from '../cluster/metadata-records.ts';
 import type { Method } from '@relevo/base/ports';
 
 export interface OrderedChange {
@@ -681,6 +687,378 @@ function readHiddenTopicChange(decoder: Decoder, end: number): HiddenTopicChange
   return { topicId, deletedMs, name };
 }
 
+/** packages/controller/src/schemas/schema-commands.ts explains these messages. */
+export interface SchemaChange {
+  readonly subject: string;
+  readonly change: SchemaChangeChange;
+}
+export type SchemaChangeChange =
+  | { readonly case: 'addition'; readonly value: VersionAddition }
+  | { readonly case: 'deletion'; readonly value: VersionDeletion }
+  | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
+  | { readonly case: undefined };
+
+/** Creates a SchemaChange. Missing fields get proto3's default. */
+export const schemaChange = (init: Partial<SchemaChange> = {}): SchemaChange => ({
+  subject: init.subject ?? '',
+  change: init.change ?? { case: undefined },
+});
+
+export const SchemaChangeCodec: MessageCodec<SchemaChange> = messageCodec(
+  sizeSchemaChange,
+  writeSchemaChange,
+  readSchemaChange,
+);
+
+function sizeSchemaChange(message: SchemaChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  switch (message.change.case) {
+    case 'addition':
+      size += 1 + encoder.close(encoder.open(), sizeVersionAddition(message.change.value, encoder));
+      break;
+    case 'deletion':
+      size += 1 + encoder.close(encoder.open(), sizeVersionDeletion(message.change.value, encoder));
+      break;
+    case 'settings':
+      size +=
+        1 + encoder.close(encoder.open(), sizeSubjectSettingsChange(message.change.value, encoder));
+      break;
+    case undefined:
+      break;
+  }
+  return size;
+}
+
+function writeSchemaChange(message: SchemaChange, encoder: Encoder): void {
+  if (message.subject !== '') {
+    encoder.byte(10);
+    encoder.string(message.subject);
+  }
+  switch (message.change.case) {
+    case 'addition':
+      encoder.byte(18);
+      encoder.nested();
+      writeVersionAddition(message.change.value, encoder);
+      break;
+    case 'deletion':
+      encoder.byte(26);
+      encoder.nested();
+      writeVersionDeletion(message.change.value, encoder);
+      break;
+    case 'settings':
+      encoder.byte(34);
+      encoder.nested();
+      writeSubjectSettingsChange(message.change.value, encoder);
+      break;
+    case undefined:
+      break;
+  }
+}
+
+function readSchemaChange(decoder: Decoder, end: number): SchemaChange {
+  let subject: string = '';
+  let change: SchemaChangeChange = { case: undefined };
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        subject = decoder.string();
+        break;
+      case 18:
+        change = { case: 'addition', value: readVersionAddition(decoder, decoder.end()) };
+        break;
+      case 26:
+        change = { case: 'deletion', value: readVersionDeletion(decoder, decoder.end()) };
+        break;
+      case 34:
+        change = { case: 'settings', value: readSubjectSettingsChange(decoder, decoder.end()) };
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { subject, change };
+}
+
+export interface VersionAddition {
+  readonly schema: SchemaEntry | undefined;
+  readonly version: number;
+  readonly basis: string;
+}
+
+/** Creates a VersionAddition. Missing fields get proto3's default. */
+export const versionAddition = (init: Partial<VersionAddition> = {}): VersionAddition => ({
+  schema: init.schema,
+  version: init.version ?? 0,
+  basis: init.basis ?? '',
+});
+
+export const VersionAdditionCodec: MessageCodec<VersionAddition> = messageCodec(
+  sizeVersionAddition,
+  writeVersionAddition,
+  readVersionAddition,
+);
+
+function sizeVersionAddition(message: VersionAddition, encoder: Encoder): number {
+  let size = 0;
+  if (message.schema !== undefined)
+    size += 1 + encoder.close(encoder.open(), SchemaEntryCodec.size(message.schema, encoder));
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  if (message.basis !== '') size += 1 + encoder.stringSize(message.basis);
+  return size;
+}
+
+function writeVersionAddition(message: VersionAddition, encoder: Encoder): void {
+  if (message.schema !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    SchemaEntryCodec.write(message.schema, encoder);
+  }
+  if (message.version !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.version);
+  }
+  if (message.basis !== '') {
+    encoder.byte(26);
+    encoder.string(message.basis);
+  }
+}
+
+function readVersionAddition(decoder: Decoder, end: number): VersionAddition {
+  let schema: SchemaEntry | undefined = undefined;
+  let version: number = 0;
+  let basis: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        schema = SchemaEntryCodec.read(decoder, decoder.end());
+        break;
+      case 16:
+        version = decoder.int32();
+        break;
+      case 26:
+        basis = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { schema, version, basis };
+}
+
+export interface VersionDeletion {
+  readonly versions: readonly number[];
+  readonly permanent: boolean;
+  readonly basis: string;
+}
+
+/** Creates a VersionDeletion. Missing fields get proto3's default. */
+export const versionDeletion = (init: Partial<VersionDeletion> = {}): VersionDeletion => ({
+  versions: init.versions ?? [],
+  permanent: init.permanent ?? false,
+  basis: init.basis ?? '',
+});
+
+export const VersionDeletionCodec: MessageCodec<VersionDeletion> = messageCodec(
+  sizeVersionDeletion,
+  writeVersionDeletion,
+  readVersionDeletion,
+);
+
+function sizeVersionDeletion(message: VersionDeletion, encoder: Encoder): number {
+  let size = 0;
+  if (message.versions.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.versions) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.permanent) size += 1 + 1;
+  if (message.basis !== '') size += 1 + encoder.stringSize(message.basis);
+  return size;
+}
+
+function writeVersionDeletion(message: VersionDeletion, encoder: Encoder): void {
+  if (message.versions.length > 0) {
+    encoder.byte(10);
+    encoder.nested();
+    for (const item of message.versions) encoder.int32(item);
+  }
+  if (message.permanent) {
+    encoder.byte(16);
+    encoder.bool(message.permanent);
+  }
+  if (message.basis !== '') {
+    encoder.byte(26);
+    encoder.string(message.basis);
+  }
+}
+
+function readVersionDeletion(decoder: Decoder, end: number): VersionDeletion {
+  const versions: number[] = [];
+  let permanent: boolean = false;
+  let basis: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        versions.push(decoder.int32());
+        break;
+      case 10:
+        for (const packed = decoder.end(); decoder.at < packed;) versions.push(decoder.int32());
+        break;
+      case 16:
+        permanent = decoder.bool();
+        break;
+      case 26:
+        basis = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { versions, permanent, basis };
+}
+
+export interface SubjectSettingsChange {
+  readonly values: ReadonlyMap<string, string>;
+  readonly force: boolean;
+}
+
+/** Creates a SubjectSettingsChange. Missing fields get proto3's default. */
+export const subjectSettingsChange = (
+  init: Partial<SubjectSettingsChange> = {},
+): SubjectSettingsChange => ({
+  values: init.values ?? new Map(),
+  force: init.force ?? false,
+});
+
+export const SubjectSettingsChangeCodec: MessageCodec<SubjectSettingsChange> = messageCodec(
+  sizeSubjectSettingsChange,
+  writeSubjectSettingsChange,
+  readSubjectSettingsChange,
+);
+
+function sizeSubjectSettingsChange(message: SubjectSettingsChange, encoder: Encoder): number {
+  let size = 0;
+  for (const [key, value] of message.values) size += 1 + mapEntrySize(key, value, encoder);
+  if (message.force) size += 1 + 1;
+  return size;
+}
+
+function writeSubjectSettingsChange(message: SubjectSettingsChange, encoder: Encoder): void {
+  for (const [key, value] of message.values) {
+    encoder.byte(10);
+    writeMapEntry(key, value, encoder);
+  }
+  if (message.force) {
+    encoder.byte(16);
+    encoder.bool(message.force);
+  }
+}
+
+function readSubjectSettingsChange(decoder: Decoder, end: number): SubjectSettingsChange {
+  const values = new Map<string, string>();
+  let force: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        readMapEntry(decoder, values);
+        break;
+      case 16:
+        force = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { values, force };
+}
+
+export interface SchemaChangeAnswer {
+  readonly isStale: boolean;
+  readonly version: number;
+  readonly id: number;
+  readonly guid: string;
+}
+
+/** Creates a SchemaChangeAnswer. Missing fields get proto3's default. */
+export const schemaChangeAnswer = (init: Partial<SchemaChangeAnswer> = {}): SchemaChangeAnswer => ({
+  isStale: init.isStale ?? false,
+  version: init.version ?? 0,
+  id: init.id ?? 0,
+  guid: init.guid ?? '',
+});
+
+export const SchemaChangeAnswerCodec: MessageCodec<SchemaChangeAnswer> = messageCodec(
+  sizeSchemaChangeAnswer,
+  writeSchemaChangeAnswer,
+  readSchemaChangeAnswer,
+);
+
+function sizeSchemaChangeAnswer(message: SchemaChangeAnswer, encoder: Encoder): number {
+  let size = 0;
+  if (message.isStale) size += 1 + 1;
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  if (message.id !== 0) size += 1 + int32Size(message.id);
+  if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
+  return size;
+}
+
+function writeSchemaChangeAnswer(message: SchemaChangeAnswer, encoder: Encoder): void {
+  if (message.isStale) {
+    encoder.byte(8);
+    encoder.bool(message.isStale);
+  }
+  if (message.version !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.version);
+  }
+  if (message.id !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.id);
+  }
+  if (message.guid !== '') {
+    encoder.byte(34);
+    encoder.string(message.guid);
+  }
+}
+
+function readSchemaChangeAnswer(decoder: Decoder, end: number): SchemaChangeAnswer {
+  let isStale: boolean = false;
+  let version: number = 0;
+  let id: number = 0;
+  let guid: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        isStale = decoder.bool();
+        break;
+      case 16:
+        version = decoder.int32();
+        break;
+      case 24:
+        id = decoder.int32();
+        break;
+      case 34:
+        guid = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { isStale, version, id, guid };
+}
+
 export interface ControllerAdminService {
   /**
    * Carries out one of the other calls, unless a later change has overtaken it. Needs metadata.version 12.
@@ -703,6 +1081,8 @@ export interface ControllerAdminService {
   >;
   /** Needs metadata.version 9. Succeeds when all brokers that are not fenced have the change. */
   readonly alterSecurity: Method<SecurityChange, GetCommittedIndexResponse, 'unary'>;
+  /** Needs metadata.version 14. */
+  readonly alterSchemas: Method<SchemaChange, SchemaChangeAnswer, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
   readonly electPreferredLeaders: Method<
     ElectPreferredLeadersRequest,
@@ -796,6 +1176,13 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: SecurityChangeCodec,
     response: GetCommittedIndexResponseCodec,
+  },
+  alterSchemas: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AlterSchemas',
+    kind: 'unary',
+    audience: 'cluster',
+    request: SchemaChangeCodec,
+    response: SchemaChangeAnswerCodec,
   },
   describeCluster: {
     path: '/relevo.cluster.v1.ControllerAdmin/DescribeCluster',

@@ -19,7 +19,12 @@ import {
 } from '../../wire.ts';
 import { type QuorumMembers, QuorumMembersCodec } from '../cluster/discovery.ts';
 import { type SupportedFeature, SupportedFeatureCodec } from '../cluster/features.ts';
-import { type MetadataSnapshot, MetadataSnapshotCodec } from '../cluster/metadata-records.ts';
+import {
+  type MetadataRecord,
+  MetadataRecordCodec,
+  type MetadataSnapshot,
+  MetadataSnapshotCodec,
+} from '../cluster/metadata-records.ts';
 import { type ListenerAddress, ListenerAddressCodec } from '../common/listeners.ts';
 import type { Method } from '@relevo/base/ports';
 
@@ -1304,6 +1309,10 @@ export interface MetadataLogPart {
   readonly controllerTerm: number;
   /** Absent if they have not changed since they were last sent on this stream. */
   readonly members: QuorumMembers | undefined;
+  /**
+   * The first records of a snapshot that follows, if it has too many schemas for one message (metadata.version 14).
+   */
+  readonly snapshotRecords: readonly MetadataRecord[];
 }
 
 /** Creates a MetadataLogPart. Missing fields get proto3's default. */
@@ -1315,6 +1324,7 @@ export const metadataLogPart = (init: Partial<MetadataLogPart> = {}): MetadataLo
   controllerAddress: init.controllerAddress ?? '',
   controllerTerm: init.controllerTerm ?? 0,
   members: init.members,
+  snapshotRecords: init.snapshotRecords ?? [],
 });
 
 export const MetadataLogPartCodec: MessageCodec<MetadataLogPart> = messageCodec(
@@ -1336,6 +1346,8 @@ function sizeMetadataLogPart(message: MetadataLogPart, encoder: Encoder): number
   if (message.controllerTerm !== 0) size += 1 + int32Size(message.controllerTerm);
   if (message.members !== undefined)
     size += 1 + encoder.close(encoder.open(), QuorumMembersCodec.size(message.members, encoder));
+  for (const item of message.snapshotRecords)
+    size += 1 + encoder.close(encoder.open(), MetadataRecordCodec.size(item, encoder));
   return size;
 }
 
@@ -1371,6 +1383,11 @@ function writeMetadataLogPart(message: MetadataLogPart, encoder: Encoder): void 
     encoder.nested();
     QuorumMembersCodec.write(message.members, encoder);
   }
+  for (const item of message.snapshotRecords) {
+    encoder.byte(66);
+    encoder.nested();
+    MetadataRecordCodec.write(item, encoder);
+  }
 }
 
 function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
@@ -1381,6 +1398,7 @@ function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
   let controllerAddress: string = '';
   let controllerTerm: number = 0;
   let members: QuorumMembers | undefined = undefined;
+  const snapshotRecords: MetadataRecord[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1405,6 +1423,9 @@ function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
       case 58:
         members = QuorumMembersCodec.read(decoder, decoder.end());
         break;
+      case 66:
+        snapshotRecords.push(MetadataRecordCodec.read(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1418,6 +1439,7 @@ function readMetadataLogPart(decoder: Decoder, end: number): MetadataLogPart {
     controllerAddress,
     controllerTerm,
     members,
+    snapshotRecords,
   };
 }
 

@@ -183,6 +183,10 @@ export type MetadataRecordRecord =
   | { readonly case: 'archiveChange'; readonly value: ArchiveChange }
   | { readonly case: 'pointChange'; readonly value: PointChange }
   | { readonly case: 'pointerChange'; readonly value: PointerChange }
+  | { readonly case: 'schemaEntry'; readonly value: SchemaEntry }
+  | { readonly case: 'schemaVersion'; readonly value: SchemaVersion }
+  | { readonly case: 'subjectSetting'; readonly value: SubjectSetting }
+  | { readonly case: 'schemaIds'; readonly value: SchemaIds }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -300,6 +304,18 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'pointerChange':
       size += 2 + encoder.close(encoder.open(), sizePointerChange(message.record.value, encoder));
+      break;
+    case 'schemaEntry':
+      size += 2 + encoder.close(encoder.open(), sizeSchemaEntry(message.record.value, encoder));
+      break;
+    case 'schemaVersion':
+      size += 2 + encoder.close(encoder.open(), sizeSchemaVersion(message.record.value, encoder));
+      break;
+    case 'subjectSetting':
+      size += 2 + encoder.close(encoder.open(), sizeSubjectSetting(message.record.value, encoder));
+      break;
+    case 'schemaIds':
+      size += 2 + encoder.close(encoder.open(), sizeSchemaIds(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -469,6 +485,26 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writePointerChange(message.record.value, encoder);
       break;
+    case 'schemaEntry':
+      encoder.varint(306);
+      encoder.nested();
+      writeSchemaEntry(message.record.value, encoder);
+      break;
+    case 'schemaVersion':
+      encoder.varint(314);
+      encoder.nested();
+      writeSchemaVersion(message.record.value, encoder);
+      break;
+    case 'subjectSetting':
+      encoder.varint(322);
+      encoder.nested();
+      writeSubjectSetting(message.record.value, encoder);
+      break;
+    case 'schemaIds':
+      encoder.varint(330);
+      encoder.nested();
+      writeSchemaIds(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -589,6 +625,18 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 298:
         record = { case: 'pointerChange', value: readPointerChange(decoder, decoder.end()) };
+        break;
+      case 306:
+        record = { case: 'schemaEntry', value: readSchemaEntry(decoder, decoder.end()) };
+        break;
+      case 314:
+        record = { case: 'schemaVersion', value: readSchemaVersion(decoder, decoder.end()) };
+        break;
+      case 322:
+        record = { case: 'subjectSetting', value: readSubjectSetting(decoder, decoder.end()) };
+        break;
+      case 330:
+        record = { case: 'schemaIds', value: readSchemaIds(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -3577,4 +3625,395 @@ function readArchivePointer(decoder: Decoder, end: number): ArchivePointer {
     seed,
     pausedUntilMs,
   };
+}
+
+/**
+ * The schema registry needs metadata.version 14. packages/controller/src/parts/schemas.ts explains its records.
+ */
+export interface SchemaEntry {
+  readonly id: number;
+  readonly guid: string;
+  readonly digest: string;
+  readonly type: string;
+  readonly text: string;
+  readonly references: readonly StoredReference[];
+  readonly metadata: string;
+  readonly ruleSet: string;
+}
+
+/** Creates a SchemaEntry. Missing fields get proto3's default. */
+export const schemaEntry = (init: Partial<SchemaEntry> = {}): SchemaEntry => ({
+  id: init.id ?? 0,
+  guid: init.guid ?? '',
+  digest: init.digest ?? '',
+  type: init.type ?? '',
+  text: init.text ?? '',
+  references: init.references ?? [],
+  metadata: init.metadata ?? '',
+  ruleSet: init.ruleSet ?? '',
+});
+
+export const SchemaEntryCodec: MessageCodec<SchemaEntry> = messageCodec(
+  sizeSchemaEntry,
+  writeSchemaEntry,
+  readSchemaEntry,
+);
+
+function sizeSchemaEntry(message: SchemaEntry, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== 0) size += 1 + int32Size(message.id);
+  if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
+  if (message.digest !== '') size += 1 + encoder.stringSize(message.digest);
+  if (message.type !== '') size += 1 + encoder.stringSize(message.type);
+  if (message.text !== '') size += 1 + encoder.stringSize(message.text);
+  for (const item of message.references)
+    size += 1 + encoder.close(encoder.open(), sizeStoredReference(item, encoder));
+  if (message.metadata !== '') size += 1 + encoder.stringSize(message.metadata);
+  if (message.ruleSet !== '') size += 1 + encoder.stringSize(message.ruleSet);
+  return size;
+}
+
+function writeSchemaEntry(message: SchemaEntry, encoder: Encoder): void {
+  if (message.id !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.id);
+  }
+  if (message.guid !== '') {
+    encoder.byte(18);
+    encoder.string(message.guid);
+  }
+  if (message.digest !== '') {
+    encoder.byte(26);
+    encoder.string(message.digest);
+  }
+  if (message.type !== '') {
+    encoder.byte(34);
+    encoder.string(message.type);
+  }
+  if (message.text !== '') {
+    encoder.byte(42);
+    encoder.string(message.text);
+  }
+  for (const item of message.references) {
+    encoder.byte(50);
+    encoder.nested();
+    writeStoredReference(item, encoder);
+  }
+  if (message.metadata !== '') {
+    encoder.byte(58);
+    encoder.string(message.metadata);
+  }
+  if (message.ruleSet !== '') {
+    encoder.byte(66);
+    encoder.string(message.ruleSet);
+  }
+}
+
+function readSchemaEntry(decoder: Decoder, end: number): SchemaEntry {
+  let id: number = 0;
+  let guid: string = '';
+  let digest: string = '';
+  let type: string = '';
+  let text: string = '';
+  const references: StoredReference[] = [];
+  let metadata: string = '';
+  let ruleSet: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        id = decoder.int32();
+        break;
+      case 18:
+        guid = decoder.string();
+        break;
+      case 26:
+        digest = decoder.string();
+        break;
+      case 34:
+        type = decoder.string();
+        break;
+      case 42:
+        text = decoder.string();
+        break;
+      case 50:
+        references.push(readStoredReference(decoder, decoder.end()));
+        break;
+      case 58:
+        metadata = decoder.string();
+        break;
+      case 66:
+        ruleSet = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id, guid, digest, type, text, references, metadata, ruleSet };
+}
+
+export interface StoredReference {
+  readonly name: string;
+  readonly subject: string;
+  readonly version: number;
+}
+
+/** Creates a StoredReference. Missing fields get proto3's default. */
+export const storedReference = (init: Partial<StoredReference> = {}): StoredReference => ({
+  name: init.name ?? '',
+  subject: init.subject ?? '',
+  version: init.version ?? 0,
+});
+
+export const StoredReferenceCodec: MessageCodec<StoredReference> = messageCodec(
+  sizeStoredReference,
+  writeStoredReference,
+  readStoredReference,
+);
+
+function sizeStoredReference(message: StoredReference, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  return size;
+}
+
+function writeStoredReference(message: StoredReference, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.subject !== '') {
+    encoder.byte(18);
+    encoder.string(message.subject);
+  }
+  if (message.version !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.version);
+  }
+}
+
+function readStoredReference(decoder: Decoder, end: number): StoredReference {
+  let name: string = '';
+  let subject: string = '';
+  let version: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        subject = decoder.string();
+        break;
+      case 24:
+        version = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, subject, version };
+}
+
+export interface SchemaVersion {
+  readonly subject: string;
+  readonly version: number;
+  readonly id: number;
+  readonly deleted: boolean;
+  readonly removed: boolean;
+}
+
+/** Creates a SchemaVersion. Missing fields get proto3's default. */
+export const schemaVersion = (init: Partial<SchemaVersion> = {}): SchemaVersion => ({
+  subject: init.subject ?? '',
+  version: init.version ?? 0,
+  id: init.id ?? 0,
+  deleted: init.deleted ?? false,
+  removed: init.removed ?? false,
+});
+
+export const SchemaVersionCodec: MessageCodec<SchemaVersion> = messageCodec(
+  sizeSchemaVersion,
+  writeSchemaVersion,
+  readSchemaVersion,
+);
+
+function sizeSchemaVersion(message: SchemaVersion, encoder: Encoder): number {
+  let size = 0;
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  if (message.id !== 0) size += 1 + int32Size(message.id);
+  if (message.deleted) size += 1 + 1;
+  if (message.removed) size += 1 + 1;
+  return size;
+}
+
+function writeSchemaVersion(message: SchemaVersion, encoder: Encoder): void {
+  if (message.subject !== '') {
+    encoder.byte(10);
+    encoder.string(message.subject);
+  }
+  if (message.version !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.version);
+  }
+  if (message.id !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.id);
+  }
+  if (message.deleted) {
+    encoder.byte(32);
+    encoder.bool(message.deleted);
+  }
+  if (message.removed) {
+    encoder.byte(40);
+    encoder.bool(message.removed);
+  }
+}
+
+function readSchemaVersion(decoder: Decoder, end: number): SchemaVersion {
+  let subject: string = '';
+  let version: number = 0;
+  let id: number = 0;
+  let deleted: boolean = false;
+  let removed: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        subject = decoder.string();
+        break;
+      case 16:
+        version = decoder.int32();
+        break;
+      case 24:
+        id = decoder.int32();
+        break;
+      case 32:
+        deleted = decoder.bool();
+        break;
+      case 40:
+        removed = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { subject, version, id, deleted, removed };
+}
+
+export interface SubjectSetting {
+  readonly subject: string;
+  readonly name: string;
+  readonly value: string;
+}
+
+/** Creates a SubjectSetting. Missing fields get proto3's default. */
+export const subjectSetting = (init: Partial<SubjectSetting> = {}): SubjectSetting => ({
+  subject: init.subject ?? '',
+  name: init.name ?? '',
+  value: init.value ?? '',
+});
+
+export const SubjectSettingCodec: MessageCodec<SubjectSetting> = messageCodec(
+  sizeSubjectSetting,
+  writeSubjectSetting,
+  readSubjectSetting,
+);
+
+function sizeSubjectSetting(message: SubjectSetting, encoder: Encoder): number {
+  let size = 0;
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.value !== '') size += 1 + encoder.stringSize(message.value);
+  return size;
+}
+
+function writeSubjectSetting(message: SubjectSetting, encoder: Encoder): void {
+  if (message.subject !== '') {
+    encoder.byte(10);
+    encoder.string(message.subject);
+  }
+  if (message.name !== '') {
+    encoder.byte(18);
+    encoder.string(message.name);
+  }
+  if (message.value !== '') {
+    encoder.byte(26);
+    encoder.string(message.value);
+  }
+}
+
+function readSubjectSetting(decoder: Decoder, end: number): SubjectSetting {
+  let subject: string = '';
+  let name: string = '';
+  let value: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        subject = decoder.string();
+        break;
+      case 18:
+        name = decoder.string();
+        break;
+      case 26:
+        value = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { subject, name, value };
+}
+
+/** New schemas get ids above this one. */
+export interface SchemaIds {
+  readonly last: number;
+}
+
+/** Creates a SchemaIds. Missing fields get proto3's default. */
+export const schemaIds = (init: Partial<SchemaIds> = {}): SchemaIds => ({
+  last: init.last ?? 0,
+});
+
+export const SchemaIdsCodec: MessageCodec<SchemaIds> = messageCodec(
+  sizeSchemaIds,
+  writeSchemaIds,
+  readSchemaIds,
+);
+
+function sizeSchemaIds(message: SchemaIds, _encoder: Encoder): number {
+  let size = 0;
+  if (message.last !== 0) size += 1 + int32Size(message.last);
+  return size;
+}
+
+function writeSchemaIds(message: SchemaIds, encoder: Encoder): void {
+  if (message.last !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.last);
+  }
+}
+
+function readSchemaIds(decoder: Decoder, end: number): SchemaIds {
+  let last: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        last = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { last };
 }

@@ -93,7 +93,7 @@ export class ProduceDoor {
       repeatedTimestampMs: undefined,
       notWritten: outcome.written === 'no',
       throttleTimeMs: undefined,
-      recordErrors: [],
+      recordErrors: outcome.recordErrors ?? [],
     };
   }
 }

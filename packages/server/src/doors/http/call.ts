@@ -13,6 +13,7 @@ import type { Claim } from '../../services/core/memory-pool.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { Relay } from '../../services/relay/relay.ts';
+import type { SchemaServices } from '../../services/schemas/create-schemas.ts';
 import type { SecurityServices } from '../../services/security/create-security.ts';
 import type { Applicant } from '../../services/security/logins.ts';
 import type { Login } from '../../services/security/sessions.ts';
@@ -26,6 +27,7 @@ export interface HttpDoorDeps
     GroupServices,
     InspectionServices,
     Pick<MqttServices, 'mqttClients'>,
+    SchemaServices,
     SecurityServices,
     StatelessServices {
   readonly config: NodeConfig;

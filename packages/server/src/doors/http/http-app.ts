@@ -22,6 +22,7 @@ import { securityHandlers } from './handlers/security.ts';
 import { topicHandlers } from './handlers/topics.ts';
 import { transactionHandlers } from './handlers/transactions.ts';
 import { HttpError, problemOf } from './problems.ts';
+import { addRegistryRoutes } from './registry/registry-routes.ts';
 import { Requests } from './requests.ts';
 import { checkSite } from './sites.ts';
 
@@ -74,6 +75,8 @@ export async function createApp(
   });
 
   const origins = new WeakMap<IncomingMessage, Origin>();
+  const originOf = ({ raw }: FastifyRequest): Origin =>
+    defined(origins.get(raw), 'the origin of a request');
   const requests = new Requests(deps, stopped);
   const handlers: Handlers<Routes> = {
     ...recordHandlers(deps),
@@ -92,10 +95,10 @@ export async function createApp(
     app.route({
       method: route.method,
       url: route.path.replaceAll(/\{(\w+)\}/g, ':$1'),
-      handler: ({ raw }, reply) =>
-        serve(reply, defined(origins.get(raw), 'the origin of a request')).then(() => reply),
+      handler: (request, reply) => serve(reply, originOf(request)).then(() => reply),
     });
   }
+  addRegistryRoutes(app, deps, requests, originOf);
   let document: object | undefined;
   app.get('/v1/openapi.json', () => (document ??= openApiDocument()));
 

@@ -12,7 +12,7 @@ import type { Origin } from '@relevo/base/ports';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { BODY_BYTES_MAX, RECORDS_BODY_BYTES_MAX } from '@relevo/http-api/limits';
 import type { Route } from '@relevo/http-api/route';
-import type { FastifyReply } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { apiSecurity, httpListenerName } from '../../config/listener-security.ts';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import { canonicalHost } from '../../services/core/caller.ts';
@@ -103,8 +103,26 @@ export class Requests {
       });
   }
 
+  /** For a route of another API, which reads its own input and writes its own answer. */
+  serveText(
+    mediaType: string,
+    bodyBytesMax: number,
+    handler: (request: FastifyRequest, call: Call) => Promise<string>,
+  ): (reply: FastifyReply, origin: Origin) => Promise<void> {
+    return (reply, origin) =>
+      this.#inSession({}, reply, origin, async (admitted) => {
+        const { request } = reply;
+        await this.#throttle(admitted.caller, request.socket, 0);
+        const body = await this.#bodies.read(request.raw, reply.raw, bodyBytesMax);
+        admitted.signal.throwIfAborted();
+        const bytes = Buffer.from(await handler(request, { body, ...admitted }));
+        admitted.claim.set(bytes.length);
+        void reply.type(mediaType).send(bytes);
+      });
+  }
+
   async #inSession(
-    route: Route,
+    route: Pick<Route, 'isOpen'>,
     { request, raw }: FastifyReply,
     { host, tls }: Origin,
     work: (call: Omit<Call, 'body'>) => Promise<void>,
@@ -153,7 +171,7 @@ export class Requests {
 
   /** Asking how to log in is no failed login. */
   async #logIn(
-    { isOpen }: Route,
+    { isOpen }: Pick<Route, 'isOpen'>,
     applicant: Applicant,
     header: string | undefined,
   ): Promise<Login | undefined> {

@@ -74,11 +74,12 @@ export function checkFilter(filter: DeleteAclsFilter): void {
   );
 }
 
-/** Kafka has no number for MQTT rules, so its tools neither see nor delete them. */
+/** Kafka has no number for rules about MQTT or subjects, so its tools neither see nor delete them. */
 export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
   const { resourceNameFilter: name, patternTypeFilter: pattern } = filter;
   if (
     acl.type === 'mqttTopic' ||
+    acl.type === 'subject' ||
     (filter.principalFilter ?? acl.principal) !== acl.principal ||
     (filter.hostFilter ?? acl.host) !== acl.host
   )

@@ -24,6 +24,7 @@ export const REASONS = {
   aliasInvalid: 0x94,
   packetTooLarge: 0x95,
   quotaExceeded: 0x97,
+  payloadInvalid: 0x99,
 } as const;
 
 export type Reason = keyof typeof REASONS;
@@ -46,6 +47,7 @@ export class Refusal extends Error {
 export function reasonOf({ code }: ApiError): Reason {
   if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
     return 'notAuthorized';
+  if (code === 'INVALID_RECORD') return 'payloadInvalid';
   return code === 'POLICY_VIOLATION' ? 'quotaExceeded' : 'implementationSpecific';
 }
 
@@ -56,6 +58,7 @@ export const RETURN_CODES: Readonly<Partial<Record<Reason, number>>> = {
   clientIdInvalid: 2,
   quotaExceeded: 3,
   implementationSpecific: 3,
+  payloadInvalid: 3,
   badUserOrPassword: 4,
   notAuthorized: 5,
 };

@@ -66,6 +66,7 @@ export const RELAY_APPEND: Call<LeaderAppend, AppendAnswer> = {
     timeoutMs: number,
     batch: bytes,
     transactionalId: optional(string),
+    invalid: optional(string),
     fence: optional(object({ writers: array(object([string, number])), guard: optional(string) })),
   }),
   response: union(

@@ -61,5 +61,5 @@ export const UNTIL_METADATA: Call<number, void> = {
 };
 
 export const KEY_SHARDS: ShardCall<KeyCalls> = shardCall('__relevo_idempotency', {
-  swap: [object({ key: string, expected: optional(string), value: string }), string],
+  swap: [object({ key: string, expected: optional(string), value: optional(string) }), string],
 });

@@ -236,6 +236,7 @@ const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
   group: 'GROUP_AUTHORIZATION_FAILED',
   topic: 'TOPIC_AUTHORIZATION_FAILED',
   mqttTopic: 'TOPIC_AUTHORIZATION_FAILED',
+  subject: 'SUBJECT_AUTHORIZATION_FAILED',
 };
 
 function actionOf(operation: Operation, type: ResourceType): Action {

@@ -40,7 +40,13 @@ export const OPERATIONS = {
     cluster: 'alterConfigs',
     group: 'alterConfigs',
     topic: 'alterConfigs',
+    subject: 'alterConfigs',
   },
+
+  // Schemas
+  readSchemas: { subject: 'read' },
+  registerSchema: { subject: 'write' },
+  deleteSchemas: { subject: 'delete' },
 
   // The cluster
   describeCluster: { cluster: 'describe' },

@@ -12,6 +12,7 @@ import type {
   AppendOutcome,
   AppendRefusal,
   PartitionIo,
+  RecordCheck,
 } from '@relevo/replicas/partition-io';
 import type { ClientPartition } from '../../peers/calls/records.ts';
 import type { Access } from './access.ts';
@@ -45,6 +46,8 @@ export interface ProduceRequest extends ClientPartition {
   readonly transactionalId?: string;
   /** The producer adds partitions to its transaction itself (transaction.version 1). Default: false. */
   readonly verifyOnly?: boolean;
+  /** Default: the check of the topic's schemas, if it has one. */
+  readonly check?: RecordCheck | undefined;
   /** One record batch. The broker owns it from now on. */
   readonly batch: Uint8Array;
 }
@@ -71,6 +74,7 @@ export interface ProducesDeps {
   readonly access: Access;
   readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: Pick<PartitionIo, 'append'>;
+  readonly checkFor?: (caller: Caller, topicId: string) => RecordCheck | undefined;
   /** Default: 64 MiB. */
   readonly inHandBytesMax?: number | undefined;
 }
@@ -250,6 +254,7 @@ export class Produces {
       goesOn: request.goesOn === true,
       keepsSequences: request.keepsSequences === true,
       keepsEpoch: request.verifyOnly === true,
+      check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
     };
     const { transactionalId = '' } = request;
     if (transactionalId === '' || this.#transactional === undefined) {

@@ -15,9 +15,10 @@ import type { FetchBudget } from './fetch-budget.ts';
 import { Offsets } from './offsets.ts';
 import { ProducerIds } from './producer-ids.ts';
 import { Produces } from './produces.ts';
+import type { ProducesDeps } from './produces.ts';
 import type { Topics } from './topics.ts';
 
-export interface RecordServicesDeps extends Ports {
+export interface RecordServicesDeps extends Ports, Required<Pick<ProducesDeps, 'checkFor'>> {
   readonly access: Access;
   readonly fetchBudget: FetchBudget;
   readonly topics: Topics;

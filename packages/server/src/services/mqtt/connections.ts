@@ -27,7 +27,7 @@ import type { Arrival, ConnectRequest, DeviceSession } from './device.ts';
 import { partitionAt } from './mapped-logs.ts';
 import { recordOf } from './messages.ts';
 import { Predecessors } from './predecessors.ts';
-import { outboxEntry, place } from './publisher.ts';
+import { outboxEntry, payloadRefusal, place } from './publisher.ts';
 import { callCoordinator, hasEpochs, sessionLost } from './session-store.ts';
 import { Session } from './session.ts';
 import type { SessionDeps } from './session.ts';
@@ -241,6 +241,8 @@ export class Connections {
     const record = recordOf(message, utf8Encode(caller.clientId));
     const placed = place(this.#deps, record, await logs.open(mapping.topicOf(name)));
     if (placed instanceof ApiError) throw placed;
+    const invalid = await payloadRefusal(this.#deps, caller, message, placed.topic);
+    if (invalid !== undefined) throw invalid;
     const entry = outboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }

@@ -79,7 +79,7 @@ export class Publisher {
 
   /** Answers all of the group, or rejects and answers none. */
   async write(group: readonly (Publish | Release)[]): Promise<void> {
-    const { mapping, rights, logs, writes } = this.#deps;
+    const { mapping, rights, logs, writes, relay } = this.#deps;
     const direct: PlacedRecord[] = [];
     for (const request of group) {
       if (request.kind === 'release') {
@@ -96,6 +96,10 @@ export class Publisher {
       if (placed instanceof ApiError) {
         request.refusal = placed;
         continue;
+      }
+      if (relay.payloadChecks.isOn(placed.topic)) {
+        request.refusal = await payloadRefusal(this.#deps, this.#caller, message, placed.topic);
+        if (request.refusal !== undefined) continue;
       }
       if (message.qos === 2) this.received.add(packetId);
       if (this.usesOutbox(request))
@@ -136,6 +140,21 @@ export function place(
     };
   const message = `the message needs ${BATCH_OVERHEAD + bytes} bytes, but topic "${topic.name}" accepts ${batchBytes}: raise its max.message.bytes`;
   return new ApiError('MESSAGE_TOO_LARGE', message);
+}
+
+/** Checks a message against the schemas of its topic. An empty retained one deletes, and passes like a tombstone. */
+export async function payloadRefusal(
+  { relay }: PublisherDeps,
+  caller: Caller,
+  message: Message,
+  topic: TopicImage,
+): Promise<ApiError | undefined> {
+  if (message.retain && message.payload.length === 0) return undefined;
+  const record = recordOf(message, utf8Encode(caller.clientId));
+  const refusal = await relay.payloadChecks.refusalOf(caller, topic, [record]);
+  // A device takes a refusal as final. After a lost connection it sends the message again.
+  if (refusal?.retriable === true) throw refusal;
+  return refusal;
 }
 
 export const outboxEntry = (

@@ -97,13 +97,17 @@ function appender({
   const refused = { kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER', written: 'no' } as const;
   return (request) =>
     new Promise((done) => {
-      const { fence } = request;
+      const { fence, invalid } = request;
+      const check =
+        invalid === undefined
+          ? undefined
+          : async () => () => new ApiError('INVALID_RECORD', invalid);
       const leaderEpoch = fence === undefined ? -1 : partitions.led(request)?.leaderEpoch;
       if (leaderEpoch === undefined)
         return done({ ...refused, message: 'the broker does not lead the partition' });
       const guard = fence && epochs.admit(fence, leaderEpoch);
       if (guard === undefined)
-        produces.produce(CLUSTER, { ...request, leaderEpoch, keepsSequences: true }, done);
+        produces.produce(CLUSTER, { ...request, leaderEpoch, check, keepsSequences: true }, done);
       else done({ ...refused, guard, message: 'the writers must be confirmed again' });
     });
 }

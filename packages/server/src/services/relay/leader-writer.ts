@@ -190,7 +190,7 @@ export class LeaderWriter {
     const { timers, leaders, crc32c } = this.#deps;
     const { topicId, partition } = this.#options;
     const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, ATTEMPT_MS)));
-    const { acks = -1, fence } = parts[0]?.call ?? {};
+    const { acks = -1, fence, invalid } = parts[0]?.call ?? {};
     // Build the batch again for each attempt: if this broker leads, its log keeps these bytes.
     const batch = buildBatch(parts, numbers, crc32c);
     return new Promise((resolve, reject) => {
@@ -198,7 +198,7 @@ export class LeaderWriter {
         reject(new Error(`the leader did not respond within ${timeoutMs} ms`)),
       );
       leaders
-        .append(leader, { topicId, partition, acks, timeoutMs, batch, fence })
+        .append(leader, { topicId, partition, acks, timeoutMs, batch, fence, invalid })
         .then(resolve, reject)
         .finally(() => timer.cancel());
     });

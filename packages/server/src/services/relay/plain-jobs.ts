@@ -39,6 +39,8 @@ export interface Call {
   readonly receiptTokens?: boolean;
   /** Only for a call that has its batch to itself. */
   readonly fence?: Fence | undefined;
+  /** Only for a numbered call; see `LeaderAppend`. */
+  readonly invalid?: string | undefined;
 }
 
 /** The leader's answer, for the records of one job. */

@@ -24,6 +24,8 @@ import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
 import { portionsOf, receiptsOf } from './portions.ts';
 import type { Layout, Portion } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+import type { Caller } from '../core/caller.ts';
+import type { PayloadChecks } from '../schemas/payload-checks.ts';
 
 export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
 export const SEND_TIMEOUT_MAX_MS = 300_000;
@@ -36,6 +38,7 @@ export interface PlainProducerDeps extends LeaderWriterDeps {
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
   readonly topicDefaults: TopicSettings;
+  readonly payloadChecks: PayloadChecks;
   /** Issues a new producer id. */
   readonly newProducer: () => Promise<NewProducer>;
 }
@@ -67,7 +70,8 @@ export class PlainProducer {
     this.#numbered = new NumberedSends(deps);
   }
 
-  async send(request: SendRequest): Promise<Receipt[]> {
+  /** The records of a `sender` are checked against the schemas of the topic. If one is invalid, none is written. */
+  async send(request: SendRequest, sender?: Caller): Promise<Receipt[]> {
     const { records, receiptTokens = false } = request;
     const acks = request.acks ?? -1;
     if (acks !== -1 && acks !== 1) {
@@ -80,10 +84,22 @@ export class PlainProducer {
     }
     const numbers = numbersOf(request, acks);
     const topic = await this.topic(request.topic, records);
+    const { payloadChecks } = this.#deps;
+    const refusal =
+      sender && payloadChecks.isOn(topic)
+        ? await payloadChecks.refusalOf(sender, topic, records)
+        : undefined;
+    if (refusal !== undefined && (numbers === undefined || refusal.code !== 'INVALID_RECORD'))
+      throw refusal;
     // Clients that set every field send 0 for "no preference".
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
-    const call: Call = { acks, endMs: clock.monotonicMs() + timeoutMs, receiptTokens };
+    const call: Call = {
+      acks,
+      endMs: clock.monotonicMs() + timeoutMs,
+      receiptTokens,
+      invalid: refusal?.message,
+    };
     if (numbers !== undefined) return this.#sendNumbered(topic, call, records, numbers);
     const jobs = this.#enqueue(topic, call, records);
     // Also answers the jobs that are still queued at the timeout.

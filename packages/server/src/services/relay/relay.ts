@@ -31,6 +31,7 @@ export class Relay implements Component {
   readonly #deps: RelayDeps & PlainConsumerDeps;
   /** For services that have authorized their caller. */
   readonly producer: PlainProducer;
+  readonly payloadChecks: RelayDeps['payloadChecks'];
   readonly #consumers = new Set<Consumer>();
 
   constructor(deps: RelayDeps) {
@@ -38,15 +39,19 @@ export class Relay implements Component {
     const offsets = new LeaderOffsets(deps);
     this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
     this.producer = new PlainProducer(deps);
+    this.payloadChecks = deps.payloadChecks;
   }
 
   /** One receipt per record, in order. Rejects with an ApiError; some records may be written then. */
   async send(caller: Caller, request: SendRequest, trace?: Trace): Promise<readonly Receipt[]> {
     this.#deps.access.check(caller, 'produce', 'topic', request.topic);
-    if (trace === undefined) return this.producer.send(request);
+    if (trace === undefined) return this.producer.send(request, caller);
     const { bytes } = this.producer.limitOf(await this.producer.topic(request.topic));
     const room = { batchBytes: bytes, wallMs: this.#deps.clock.wallMs() };
-    return this.producer.send({ ...request, records: tracedRecords(request.records, trace, room) });
+    return this.producer.send(
+      { ...request, records: tracedRecords(request.records, trace, room) },
+      caller,
+    );
   }
 
   /** The sink is not called within this call. It gets all errors, and refusals too. */

@@ -66,7 +66,27 @@ export class AclAuthorizer implements Authorizer {
       }
     }
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
-    return { allowed: allowing !== undefined || isOpen, rule: allowing };
+    const allowed = allowing !== undefined || isOpen;
+    if (!allowed && type === 'subject' && action === 'read') return this.#impliedRead(caller, name);
+    return { allowed, rule: allowing };
+  }
+
+  /** Whoever may change a subject, or use the records of its topic, needs its schemas. */
+  #impliedRead(caller: Subject, subject: string): Verdict {
+    const topic = /^(.+)-(?:key|value)$/.exec(subject)?.[1];
+    const rights = (['write', 'delete', 'alterConfigs'] as const).map((action): Right => ({
+      action,
+      type: 'subject',
+      name: subject,
+    }));
+    if (topic !== undefined)
+      rights.push(
+        { action: 'read', type: 'topic', name: topic },
+        { action: 'write', type: 'topic', name: topic },
+      );
+    return (
+      rights.map((right) => this.verdict(caller, right)).find(({ allowed }) => allowed) ?? NO_RULE
+    );
   }
 
   allowsSome(caller: Subject, action: Action, type: ResourceType): boolean {

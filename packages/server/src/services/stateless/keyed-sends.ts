@@ -100,6 +100,13 @@ export class KeyedSends {
     const digest = this.#digest(
       utf8Encode(request.source.map((part) => this.#digest(part)).join()),
     );
+    const refusal = await relay.payloadChecks.refusalOf(caller, topic, request.records);
+    // A request that has claimed its key was valid then, and must be finished.
+    if (
+      refusal !== undefined &&
+      (await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', { key }))) === ''
+    )
+      throw refusal;
     const own = this.#idle.pop() ?? (await patiently(this.#deps, () => producerIds.take()));
     const wanted = withTrace(topic, request, { digest, ...own, ...relay.producer.layoutOf(topic) });
     // Invalid records must not use the key up.

@@ -174,9 +174,13 @@ class Produced {
     const { code, message: errorMessage, records = [] } = outcome;
     const errorCode = errorNumber(codeFor(code, this.#call.version));
     const failed = { index, errorCode, errorMessage, baseOffset: -1 };
-    if (records.length > 0) {
-      const batchIndexErrorMessage = errorMessage;
-      const recordErrors = records.map((batchIndex) => ({ batchIndex, batchIndexErrorMessage }));
+    const invalid =
+      outcome.recordErrors ?? records.map((at) => ({ index: at, message: errorMessage }));
+    if (invalid.length > 0) {
+      const recordErrors = invalid.map((one) => ({
+        batchIndex: one.index,
+        batchIndexErrorMessage: one.message,
+      }));
       return partitionProduceResponse({ ...failed, recordErrors });
     }
     // Without a log start, Java's producer repeats the batch unchanged, and never starts a new epoch.

@@ -1,0 +1,41 @@
+/** A large map in the image. A change copies one bucket, where a plain map would be copied whole. */
+import { sortedByKey } from './part.ts';
+import type { Draft } from './part.ts';
+
+type Key = string | number;
+
+/** No bucket is empty, so equal contents have equal buckets. */
+export type Buckets<K extends Key, Value> = ReadonlyMap<number, ReadonlyMap<K, Value>>;
+
+const BUCKETS = 251;
+
+export const valueIn = <K extends Key, Value>(map: Buckets<K, Value>, key: K): Value | undefined =>
+  map.get(bucketOf(key))?.get(key);
+
+/** The entries come in the order of their keys. */
+export const entriesIn = <K extends Key, Value>(map: Buckets<K, Value>): [K, Value][] =>
+  sortedByKey([...map.values()].flatMap((bucket) => [...bucket]));
+
+/** An undefined value removes the key. */
+export function withValue<K extends Key, Value>(
+  { writable }: Pick<Draft<unknown>, 'writable'>,
+  map: Buckets<K, Value>,
+  key: K,
+  value: Value | undefined,
+): Buckets<K, Value> {
+  const at = bucketOf(key);
+  const buckets = writable(map);
+  const bucket = writable(map.get(at) ?? new Map<K, Value>());
+  if (value === undefined) bucket.delete(key);
+  else bucket.set(key, value);
+  if (bucket.size === 0) buckets.delete(at);
+  else buckets.set(at, bucket);
+  return buckets;
+}
+
+function bucketOf(key: Key): number {
+  if (typeof key === 'number') return key % BUCKETS;
+  let hash = 0;
+  for (let at = 0; at < key.length; at++) hash = (hash * 31 + key.charCodeAt(at)) % BUCKETS;
+  return hash;
+}

@@ -1,0 +1,183 @@
+/**
+ * The schema registry. A schema has an id, and the versions of subjects point at ids. Replay never parses a schema, so a
+ * stricter parser cannot keep a node from starting.
+ *
+ * When its last version is deleted for good, a schema is erased: its text goes, and its id and digest stay. So an id never
+ * gets a second meaning, and the same schema gets its old id again.
+ */
+import { assert, defined } from '@relevo/base/assert';
+import { entriesIn, valueIn, withValue } from './buckets.ts';
+import type { Buckets } from './buckets.ts';
+import { flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+export const SUBJECT_LENGTH_MAX = 1024;
+/** Stands for the name of a subject in the settings that all subjects inherit. */
+export const ALL_SUBJECTS = '';
+/** What each schema, version and setting counts besides its texts. */
+const ENTRY_SIZE = 100;
+
+export interface SchemaReference {
+  readonly name: string;
+  readonly subject: string;
+  readonly version: number;
+}
+
+export interface StoredSchema {
+  readonly id: number;
+  /** It is the digest, unless the schema was imported with another one. */
+  readonly guid: string;
+  /** A hash of the fields below, and of the digests of the references. */
+  readonly digest: string;
+  readonly type: string;
+  /** Empty: the schema is erased. */
+  readonly text: string;
+  readonly references: readonly SchemaReference[];
+  readonly metadata: string;
+  readonly ruleSet: string;
+}
+
+export interface SchemaEntry extends StoredSchema {
+  readonly kind: 'schemaEntry';
+}
+
+export interface SchemaVersion {
+  readonly kind: 'schemaVersion';
+  readonly subject: string;
+  readonly version: number;
+  readonly id: number;
+  /** It is soft-deleted. */
+  readonly deleted: boolean;
+  readonly removed: boolean;
+}
+
+export interface SubjectSetting {
+  readonly kind: 'subjectSetting';
+  readonly subject: string;
+  readonly name: string;
+  /** Empty: the setting is inherited. */
+  readonly value: string;
+}
+
+export interface SchemaIds {
+  readonly kind: 'schemaIds';
+  readonly last: number;
+}
+
+export type SchemaRecord = SchemaEntry | SchemaVersion | SubjectSetting | SchemaIds;
+
+/** A map of maps, none of which is empty. */
+type Nested<Outer extends string | number, Inner, Value> = Buckets<
+  Outer,
+  ReadonlyMap<Inner, Value>
+>;
+
+export interface SchemasState {
+  readonly lastSchemaId: number;
+  readonly schemas: Buckets<number, SchemaEntry>;
+  readonly subjects: Nested<string, number, SchemaVersion>;
+  readonly subjectSettings: Nested<string, string, SubjectSetting>;
+  /** The ids that have a GUID or digest. An import can give one schema several. */
+  readonly schemasByGuid: Nested<string, number, true>;
+  /** The versions that point at an id. */
+  readonly schemaUses: Nested<number, string, SchemaVersion>;
+  /** The sum of `sizeOf` over all that is stored. */
+  readonly registrySize: number;
+}
+
+const recordsIn = <Inner extends string | number, Value>(
+  map: Nested<string, Inner, Value>,
+): Value[] => entriesIn(map).flatMap(([, inner]) => sortedByKey(inner).map(([, record]) => record));
+
+export const SCHEMA_FIELDS: FieldDefinitions<SchemasState, SchemaRecord> = {
+  lastSchemaId: {
+    empty: 0,
+    snapshot: ({ lastSchemaId: last }) => (last === 0 ? [] : [{ kind: 'schemaIds', last }]),
+  },
+  schemas: {
+    empty: new Map(),
+    snapshot: ({ schemas }) => entriesIn(schemas).map(([, one]) => one),
+  },
+  subjects: { empty: new Map(), snapshot: ({ subjects }) => recordsIn(subjects) },
+  subjectSettings: { empty: new Map(), snapshot: (state) => recordsIn(state.subjectSettings) },
+  schemasByGuid: { empty: new Map(), snapshot: () => [] },
+  schemaUses: { empty: new Map(), snapshot: () => [] },
+  registrySize: { empty: 0, snapshot: () => [] },
+};
+
+export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>> = {
+  schemaIds: {
+    parse: ({ last }) => ({ kind: 'schemaIds', last }),
+    flaw: () => undefined,
+    replay: ({ last }, { state }) => void (state.lastSchemaId = Math.max(state.lastSchemaId, last)),
+  },
+  schemaEntry: {
+    parse: (fields) => ({ ...fields, kind: 'schemaEntry' }),
+    flaw: ({ id, guid }) => (id < 1 ? 'its id is not positive' : flawOfText('its GUID', guid, 1)),
+    replay(record, draft) {
+      const { state } = draft;
+      const { id, guid, digest } = record;
+      const before = valueIn(state.schemas, id);
+      const isSame = before === undefined || (before.digest === digest && before.guid === guid);
+      assert(isSame, 'a schema id keeps its meaning', { id });
+      state.schemas = withValue(draft, state.schemas, id, record);
+      for (const key of new Set([guid, digest]))
+        state.schemasByGuid = withNested(draft, state.schemasByGuid, [key, id], true);
+      state.lastSchemaId = Math.max(state.lastSchemaId, id);
+      state.registrySize += sizeOf(record) - sizeOf(before);
+    },
+  },
+  schemaVersion: {
+    parse: (fields) => ({ ...fields, kind: 'schemaVersion' }),
+    flaw: ({ subject, version }) =>
+      version < 1
+        ? 'it is not positive'
+        : flawOfText('its subject', subject, 1, SUBJECT_LENGTH_MAX),
+    replay(record, draft) {
+      const { state } = draft;
+      const { subject, version, id } = record;
+      defined(valueIn(state.schemas, id), 'the schema of a version');
+      const before = valueIn(state.subjects, subject)?.get(version);
+      assert((before?.id ?? id) === id, 'a version keeps its schema', { subject, version });
+      const after = record.removed ? undefined : record;
+      state.subjects = withNested(draft, state.subjects, [subject, version], after);
+      state.schemaUses = withNested(draft, state.schemaUses, [id, `${subject} ${version}`], after);
+      state.registrySize += sizeOf(after) - sizeOf(before);
+    },
+  },
+  subjectSetting: {
+    parse: (fields) => ({ ...fields, kind: 'subjectSetting' }),
+    flaw: ({ subject }) => flawOfText('its subject', subject, 0, SUBJECT_LENGTH_MAX),
+    replay(record, draft) {
+      const { state } = draft;
+      const { subject, name } = record;
+      const before = valueIn(state.subjectSettings, subject)?.get(name);
+      const after = record.value === '' ? undefined : record;
+      state.subjectSettings = withNested(draft, state.subjectSettings, [subject, name], after);
+      state.registrySize += sizeOf(after) - sizeOf(before);
+    },
+  },
+};
+
+/** The size in characters. */
+export function sizeOf(record: StoredSchema | { readonly subject: string } | undefined): number {
+  if (record === undefined) return 0;
+  if ('subject' in record) return ENTRY_SIZE + record.subject.length;
+  const { text, metadata, ruleSet, references } = record;
+  const names = references.reduce((sum, one) => sum + one.name.length + one.subject.length, 0);
+  return ENTRY_SIZE + text.length + metadata.length + ruleSet.length + names;
+}
+
+function withNested<Outer extends string | number, Inner, Value>(
+  draft: Draft<SchemasState>,
+  map: Nested<Outer, Inner, Value>,
+  [outer, key]: readonly [Outer, Inner],
+  value: Value | undefined,
+): Nested<Outer, Inner, Value> {
+  const before = valueIn(map, outer);
+  const inner = before === undefined ? new Map<Inner, Value>() : draft.writable(before);
+  if (value === undefined) inner.delete(key);
+  else inner.set(key, value);
+  return withValue(draft, map, outer, inner.size === 0 ? undefined : inner);
+}

@@ -1,0 +1,115 @@
+/** Questions to the registry in an image. */
+import { defined } from '@relevo/base/assert';
+import { entriesIn, valueIn } from '../parts/buckets.ts';
+import { sortedByKey } from '../parts/part.ts';
+import { ALL_SUBJECTS } from '../parts/schemas.ts';
+import type {
+  SchemaEntry,
+  SchemaReference,
+  SchemaVersion,
+  SchemasState,
+} from '../parts/schemas.ts';
+import { RegistryError } from './registry-error.ts';
+
+export const LATEST = -1;
+
+/** The values of each setting. The first is its default. */
+export const SUBJECT_SETTINGS = {
+  compatibility: [
+    'BACKWARD',
+    'BACKWARD_TRANSITIVE',
+    'FORWARD',
+    'FORWARD_TRANSITIVE',
+    'FULL',
+    'FULL_TRANSITIVE',
+    'NONE',
+  ],
+  mode: ['READWRITE', 'READONLY', 'READONLY_OVERRIDE', 'IMPORT'],
+  normalize: ['false', 'true'],
+} as const;
+
+export type SubjectSettingName = keyof typeof SUBJECT_SETTINGS;
+
+export interface SubjectSettings extends Readonly<Record<SubjectSettingName, string>> {
+  /** The names of the settings that are not inherited. */
+  readonly own: readonly string[];
+}
+
+export function settingsOf({ subjectSettings }: SchemasState, subject: string): SubjectSettings {
+  const own = valueIn(subjectSettings, subject);
+  const inherited = valueIn(subjectSettings, ALL_SUBJECTS);
+  const valueOf = (name: SubjectSettingName): string =>
+    (own?.get(name) ?? inherited?.get(name))?.value ?? SUBJECT_SETTINGS[name][0];
+  const isOverridden = inherited?.get('mode')?.value === 'READONLY_OVERRIDE';
+  return {
+    compatibility: valueOf('compatibility'),
+    mode: isOverridden ? 'READONLY_OVERRIDE' : valueOf('mode'),
+    normalize: valueOf('normalize'),
+    own: [...(own?.keys() ?? [])].sort(),
+  };
+}
+
+export const subjectNames = ({ subjects }: SchemasState): string[] =>
+  entriesIn(subjects).map(([name]) => name);
+
+/** The versions in ascending order. */
+export const versionsOf = (
+  state: SchemasState,
+  subject: string,
+  withDeleted = false,
+): SchemaVersion[] =>
+  sortedByKey(valueIn(state.subjects, subject) ?? [])
+    .map(([, version]) => version)
+    .filter(({ deleted }) => withDeleted || !deleted);
+
+/** Like `versionsOf`, but throws if there are none. */
+export function existingVersions(
+  state: SchemasState,
+  subject: string,
+  withDeleted = false,
+): SchemaVersion[] {
+  const versions = versionsOf(state, subject, withDeleted);
+  if (versions.length > 0) return versions;
+  throw new RegistryError('noSubject', `Subject '${subject}' not found.`);
+}
+
+export function existingVersion(
+  state: SchemasState,
+  { subject, version }: Omit<SchemaReference, 'name'>,
+  withDeleted = false,
+): SchemaVersion {
+  const named = valueIn(state.subjects, subject)?.get(version);
+  if (named !== undefined && (withDeleted || !named.deleted)) return named;
+  const latest = existingVersions(state, subject, withDeleted).at(-1);
+  if (version === LATEST && latest !== undefined) return latest;
+  throw new RegistryError('noVersion', `Version ${version} not found.`);
+}
+
+export const schemaOf = (state: SchemasState, { id }: Pick<SchemaVersion, 'id'>): SchemaEntry =>
+  defined(valueIn(state.schemas, id), 'the schema of a version');
+
+/** The schemas with an id, a GUID or a digest, also erased ones. They all have the same meaning. */
+export function schemasNamed(state: SchemasState, name: number | string): SchemaEntry[] {
+  const ids =
+    typeof name === 'number' ? [name] : [...(valueIn(state.schemasByGuid, name)?.keys() ?? [])];
+  return ids.sort((a, b) => a - b).flatMap((id) => valueIn(state.schemas, id) ?? []);
+}
+
+/** The versions that have a schema, also soft-deleted ones. */
+export const usesOf = (state: SchemasState, name: number | string): SchemaVersion[] =>
+  schemasNamed(state, name).flatMap(({ id }) =>
+    sortedByKey(valueIn(state.schemaUses, id) ?? []).map(([, version]) => version),
+  );
+
+/** The versions whose schemas refer to one of these versions, also soft-deleted ones. */
+export function referrersOf(
+  state: SchemasState,
+  subject: string,
+  versions: ReadonlySet<number>,
+): SchemaVersion[] {
+  const isWanted = (to: SchemaReference): boolean =>
+    to.subject === subject && versions.has(to.version);
+  return entriesIn(state.schemas)
+    .filter(([, { references }]) => references.some(isWanted))
+    .flatMap(([id]) => usesOf(state, id));
+}

@@ -1,0 +1,287 @@
+/**
+ * Changes the schema registry. The controller parses nothing. A broker compares the schemas, tries the change on its own
+ * image, and sends it with its basis: all that the comparison has depended on. If the basis has changed or the change is
+ * refused here, the broker is told to catch up and begin again. A change that has been made already succeeds.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';
+import type { ClusterImage } from '../image.ts';
+import { valueIn } from '../parts/buckets.ts';
+import { ALL_SUBJECTS, sizeOf } from '../parts/schemas.ts';
+import type {
+  SchemaEntry,
+  SchemaIds,
+  SchemaRecord,
+  SchemaReference,
+  SchemaVersion,
+  SchemasState,
+  StoredSchema,
+} from '../parts/schemas.ts';
+import { flawOfRecord } from '../records.ts';
+import {
+  referrersOf,
+  schemaOf,
+  schemasNamed,
+  settingsOf,
+  subjectNames,
+  usesOf,
+  versionsOf,
+} from './lookups.ts';
+import { RegistryError } from './registry-error.ts';
+
+/** Records have four bytes for an id, and Java's clients read versions as `int`. */
+export const SCHEMA_ID_MAX: number = 2 ** 31 - 1;
+const SUBJECT_VERSIONS_MAX = 20_000;
+/** Every node keeps the registry in memory, and every snapshot copies it. */
+const REGISTRY_SIZE_MAX = 64 * 2 ** 20;
+
+export interface VersionAddition {
+  /** An id of 0 and an empty GUID are chosen here. */
+  readonly schema: StoredSchema | undefined;
+  /** 0: the next one. */
+  readonly version: number;
+  readonly basis: string;
+}
+
+export interface VersionDeletion {
+  readonly versions: readonly number[];
+  readonly permanent: boolean;
+  readonly basis: string;
+}
+
+export interface SubjectSettingsChange {
+  readonly values: ReadonlyMap<string, string>;
+  readonly force: boolean;
+}
+
+export interface SchemaChange {
+  readonly subject: string;
+  readonly change:
+    | { readonly case: 'addition'; readonly value: VersionAddition }
+    | { readonly case: 'deletion'; readonly value: VersionDeletion }
+    | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
+    | { readonly case: undefined };
+}
+
+export interface SchemaChangeAnswer {
+  readonly isStale: boolean;
+  /** These three are for an addition. */
+  readonly version: number;
+  readonly id: number;
+  readonly guid: string;
+}
+
+interface Plan {
+  readonly records: readonly Exclude<SchemaRecord, SchemaIds>[];
+  readonly response: SchemaChangeAnswer;
+}
+
+const DONE: SchemaChangeAnswer = { isStale: false, version: 0, id: 0, guid: '' };
+const STALE: Plan = { records: [], response: { ...DONE, isStale: true } };
+
+export function basisOf(
+  state: SchemasState,
+  subject: string,
+  references: readonly SchemaReference[] = [],
+): string {
+  const versions = [
+    ...versionsOf(state, subject),
+    ...references.map((to) => valueIn(state.subjects, to.subject)?.get(to.version)),
+  ];
+  return JSON.stringify([
+    settingsOf(state, subject),
+    versions.map((one) => one && [one.version, one.id, +one.deleted]),
+  ]);
+}
+
+export function decideAlterSchemas(
+  image: ClusterImage,
+  change: SchemaChange,
+): Plan & { readonly atomic: boolean } {
+  try {
+    // The deletion of a large subject may not fit into one log entry.
+    return { ...planSchemaChange(image, change), atomic: change.change.case !== 'deletion' };
+  } catch (error) {
+    if (error instanceof RegistryError) return { ...STALE, atomic: true };
+    throw error;
+  }
+}
+
+/** Throws if the change is refused. */
+export function planSchemaChange(image: ClusterImage, { subject, change }: SchemaChange): Plan {
+  if (levelOf(image.features, METADATA_VERSION) < SCHEMAS_LEVEL) {
+    const message = `schemas need ${METADATA_VERSION} ${SCHEMAS_LEVEL}: upgrade all nodes first`;
+    throw new ApiError('UNSUPPORTED_VERSION', message);
+  }
+  if (change.case === undefined) throw new ApiError('INVALID_REQUEST', 'the change is empty');
+  if (change.case === 'deletion') return planDeletion(image, subject, change.value);
+  const plan =
+    change.case === 'addition'
+      ? planAddition(image, subject, change.value)
+      : planSettings(image, subject, change.value);
+  let growth = 0;
+  for (const record of plan.records) {
+    const invalid = flawOfRecord(record);
+    if (invalid !== undefined)
+      throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
+    // A full registry must still be able to leave the mode READONLY.
+    const isKnown =
+      subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
+    if (record.kind !== 'subjectSetting' || !isKnown) growth += sizeOf(record);
+  }
+  if (growth === 0 || image.registrySize + growth <= REGISTRY_SIZE_MAX) return plan;
+  throw notPermitted(
+    `The registry holds at most ${REGISTRY_SIZE_MAX / 2 ** 20} MiB: delete unused versions permanently`,
+  );
+}
+
+/** Throws unless the mode of the subject takes a schema with this id; 0: without one. */
+export function checkMode(state: SchemasState, subject: string, id: number): void {
+  const isImport = writableMode(state, subject) === 'IMPORT';
+  if (id > 0 && !isImport)
+    throw notPermitted(
+      `Subject ${subject} is not in import mode: leave out the id, or set the mode IMPORT`,
+    );
+  if (id === 0 && isImport)
+    throw notPermitted(
+      `Subject ${subject} is not in read-write mode: give an id, or set the mode READWRITE`,
+    );
+}
+
+function writableMode(state: SchemasState, subject: string): string {
+  const { mode } = settingsOf(state, subject);
+  if (!mode.startsWith('READONLY')) return mode;
+  throw notPermitted(`Subject ${subject} is in read-only mode: set the mode READWRITE first`);
+}
+
+function planAddition(
+  state: SchemasState,
+  subject: string,
+  { schema, version: wanted, basis }: VersionAddition,
+): Plan {
+  if (schema === undefined) throw new ApiError('INVALID_REQUEST', 'the schema is missing');
+  const entry = entryFor(state, schema);
+  const { id, guid } = entry;
+  const versions = versionsOf(state, subject, true);
+  const same = versions.findLast(
+    (one) => one.id === id && !one.deleted && [0, one.version].includes(wanted),
+  );
+  if (same !== undefined)
+    return { records: [], response: { ...DONE, id, guid, version: same.version } };
+  if (basis !== basisOf(state, subject, schema.references)) return STALE;
+  checkMode(state, subject, schema.id);
+  const next = (versions.at(-1)?.version ?? 0) + 1;
+  const version = wanted || next;
+  if (schema.id === 0 && version !== next)
+    throw new RegistryError(
+      'invalidSchema',
+      `Version is not one more than previous version: the next one is ${next}`,
+    );
+  if (versions.some((one) => one.version === version && one.id !== id))
+    throw notPermitted(
+      `Version ${version} of ${subject} has another schema: delete it permanently first`,
+    );
+  if (version > SCHEMA_ID_MAX || versions.length >= SUBJECT_VERSIONS_MAX)
+    throw notPermitted(
+      `A subject has at most ${SUBJECT_VERSIONS_MAX} versions, with numbers up to ${SCHEMA_ID_MAX}: delete some of ${subject} permanently`,
+    );
+  const added: SchemaVersion = {
+    kind: 'schemaVersion',
+    subject,
+    version,
+    id,
+    deleted: false,
+    removed: false,
+  };
+  const isStored = Boolean(valueIn(state.schemas, id)?.text);
+  return { records: isStored ? [added] : [entry, added], response: { ...DONE, id, guid, version } };
+}
+
+/** Equal schemas share an id, also across subjects. */
+function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
+  const [known] = schemasNamed(state, schema.id || schema.digest);
+  const id = known?.id ?? (schema.id || freeId(state));
+  const guid = schema.guid || (known?.guid ?? schema.digest);
+  const clash = [id, guid, schema.digest]
+    .flatMap((name) => schemasNamed(state, name))
+    .find((other) => other.digest !== schema.digest || (other.id === id && other.guid !== guid));
+  if (clash === undefined) return { ...schema, kind: 'schemaEntry', id, guid };
+  throw notPermitted(
+    `Overwrite new schema with id ${id} is not permitted. This cluster has given id ${clash.id} and GUID ${clash.guid} ` +
+      'to another schema, and records may use them: import into a cluster that has not',
+  );
+}
+
+/** After an import of the highest id, the free ones below it are used. */
+function freeId({ lastSchemaId, schemas }: SchemasState): number {
+  let id = Math.min(lastSchemaId + 1, SCHEMA_ID_MAX);
+  while (valueIn(schemas, id) !== undefined) id--;
+  return id;
+}
+
+function planDeletion(
+  state: SchemasState,
+  subject: string,
+  { versions, permanent, basis }: VersionDeletion,
+): Plan {
+  const numbers = new Set(versions);
+  const all = versionsOf(state, subject, true);
+  const doomed = new Set(
+    all.filter((one) => numbers.has(one.version) && one.deleted === permanent).reverse(),
+  );
+  if (doomed.size === 0) return { records: [], response: DONE };
+  if (basis !== basisOf(state, subject)) return STALE;
+  writableMode(state, subject);
+  // A soft-deleted schema can still be read, so it needs its references.
+  const referrer = referrersOf(state, subject, numbers).find(
+    (one) => !doomed.has(one) && (permanent || !one.deleted),
+  );
+  if (referrer !== undefined) {
+    const advice = `delete the versions with the schema id ${referrer.id}${permanent ? ' permanently' : ''} first`;
+    throw new RegistryError(
+      'referenced',
+      `One or more references exist to the schema of subject ${subject}: ${advice}`,
+    );
+  }
+  const records: Plan['records'][number][] = [...doomed].map((one) => ({
+    ...one,
+    deleted: true,
+    removed: permanent,
+  }));
+  if (!permanent) return { records, response: DONE };
+  for (const id of new Set([...doomed].map((one) => one.id))) {
+    if (usesOf(state, id).every((one) => doomed.has(one)))
+      records.push({
+        ...schemaOf(state, { id }),
+        text: '',
+        references: [],
+        metadata: '',
+        ruleSet: '',
+      });
+  }
+  if (doomed.size === all.length)
+    for (const name of settingsOf(state, subject).own)
+      records.push({ kind: 'subjectSetting', subject, name, value: '' });
+  return { records, response: DONE };
+}
+
+function planSettings(
+  state: SchemasState,
+  subject: string,
+  { values, force }: SubjectSettingsChange,
+): Plan {
+  if (!values.has('mode')) writableMode(state, subject);
+  if (values.get('mode') === 'IMPORT' && !force && settingsOf(state, subject).mode !== 'IMPORT') {
+    const scope = subject === ALL_SUBJECTS ? subjectNames(state) : [subject];
+    if (scope.some((name) => versionsOf(state, name).length > 0))
+      throw notPermitted(
+        'Cannot import since found existing subjects: use force to import beside them',
+      );
+  }
+  return {
+    records: [...values].map(([name, value]) => ({ kind: 'subjectSetting', subject, name, value })),
+    response: DONE,
+  };
+}
+
+const notPermitted = (message: string): RegistryError => new RegistryError('notPermitted', message);

@@ -1,0 +1,29 @@
+/** The service `Schemas`. */
+import { route } from '@relevo/base/ports';
+import { SchemasService as methods } from '@relevo/rpc/gen/client/schemas';
+import type { Component } from '../../component.ts';
+import type { SchemaServices } from '../../services/schemas/create-schemas.ts';
+import { grpcCaller as caller } from './grpc-caller.ts';
+
+export const schemasOverGrpc = ({
+  schemas,
+  schemaChanges: changes,
+  violations,
+}: SchemaServices): Component => ({
+  name: 'schemas over gRPC',
+  routes: () => [
+    route(methods.listSubjects, (query, call) => schemas.listSubjects(caller(call), query)),
+    route(methods.getSchema, (query, call) => schemas.getSchema(caller(call), query)),
+    route(methods.lookUpSchema, (schema, call) => schemas.lookUpSchema(caller(call), schema)),
+    route(methods.checkSchema, (schema, call) => schemas.checkSchema(caller(call), schema)),
+    route(methods.getSubjectSettings, (query, call) =>
+      schemas.getSubjectSettings(caller(call), query),
+    ),
+    route(methods.registerSchema, (schema, call) => changes.registerSchema(caller(call), schema)),
+    route(methods.deleteVersions, (query, call) => changes.deleteVersions(caller(call), query)),
+    route(methods.alterSubjectSettings, (change, call) =>
+      changes.alterSubjectSettings(caller(call), change),
+    ),
+    route(methods.listViolations, (query, call) => violations.list(caller(call), query)),
+  ],
+});

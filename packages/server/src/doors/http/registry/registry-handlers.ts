@@ -1,0 +1,208 @@
+/** The routes of Confluent's schema registry. */
+import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
+import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import { z } from 'zod';
+import type { Caller } from '../../../services/core/caller.ts';
+import type { VersionedSchema } from '../../../services/schemas/schemas.ts';
+import type { HttpDoorDeps } from '../call.ts';
+import { CONFIG, MODE, bodyOf, newSchemaOf } from './registry-inputs.ts';
+import type { Input } from './registry-inputs.ts';
+
+/** The keys are `METHOD /path`. An answer is sent as JSON, unless it is a text. */
+type Handlers = Readonly<Record<string, (caller: Caller, input: Input) => Promise<unknown>>>;
+
+const METADATA = z.object({ properties: z.record(z.string(), z.unknown()) });
+
+export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
+  ...schemaHandlers(deps),
+  ...subjectHandlers(deps),
+  ...settingHandlers(deps),
+  'GET /contexts': async () => ['.'],
+  'GET /v1/metadata/id': async () => ({
+    scope: {
+      path: [],
+      clusters: { 'kafka-cluster': deps.config['cluster.id'], 'schema-registry-cluster': 'relevo' },
+    },
+  }),
+});
+
+function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
+  const byId: Handlers[string] = async (caller, input) =>
+    described(await schemas.getText(caller, input));
+  const uses = async (
+    caller: Caller,
+    input: Input,
+  ): Promise<{ subject: string; version: number }[]> =>
+    (await schemas.uses(caller, { id: input.id }))
+      .filter(({ deleted }) => input.deleted || !deleted)
+      .map(({ subject, version }) => ({ subject, version }));
+  return {
+    'GET /schemas/types': async () => ['JSON', 'PROTOBUF', 'AVRO'],
+    'GET /schemas/ids/:id': byId,
+    'GET /schemas/guids/:guid': byId,
+    'GET /schemas/ids/:id/schema': async (caller, input) =>
+      (await schemas.getText(caller, input)).text,
+    'GET /schemas/ids/:id/versions': async (caller, input) =>
+      page(await uses(caller, input), input),
+    'GET /schemas/ids/:id/subjects': async (caller, input) =>
+      page([...new Set((await uses(caller, input)).map(({ subject }) => subject))], input),
+    'GET /schemas': async (caller, input) => {
+      const { subjects } = await schemas.listSubjects(caller, {
+        ...input,
+        prefix: input.subjectPrefix,
+      });
+      return page(
+        subjects.flatMap(({ versions }) => versions.slice(input.latestOnly ? -1 : 0)),
+        input,
+      ).map(described);
+    },
+  };
+}
+
+function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
+  const check: Handlers[string] = async (caller, input) => {
+    const { incompatibilities: messages } = await schemas.checkSchema(caller, {
+      ...newSchemaOf(input),
+      version: input.version,
+    });
+    return { is_compatible: messages.length === 0, ...(input.verbose && { messages }) };
+  };
+  const remove = async (
+    caller: Caller,
+    { subject, version, permanent }: Input,
+  ): Promise<readonly number[]> =>
+    (await schemaChanges.deleteVersions(caller, { subject, version, permanent })).versions;
+  return {
+    'GET /subjects': async (caller, input) => {
+      const { subjects } = await schemas.listSubjects(caller, {
+        ...input,
+        prefix: input.subjectPrefix,
+      });
+      const wanted = subjects.filter(
+        ({ versions }) => !input.deletedOnly || versions.every(({ deleted }) => deleted),
+      );
+      return page(wanted, input).map(({ subject }) => subject);
+    },
+    'POST /subjects/:subject': async (caller, input) => {
+      const found = await schemas.lookUpSchema(caller, newSchemaOf(input), input.deleted);
+      return described(await schemas.formatted(found, input));
+    },
+    'DELETE /subjects/:subject': remove,
+    'GET /subjects/:subject/metadata': async (caller, input) => {
+      const found = (await schemas.versions(caller, input.subject, input.deleted)).findLast(
+        ({ metadata }) => {
+          const own = METADATA.safeParse(JSON.parse(metadata || '{}')).data?.properties;
+          return (
+            own !== undefined && input.properties.every(([name, value]) => own[name] === value)
+          );
+        },
+      );
+      if (found === undefined)
+        throw new RegistryError('noSchema', 'Schema not found: no version has this metadata');
+      return described(await schemas.formatted(found, input));
+    },
+    'GET /subjects/:subject/versions': async (caller, input) => {
+      const all = await schemas.versions(caller, input.subject, input.deleted);
+      return page(
+        all.filter(({ deleted }) => deleted || !input.deletedOnly),
+        input,
+      ).map(({ version }) => version);
+    },
+    'POST /subjects/:subject/versions': async (caller, input) => {
+      const registered = await schemaChanges.registerSchema(caller, newSchemaOf(input));
+      return described(await schemas.formatted(registered, input));
+    },
+    'GET /subjects/:subject/versions/:version': async (caller, input) =>
+      described(await schemas.getText(caller, input)),
+    'GET /subjects/:subject/versions/:version/schema': async (caller, input) =>
+      (await schemas.getText(caller, input)).text,
+    'GET /subjects/:subject/versions/:version/referencedby': async (caller, input) =>
+      page(await schemas.referrers(caller, { ...input, deleted: true }), input),
+    'DELETE /subjects/:subject/versions/:version': async (caller, input) =>
+      (await remove(caller, input))[0],
+    'POST /compatibility/subjects/:subject/versions': check,
+    'POST /compatibility/subjects/:subject/versions/:version': check,
+  };
+}
+
+function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
+  const own = async (
+    caller: Caller,
+    input: Input,
+    what: 'compatibility' | 'mode',
+  ): Promise<SubjectSettings> => {
+    const { subject, defaultToGlobal } = input;
+    const settings = await schemas.getSubjectSettings(caller, input);
+    const isSet = settings.own.some((name) => (name === 'mode') === (what === 'mode'));
+    if (isSet || subject === '' || defaultToGlobal) return settings;
+    const message = `Subject '${subject}' does not have subject-level ${what} configured`;
+    throw new RegistryError(what === 'mode' ? 'noOwnMode' : 'noOwnLevel', message);
+  };
+  const config: Handlers[string] = async (caller, input) => {
+    const { compatibility, normalize } = await own(caller, input, 'compatibility');
+    return { compatibilityLevel: compatibility, ...(normalize === 'true' && { normalize: true }) };
+  };
+  const mode: Handlers[string] = async (caller, input) => ({
+    mode: (await own(caller, input, 'mode')).mode,
+  });
+  return {
+    'GET /config/:subject?': config,
+    'PUT /config/:subject?': async (caller, input) => {
+      const change = bodyOf(CONFIG, input);
+      await schemaChanges.alterSubjectSettings(caller, {
+        ...change,
+        subject: input.subject,
+        normalize: change.normalize?.toString(),
+      });
+      return change;
+    },
+    'DELETE /config/:subject?': async (caller, input) => {
+      const before = await config(caller, input);
+      await schemaChanges.alterSubjectSettings(caller, {
+        subject: input.subject,
+        compatibility: '',
+        normalize: '',
+      });
+      return before;
+    },
+    'GET /mode/:subject?': mode,
+    'PUT /mode/:subject?': async (caller, input) => {
+      const change = bodyOf(MODE, input);
+      await schemaChanges.alterSubjectSettings(caller, {
+        ...change,
+        subject: input.subject,
+        force: input.force,
+      });
+      return change;
+    },
+    'DELETE /mode/:subject?': async (caller, input) => {
+      const before = await mode(caller, input);
+      await schemaChanges.alterSubjectSettings(caller, { subject: input.subject, mode: '' });
+      return before;
+    },
+  };
+}
+
+const page = <Item>(items: readonly Item[], { offset, limit }: Input): Item[] =>
+  items.slice(offset, limit > 0 ? offset + limit : undefined);
+
+const described = ({
+  subject,
+  version,
+  id,
+  guid,
+  type,
+  text,
+  references,
+  metadata,
+  ruleSet,
+  deleted,
+}: VersionedSchema): object => ({
+  ...{ subject, version, id, guid },
+  ...(type !== 'AVRO' && { schemaType: type }),
+  ...(references.length > 0 && { references }),
+  ...(metadata !== '' && { metadata: JSON.parse(metadata) as unknown }),
+  ...(ruleSet !== '' && { ruleSet: JSON.parse(ruleSet) as unknown }),
+  schema: text,
+  ...(deleted && { deleted }),
+});

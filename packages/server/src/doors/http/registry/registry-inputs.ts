@@ -1,0 +1,152 @@
+/** Reads the requests of Confluent's API. What Relevo does not know is refused, because ignoring it could change a result. */
+import { LATEST } from '@relevo/controller/schemas/lookups';
+import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
+import type { FastifyRequest } from 'fastify';
+import { z } from 'zod';
+import type { NewSchema } from '../../../services/schemas/candidate.ts';
+import { jsonObject, jsonText } from '../bodies.ts';
+import { HttpError } from '../problems.ts';
+
+/** Python writes `False`. */
+const flag = z.stringbool().default(false);
+const object = z
+  .looseObject({})
+  .transform((value) => JSON.stringify(value))
+  .default('');
+
+const QUERY = z.strictObject({
+  ...{ deleted: flag, deletedOnly: flag, permanent: flag, latestOnly: flag, normalize: flag },
+  ...{ verbose: flag, defaultToGlobal: flag, force: flag, aliases: flag },
+  subjectPrefix: z
+    .string()
+    .default('')
+    .transform((prefix) => prefix.replace(/^:[.*]:/, '')),
+  offset: z.coerce.number().int().min(0).default(0),
+  limit: z.coerce.number().int().default(-1),
+  format: z.enum(['serialized', 'default']).optional(),
+  // Beside an id, it chooses the context.
+  subject: z
+    .string()
+    .regex(/^(?!:\.[^:])/, 'contexts are not supported')
+    .optional(),
+  fetchMaxId: flag.refine((isWanted) => !isWanted, 'it is not supported'),
+  key: z.union([z.string(), z.array(z.string())]).default([]),
+  value: z.union([z.string(), z.array(z.string())]).default([]),
+});
+
+const SCHEMA = z.strictObject({
+  schema: z.string().default(''),
+  schemaType: z.string().default('AVRO'),
+  references: z
+    .array(z.object({ name: z.string(), subject: z.string(), version: z.int32().default(LATEST) }))
+    .default([]),
+  metadata: object,
+  ruleSet: object,
+  id: z
+    .int32()
+    .refine((id) => id > 0 || id === -1, 'must be positive')
+    .default(-1),
+  version: z.int32().min(LATEST).default(0),
+  guid: z.string().default(''),
+  // Tools send back what they have read.
+  subject: z.string().optional(),
+  ts: z.number().optional(),
+  deleted: z.literal(false).optional(),
+});
+
+export const CONFIG: z.ZodType<{
+  compatibility?: string | undefined;
+  normalize?: boolean | undefined;
+}> = z.strictObject({
+  compatibility: z.string().optional(),
+  normalize: z.boolean().optional(),
+});
+
+export const MODE: z.ZodType<{ mode: string }> = z.strictObject({ mode: z.string() });
+
+type Flag =
+  | 'deleted'
+  | 'deletedOnly'
+  | 'permanent'
+  | 'latestOnly'
+  | 'normalize'
+  | 'verbose'
+  | 'defaultToGlobal'
+  | 'force';
+
+/** The path, the query and the body of a request. What the path lacks is empty or 0. */
+export interface Input extends Readonly<Record<Flag, boolean>> {
+  readonly subject: string;
+  readonly version: number;
+  readonly id: number;
+  readonly guid: string;
+  readonly subjectPrefix: string;
+  readonly offset: number;
+  readonly limit: number;
+  readonly serialized: boolean;
+  /** Properties that the metadata of a schema must have. */
+  readonly properties: readonly (readonly [string, string | undefined])[];
+  readonly body: Uint8Array;
+}
+
+export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
+  const { format, key, value, ...query } = checked(QUERY, request.query ?? {}, 400);
+  const {
+    subject = '',
+    version,
+    id = '0',
+    guid = '',
+  } = z.record(z.string(), z.string()).parse({ ...Object(request.params) });
+  if (!/^-?\d{1,10}$/.test(id))
+    throw new RegistryError('noSchema', 'Schema not found: an id is a number');
+  return {
+    ...{ ...query, body, guid, id: Number(id) },
+    subject: withoutContext(subject),
+    version: version === undefined ? 0 : versionOf(version),
+    deleted: query.deleted || query.deletedOnly,
+    serialized: format === 'serialized',
+    properties: [key].flat().map((name, at) => [name, [value].flat()[at]]),
+  };
+}
+
+export const bodyOf = <Body>(shape: z.ZodType<Body>, { body }: Input): Body =>
+  checked(shape, jsonObject(jsonText(body)), 422);
+
+export function newSchemaOf(input: Input): NewSchema {
+  const { schema: text, schemaType: type, references, id, guid, ...rest } = bodyOf(SCHEMA, input);
+  return {
+    ...{ ...rest, text, type, id: Math.max(id, 0), guid: guid.toLowerCase() },
+    references: references.map((to) => ({ ...to, subject: withoutContext(to.subject) })),
+    subject: input.subject,
+    normalize: input.normalize,
+  };
+}
+
+/** Clients send null, or an empty text or list, for the fields that they do not use. */
+function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number): Value {
+  const isUsed = (value: unknown): boolean =>
+    value !== null && value !== '' && !(Array.isArray(value) && value.length === 0);
+  const result = shape.safeParse(
+    Object.fromEntries(Object.entries(fields).filter(([, value]) => isUsed(value))),
+  );
+  if (result.success) return result.data;
+  const causes = result.error.issues.map((issue) =>
+    issue.code === 'unrecognized_keys'
+      ? `this registry does not support ${issue.keys.join(', ')}: leave it out`
+      : `${issue.path.join('.')}: ${issue.message}`,
+  );
+  throw new HttpError(status, causes.join('; '));
+}
+
+/** There is only the default context. */
+const withoutContext = (subject: string): string => subject.replace(/^:\.:/, '');
+
+function versionOf(text: string): number {
+  if (/^(latest|-1)$/i.test(text)) return LATEST;
+  if (/^0*[1-9]\d*$/.test(text) && Number(text) <= SCHEMA_ID_MAX) return Number(text);
+  throw new RegistryError(
+    'invalidVersion',
+    `The specified version '${text.slice(0, 40)}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string "latest"`,
+  );
+}

@@ -1,0 +1,78 @@
+/** Puts Confluent's API into fastify, beside `/v1`. It has its own media type and its own form of errors. */
+import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
+import type { Origin } from '@relevo/base/ports';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { patiently } from '../../../services/core/patience.ts';
+import type { HttpDoorDeps } from '../call.ts';
+import { HttpError, problemOf } from '../problems.ts';
+import type { Requests } from '../requests.ts';
+import { registryHandlers } from './registry-handlers.ts';
+import { inputOf } from './registry-inputs.ts';
+
+const MEDIA_TYPE = 'application/vnd.schemaregistry.v1+json';
+/** A schema grows when it is quoted in JSON. */
+const BODY_BYTES_MAX = 3 * SCHEMA_BYTES_MAX;
+/** Other paths below these get Confluent's 404, and not the console. Serializers need that for `associations`. */
+const PREFIXES = [
+  'subjects',
+  'schemas',
+  'compatibility',
+  'config',
+  'mode',
+  'associations',
+  'exporters',
+  'dek-registry',
+];
+
+export function addRegistryRoutes(
+  app: FastifyInstance,
+  deps: HttpDoorDeps,
+  requests: Requests,
+  originOf: (request: FastifyRequest) => Origin,
+): void {
+  const errorHandler = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
+    const problem = problemOf(error, deps.logger);
+    const isKnown = error instanceof RegistryError;
+    // Clients take 409 for an incompatible schema.
+    const status = isKnown
+      ? Math.floor(error.number / 100)
+      : problem.status === 409
+        ? 422
+        : problem.status;
+    const code = isKnown ? error.number : status === 403 ? 40301 : status;
+    if (status === 401) void reply.header('www-authenticate', 'Bearer realm="relevo"');
+    void reply
+      .code(status)
+      .type(MEDIA_TYPE)
+      .send(JSON.stringify({ error_code: code, message: problem.detail }));
+  };
+  for (const [route, handle] of Object.entries(registryHandlers(deps))) {
+    const [method = '', path = ''] = route.split(' ');
+    const serve = requests.serveText(
+      MEDIA_TYPE,
+      BODY_BYTES_MAX,
+      async (request, { caller, body, signal }) => {
+        const input = inputOf(request, body);
+        const attempt = (): Promise<unknown> => handle(caller, input);
+        // A repeated deletion of "latest" would take another version, and a repeated PUT could undo a later one.
+        const answer = await (method === 'GET' || method === 'POST'
+          ? patiently(deps, attempt, signal)
+          : attempt());
+        return typeof answer === 'string' ? answer : JSON.stringify(answer);
+      },
+    );
+    for (const url of path.endsWith('?') ? [path] : [path, `${path}/`])
+      app.route({
+        method,
+        url,
+        errorHandler,
+        handler: (request, reply) => serve(reply, originOf(request)).then(() => reply),
+      });
+  }
+  const handler = (): never => {
+    throw new HttpError(404, 'HTTP 404 Not Found: this registry has no such route');
+  };
+  for (const url of [...PREFIXES.map((prefix) => `/${prefix}/*`), '/associations', '/exporters'])
+    app.route({ method: ['GET', 'POST', 'PUT', 'DELETE'], url, errorHandler, handler });
+}

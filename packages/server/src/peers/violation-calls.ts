@@ -1,0 +1,21 @@
+/** Asks a broker who has sent it records that do not fit the schemas of a topic. */
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import type { Violation } from '@relevo/rpc/gen/client/schemas';
+import { ViolationsService as methods } from '@relevo/rpc/gen/cluster/violations';
+import type { Connections } from './connections.ts';
+
+export type { Violation };
+
+const DEADLINE_MS = 2_000;
+
+export const askViolations = async (
+  connections: Connections,
+  broker: BrokerId,
+  topicId: string,
+): Promise<readonly Violation[]> =>
+  (await connections.call(broker, methods.getViolations, { topicId }, DEADLINE_MS)).violations;
+
+export const violationsRoute = (serve: (topicId: string) => readonly Violation[]): Route =>
+  route(methods.getViolations, async ({ topicId }) => ({ violations: serve(topicId) }));

@@ -1,0 +1,194 @@
+/** A schema that a client offers to a subject, as one image of the registry sees it. */
+import { utf8Encode } from '@relevo/base/bytes';
+import { messageOf } from '@relevo/base/errors';
+import type { Cryptography } from '@relevo/base/ports';
+import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
+import type {
+  SchemaReference,
+  SchemaVersion,
+  SchemasState,
+  StoredSchema,
+} from '@relevo/controller/parts/schemas';
+import {
+  existingVersion,
+  schemaOf,
+  settingsOf,
+  versionsOf,
+} from '@relevo/controller/schemas/lookups';
+import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import { guidOf } from '@relevo/schema/framing';
+import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
+import { findingText } from '@relevo/schema/schema';
+import type { Finding, Schema } from '@relevo/schema/schema';
+import { invalidSchema, parseWithImports } from './parsed-schemas.ts';
+import type { ParsedSchemas } from './parsed-schemas.ts';
+import type { Work } from './time-slices.ts';
+
+const FINDINGS_MAX = 100;
+const GUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/;
+
+/** See `NewSchema` in schemas.proto. */
+export interface NewSchema extends Omit<StoredSchema, 'digest'> {
+  readonly subject: string;
+  readonly version: number;
+  readonly normalize: boolean;
+}
+
+export class Candidate {
+  readonly state: SchemasState;
+  /** The request, with canonical texts and with numbers in place of "latest". */
+  readonly #offer: NewSchema;
+  readonly #schema: Schema;
+
+  /** Throws INVALID_SCHEMA. */
+  constructor(state: SchemasState, request: NewSchema) {
+    checkLimits(request);
+    const { mode, normalize } = settingsOf(state, request.subject);
+    const references = request.references.map((to) => resolved(state, to, mode === 'IMPORT'));
+    const { schema } = parseWithImports(state, { ...request, references });
+    const isNormalized = request.normalize || normalize === 'true';
+    this.state = state;
+    this.#schema = schema;
+    this.#offer = {
+      ...request,
+      text: isNormalized ? schema.normalized() : schema.canonical,
+      references,
+      metadata: canonicalJson('metadata', request.metadata),
+      ruleSet: canonicalJson('ruleSet', request.ruleSet),
+    };
+    checkLimits(this.#offer);
+  }
+
+  /** The latest version that has this schema. Serializers send no metadata or rules, and match any. */
+  registered(withDeleted = false): SchemaVersion | undefined {
+    const offer = this.#offer;
+    const matches = versionsOf(this.state, offer.subject, withDeleted).filter((one) => {
+      const stored = schemaOf(this.state, one);
+      return (
+        stored.type === offer.type &&
+        [offer.text, this.#schema.canonical].includes(stored.text) &&
+        keyOf(stored.references) === keyOf(offer.references) &&
+        (offer.version <= 0 || offer.version === one.version) &&
+        (['id', 'guid', 'metadata', 'ruleSet'] as const).every(
+          (field) => !offer[field] || offer[field] === stored[field],
+        )
+      );
+    });
+    return matches.findLast(({ deleted }) => !deleted) ?? matches.at(-1);
+  }
+
+  /** A new version inherits metadata and rules: losing a rule could switch off the encryption in clients. */
+  toStored({ hash }: Cryptography): StoredSchema {
+    const { state } = this;
+    const { subject, id, guid, type, text, references, ...own } = this.#offer;
+    const latest = id === 0 ? versionsOf(state, subject).at(-1) : undefined;
+    const inherited = latest === undefined ? own : schemaOf(state, latest);
+    const metadata = own.metadata || inherited.metadata;
+    const ruleSet = own.ruleSet || inherited.ruleSet;
+    const targets = references.map(
+      (to) => schemaOf(state, existingVersion(state, to, true)).digest,
+    );
+    const identity = JSON.stringify([type, text, keyOf(references), targets, metadata, ruleSet]);
+    const digest = guidOf(hash('sha256', utf8Encode(identity)).subarray(0, 16));
+    return { id, guid, digest, type, text, references, metadata, ruleSet };
+  }
+
+  /** Compares it with `only`, or with the versions that the level of the subject asks for. */
+  *incompatibilities(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
+    const own = this.#schema;
+    const { compatibility: level } = settingsOf(this.state, this.#offer.subject);
+    if (level === 'NONE') return [];
+    const all = only ? [only] : versionsOf(this.state, this.#offer.subject);
+    const found: string[] = [];
+    for (const one of all.slice(level.endsWith('TRANSITIVE') ? 0 : -1).reverse()) {
+      const old = parsed.get(this.state, schemaOf(this.state, one));
+      const name = `version ${one.version}`;
+      if (old.type !== own.type) return [`${name} is ${old.type}, not ${own.type}`];
+      yield;
+      if (!level.startsWith('FORWARD'))
+        found.push(...texts(`it cannot read ${name}`, own.incompatibilities(old)));
+      yield;
+      if (!level.startsWith('BACKWARD'))
+        found.push(...texts(`${name} cannot read it`, old.incompatibilities(own)));
+      if (found.length > 0) break;
+      yield;
+    }
+    return found;
+  }
+
+  /** A warning that holds for several versions names the latest. */
+  *warnings(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
+    const found = new Map<string, string>();
+    for (const one of only ? [only] : versionsOf(this.state, this.#offer.subject)) {
+      const old = parsed.get(this.state, schemaOf(this.state, one));
+      yield;
+      if (old.type !== this.#schema.type) continue;
+      for (const text of this.#schema.warnings(old).map(findingText))
+        if (found.has(text) || found.size < FINDINGS_MAX)
+          found.set(text, `data of version ${one.version}: ${text}`);
+      yield;
+    }
+    return [...found.values()];
+  }
+
+  /** A new schema must pass checks that an imported or registered one is spared. `text` has the user's own lines. */
+  checkStrictly(text: string): void {
+    parseWithImports(this.state, { ...this.#offer, text }, { strict: true });
+  }
+}
+
+const texts = (context: string, findings: readonly Finding[]): string[] =>
+  findings.slice(0, FINDINGS_MAX).map((finding) => `${context}: ${findingText(finding)}`);
+
+const keyOf = (references: readonly SchemaReference[]): string =>
+  references
+    .map((to) => JSON.stringify([to.name, to.subject, to.version]))
+    .sort()
+    .join();
+
+function checkLimits({ text, metadata, ruleSet, references, id, guid }: NewSchema): void {
+  if (text.trim() === '') throw new RegistryError('invalidSchema', 'Empty schema');
+  const all = [text, metadata, ruleSet, ...references.map(({ name }) => name)].join('');
+  if (all.length > SCHEMA_BYTES_MAX || utf8Encode(all).length > SCHEMA_BYTES_MAX)
+    throw invalidSchema(
+      `with its metadata and rules it has more than ${SCHEMA_BYTES_MAX} bytes: split it, and use references`,
+    );
+  if (/\p{Surrogate}/u.test(all)) throw invalidSchema('it has half of a surrogate pair');
+  if (references.length > IMPORTS_MAX)
+    throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
+  if (references.some(({ name }) => name === '' || name.length > SUBJECT_LENGTH_MAX))
+    throw invalidSchema(`the name of a reference must have 1 to ${SUBJECT_LENGTH_MAX} characters`);
+  if (id < 0) throw invalidSchema('its id must be positive');
+  if (guid !== '' && (id === 0 || !GUID.test(guid)))
+    throw invalidSchema('a GUID must be a UUID in lower case, and come with an id');
+}
+
+function resolved(
+  state: SchemasState,
+  { name, ...to }: SchemaReference,
+  withDeleted: boolean,
+): SchemaReference {
+  try {
+    return { name, subject: to.subject, version: existingVersion(state, to, withDeleted).version };
+  } catch (error) {
+    if (!(error instanceof RegistryError)) throw error;
+    throw invalidSchema(
+      `No schema reference found for subject "${to.subject}" and version ${to.version}: register it first`,
+    );
+  }
+}
+
+/** Clients differ in the order of keys, and in whether they send nulls. */
+function canonicalJson(field: string, json: string): string {
+  if (json === '') return '';
+  const sorted = (_: string, value: unknown): unknown =>
+    typeof value !== 'object' || value === null || Array.isArray(value)
+      ? (value ?? undefined)
+      : Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+  if (!json.trimStart().startsWith('{')) throw invalidSchema(`its ${field} is no JSON object`);
+  try {
+    return JSON.stringify(JSON.parse(json), sorted);
+  } catch (error) {
+    throw invalidSchema(`its ${field} is no JSON object: ${messageOf(error)}`);
+  }
+}

@@ -1,0 +1,89 @@
+/** Parses the schemas of the registry together with their references, and keeps those that were used last. */
+import { defined } from '@relevo/base/assert';
+import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
+import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
+import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import type * as Formats from '@relevo/schema/formats';
+import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
+import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
+import type { ParseOptions, Schema } from '@relevo/schema/schema';
+
+/** The cache counts the texts, which are about a tenth of what is parsed from them. */
+const CACHED_SIZE_MAX = 16 * 2 ** 20;
+const CACHED_COUNT_MAX = 5_000;
+
+let formats: typeof Formats | undefined;
+
+/** It must resolve before anything is parsed. A simulation calls it before it starts, because an import takes real time. */
+export async function loadFormats(): Promise<void> {
+  formats ??= await import('@relevo/schema/formats');
+}
+
+type Text = Pick<StoredSchema, 'type' | 'text' | 'references'>;
+
+export interface Import extends SchemaReference, StoredSchema {}
+
+export const invalidSchema = (cause: string): RegistryError =>
+  new RegistryError('invalidSchema', `Invalid schema: ${cause}`);
+
+/** All that a schema refers to, each after what it needs. If two references have one name, the first counts, as at Confluent. */
+export function importsOf(state: SchemasState, root: Text): Import[] {
+  const imports: Import[] = [];
+  const names = new Set<string>();
+  const visit = ({ references }: Text): void => {
+    for (const reference of references) {
+      if (names.has(reference.name)) continue;
+      if (names.add(reference.name).size > IMPORTS_MAX)
+        throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
+      const schema = schemaOf(state, existingVersion(state, reference, true));
+      if (schema.type !== root.type)
+        throw invalidSchema(
+          `it is ${root.type}, but its reference "${reference.name}" is ${schema.type}`,
+        );
+      visit(schema);
+      imports.push({ ...schema, ...reference });
+    }
+  };
+  visit(root);
+  return imports;
+}
+
+interface Parsed {
+  readonly schema: Schema;
+  readonly size: number;
+}
+
+/** Throws INVALID_SCHEMA. */
+export function parseWithImports(state: SchemasState, root: Text, options?: ParseOptions): Parsed {
+  const type = SCHEMA_TYPES.find((known) => known === root.type);
+  if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
+  const imports = importsOf(state, root);
+  const size = imports.reduce((sum, { text }) => sum + text.length, root.text.length);
+  if (size > SOURCE_BYTES_MAX)
+    throw invalidSchema(`with its references it has more than ${SOURCE_BYTES_MAX} bytes`);
+  try {
+    const { parseSchema } = defined(formats, 'the loaded formats');
+    return { schema: parseSchema(type, { text: root.text, imports }, options), size };
+  } catch (error) {
+    throw error instanceof SchemaError ? invalidSchema(error.message) : error;
+  }
+}
+
+export class ParsedSchemas {
+  /** The keys are digests, and the least recently used comes first. */
+  readonly #cache = new Map<string, Parsed>();
+  #size = 0;
+
+  /** It may parse, so it is a step of its own for `TimeSlices`. */
+  get(state: SchemasState, stored: StoredSchema): Schema {
+    const parsed = this.#cache.get(stored.digest) ?? parseWithImports(state, stored);
+    if (!this.#cache.delete(stored.digest)) this.#size += parsed.size;
+    this.#cache.set(stored.digest, parsed);
+    for (const [digest, { size }] of this.#cache) {
+      if (this.#size <= CACHED_SIZE_MAX && this.#cache.size <= CACHED_COUNT_MAX) break;
+      this.#cache.delete(digest);
+      this.#size -= size;
+    }
+    return parsed.schema;
+  }
+}

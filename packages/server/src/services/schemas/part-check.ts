@@ -1,0 +1,143 @@
+/** Checks the keys or the values of one batch against one image of the registry. */
+import { utf8Encode } from '@relevo/base/bytes';
+import type { SchemasState } from '@relevo/controller/parts/schemas';
+import { schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';
+import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import type { RecordPart, SchemaId } from '@relevo/schema/framing';
+import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
+import { PayloadError, findingText } from '@relevo/schema/schema';
+import type { Payload, Schema } from '@relevo/schema/schema';
+import type { RecordSource } from '@relevo/replicas/partition-io';
+import type { ParsedSchemas } from './parsed-schemas.ts';
+import type { Work } from './time-slices.ts';
+
+/** JSON without an id may fit any of this many latest versions. */
+const PLAIN_VERSIONS_MAX = 20;
+/** A batch could name every schema of the registry, and must not keep them all parsed. */
+const REMEMBERED_MAX = 8;
+const HEADERS = {
+  key: utf8Encode(SCHEMA_ID_HEADERS.key),
+  value: utf8Encode(SCHEMA_ID_HEADERS.value),
+};
+
+export interface PartRule {
+  readonly topic: string;
+  readonly part: RecordPart;
+  /** False: invalid records are only counted. */
+  readonly refuses: boolean;
+  /** The name of Confluent's class, without its package. */
+  readonly strategy: string;
+  readonly requiresId: boolean;
+}
+
+export interface Mismatch {
+  readonly message: string;
+  /** A version that this broker has not heard of yet could make the record valid. */
+  readonly dependsOnRegistry: boolean;
+}
+
+interface Named {
+  readonly schema: Schema;
+  /** The subjects in which it is not deleted. */
+  readonly subjects: ReadonlySet<string>;
+}
+
+export class PartCheck {
+  readonly rule: PartRule;
+  readonly #state: SchemasState;
+  readonly #parsed: ParsedSchemas;
+  readonly #subject: string;
+  readonly #named = new Map<SchemaId, Named>();
+  #latest: ReturnType<typeof versionsOf> | undefined;
+
+  constructor(rule: PartRule, state: SchemasState, parsed: ParsedSchemas) {
+    this.rule = rule;
+    this.#state = state;
+    this.#parsed = parsed;
+    this.#subject = `${rule.topic}-${rule.part}`;
+  }
+
+  /** A tombstone or a missing key always passes. */
+  *check(record: RecordSource): Work<Mismatch | undefined> {
+    const { part } = this.rule;
+    const data = record[part];
+    if (data === null) return undefined;
+    if (data.length > PAYLOAD_BYTES_MAX)
+      return this.#mismatch(`has more than ${PAYLOAD_BYTES_MAX} bytes, which is too much to check`);
+    const header = (record.hasHeaders ? record.lastHeader(HEADERS[part]) : null) ?? undefined;
+    const id = schemaIdOf(data, header);
+    if (id === undefined) {
+      if (header === undefined) return yield* this.#checkPlain(data);
+      return this.#mismatch(`has no schema id in the header ${SCHEMA_ID_HEADERS[part]}`);
+    }
+    const named = this.#named.get(id) ?? (yield* this.#load(id));
+    if (named === undefined)
+      return this.#mismatch(
+        `names schema ${id}, which is not registered here, or is deleted`,
+        true,
+      );
+    const { schema, subjects } = named;
+    let payload: Payload;
+    try {
+      payload = payloadOf(schema.type, data, header);
+    } catch (error) {
+      if (!(error instanceof PayloadError)) throw error;
+      return this.#mismatch(`is malformed: ${error.message}`);
+    }
+    const subject = this.#subjectFor(schema, payload);
+    if (subject === undefined)
+      return this.#mismatch(
+        `has no record name in schema ${id}, which ${this.rule.strategy} needs`,
+      );
+    if (!subjects.has(subject))
+      return this.#mismatch(
+        `names schema ${id}, which is no version of the subject "${subject}"`,
+        true,
+      );
+    const finding = schema.check(payload);
+    return finding && this.#mismatch(`does not fit schema ${id}: ${findingText(finding)}`);
+  }
+
+  *#load(id: SchemaId): Work<Named | undefined> {
+    const uses = usesOf(this.#state, id).filter(({ deleted }) => !deleted);
+    if (uses[0] === undefined) return undefined;
+    const schema = this.#parsed.get(this.#state, schemaOf(this.#state, uses[0]));
+    const named = { schema, subjects: new Set(uses.map(({ subject }) => subject)) };
+    if (this.#named.size === REMEMBERED_MAX) this.#named.clear();
+    this.#named.set(id, named);
+    yield;
+    return named;
+  }
+
+  /** The mismatch is that with the latest version. */
+  *#checkPlain(bytes: Uint8Array): Work<Mismatch | undefined> {
+    if (this.rule.requiresId)
+      return this.#mismatch('has no schema id, and the topic has schema.id.required');
+    this.#latest ??= versionsOf(this.#state, this.#subject).slice(-PLAIN_VERSIONS_MAX).reverse();
+    let why: string | undefined;
+    for (const { id, version } of this.#latest) {
+      const named = this.#named.get(id) ?? (yield* this.#load(id));
+      if (named?.schema.type !== 'JSON') break;
+      const finding = named.schema.check({ bytes, message: [] });
+      if (finding === undefined) return undefined;
+      why ??= `does not fit version ${version} of "${this.#subject}": ${findingText(finding)}`;
+      yield;
+    }
+    why ??=
+      this.#latest.length === 0
+        ? `has no schema id, and the subject "${this.#subject}" has no schema: register one`
+        : `has no schema id: encode it with a schema of "${this.#subject}"`;
+    return this.#mismatch(why, true);
+  }
+
+  #subjectFor(schema: Schema, { message }: Payload): string | undefined {
+    const { strategy, topic } = this.rule;
+    if (strategy === 'TopicNameStrategy') return this.#subject;
+    const name = schema.recordName(message);
+    return name === undefined || strategy === 'RecordNameStrategy' ? name : `${topic}-${name}`;
+  }
+
+  #mismatch(predicate: string, dependsOnRegistry = false): Mismatch {
+    return { message: `the ${this.rule.part} ${predicate}`, dependsOnRegistry };
+  }
+}

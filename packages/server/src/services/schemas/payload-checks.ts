@@ -1,0 +1,189 @@
+/**
+ * Checks records against the schemas of their topic. The leader does it for batches. For plain records the client's broker
+ * does it, before it merges them with those of others. Records that brokers write or copy themselves are not checked.
+ */
+import { utf8Decode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import type { TopicImage } from '@relevo/controller/image';
+import { topicSettings } from '@relevo/controller/topic-config';
+import type {
+  Objection,
+  RecordCheck,
+  RecordError,
+  RecordSource,
+} from '@relevo/replicas/partition-io';
+import { InvalidRecords } from '@relevo/replicas/refusals';
+import type { RecordHeader } from '../../peers/calls/records.ts';
+import { CLUSTER } from '../core/access.ts';
+import type { Caller } from '../core/caller.ts';
+import { patiently } from '../core/patience.ts';
+import type { PatienceDeps } from '../core/patience.ts';
+import { loadFormats } from './parsed-schemas.ts';
+import { PartCheck } from './part-check.ts';
+import type { PartRule } from './part-check.ts';
+import type { SchemasDeps } from './schemas.ts';
+import type { Work } from './time-slices.ts';
+import type { Violations } from './violations.ts';
+
+const RECORD_ERRORS_MAX = 10_000;
+const MESSAGE_LENGTH_MAX = 400;
+/** After this time nobody waits for the answer. */
+const CHECK_MAX_MS = 30_000;
+
+export interface PayloadChecksDeps extends Omit<SchemasDeps, 'access'>, PatienceDeps {
+  readonly violations: Violations;
+}
+
+export interface UncheckedRecord {
+  readonly key?: Uint8Array | undefined;
+  readonly value?: Uint8Array | undefined;
+  readonly headers?: readonly RecordHeader[];
+}
+
+interface Findings {
+  /** The number of invalid records, whether refused or only counted. */
+  count: number;
+  lastMessage: string;
+  readonly refused: RecordError[];
+}
+
+export class PayloadChecks {
+  readonly #deps: PayloadChecksDeps;
+  readonly #rules = new WeakMap<TopicImage, readonly PartRule[]>();
+
+  constructor(deps: PayloadChecksDeps) {
+    this.#deps = deps;
+  }
+
+  isOn(topic: TopicImage): boolean {
+    return this.#rulesOf(topic).length > 0;
+  }
+
+  /** Undefined: the batch needs no check. */
+  forBatch(caller: Caller, topicId: string): RecordCheck | undefined {
+    // An invalid id finds no topic.
+    const topic = this.#deps.image().topicsById.get(topicId as Uuid);
+    if (caller === CLUSTER || topic === undefined || !this.isOn(topic)) return undefined;
+    return (open) => this.#check(caller, topic, open, () => this.#deps.standing.untilCurrent());
+  }
+
+  /** Counts the invalid records, and returns their refusal. Clients without an SDK may not retry, so it waits for a failover. */
+  async refusalOf(
+    caller: Caller,
+    topic: TopicImage,
+    records: readonly UncheckedRecord[],
+  ): Promise<ApiError | undefined> {
+    if (caller === CLUSTER || !this.isOn(topic)) return undefined;
+    const catchUp = (): Promise<void> =>
+      patiently(this.#deps, () => this.#deps.standing.untilCurrent());
+    return (await this.#check(caller, topic, () => sourceOf(records), catchUp))?.();
+  }
+
+  async #check(
+    caller: Caller,
+    topic: TopicImage,
+    open: () => RecordSource,
+    catchUp: () => Promise<void>,
+  ): Promise<Objection | undefined> {
+    const { slices, violations } = this.#deps;
+    const rules = this.#rulesOf(topic);
+    await loadFormats();
+    try {
+      let found = await slices.run(this.#scan(rules, open(), false));
+      if (found === undefined) {
+        await catchUp();
+        found = await slices.run(this.#scan(rules, open(), true));
+      }
+      if (found === undefined || found.count === 0) return undefined;
+      const { count, lastMessage, refused } = found;
+      return () => {
+        violations.add(caller, topic, count, lastMessage);
+        return refused.length === 0 ? undefined : new InvalidRecords(topic.name, refused);
+      };
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      // A topic that only counts never fails a write.
+      return () =>
+        rules.some(({ refuses }) => refuses) ? error : void violations.missed(topic, error);
+    }
+  }
+
+  /** Undefined: there is no verdict before the metadata is known to be current. */
+  *#scan(
+    rules: readonly PartRule[],
+    records: RecordSource,
+    isCurrent: boolean,
+  ): Work<Findings | undefined> {
+    const { image, parsed, clock } = this.#deps;
+    const checks = rules.map((rule) => new PartCheck(rule, image(), parsed));
+    const found: Findings = { count: 0, lastMessage: '', refused: [] };
+    const endMs = clock.monotonicMs() + CHECK_MAX_MS;
+    for (let index = 0; found.refused.length < RECORD_ERRORS_MAX && records.next(); index++) {
+      if (index % 16 === 0 && clock.monotonicMs() > endMs)
+        throw new ApiError(
+          'THROTTLED',
+          `the records could not be checked in ${CHECK_MAX_MS / 1000} s: send fewer at a time, or simplify the schema`,
+        );
+      for (const part of checks) {
+        const mismatch = yield* part.check(records);
+        yield;
+        if (mismatch === undefined) continue;
+        if (mismatch.dependsOnRegistry && !isCurrent) return undefined;
+        found.count++;
+        found.lastMessage = mismatch.message.slice(0, MESSAGE_LENGTH_MAX);
+        if (part.rule.refuses) found.refused.push({ index, message: found.lastMessage });
+        break;
+      }
+    }
+    return found;
+  }
+
+  #rulesOf(topic: TopicImage): readonly PartRule[] {
+    let rules = this.#rules.get(topic);
+    if (rules === undefined) this.#rules.set(topic, (rules = rulesOf(topic)));
+    return rules;
+  }
+}
+
+/** A rule that refuses comes before one that counts, because a record has only one mismatch. */
+function rulesOf({ name: topic, config }: TopicImage): PartRule[] {
+  const settings = topicSettings(config);
+  const rules = (['key', 'value'] as const).flatMap((part) => {
+    const confluent = part === 'key' ? 'confluentKey' : 'confluentValue';
+    const isAliased =
+      settings[`${confluent}SchemaValidation`] && !config.has(`${part}.schema.validation`);
+    const mode = isAliased ? 'refuse' : settings[`${part}SchemaValidation`];
+    const strategy = settings[`${confluent}SubjectNameStrategy`].replace(/^.*\./, '');
+    return mode === 'off'
+      ? []
+      : {
+          topic,
+          part,
+          strategy,
+          refuses: mode === 'refuse',
+          requiresId: settings.schemaIdRequired,
+        };
+  });
+  return rules.sort((a, b) => Number(b.refuses) - Number(a.refuses));
+}
+
+function sourceOf(records: readonly UncheckedRecord[]): RecordSource {
+  let at = -1;
+  return {
+    next: () => ++at < records.length,
+    get key() {
+      return records[at]?.key ?? null;
+    },
+    get value() {
+      return records[at]?.value ?? null;
+    },
+    get hasHeaders() {
+      return Boolean(records[at]?.headers?.length);
+    },
+    lastHeader(bytes) {
+      const name = utf8Decode(bytes);
+      return records[at]?.headers?.findLast(({ key }) => key === name)?.value ?? null;
+    },
+  };
+}

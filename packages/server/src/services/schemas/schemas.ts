@@ -1,0 +1,275 @@
+/**
+ * Reads the schema registry. An id keeps its meaning, so a known one is answered at once. All other answers wait until the
+ * metadata is current: a client may have changed it through another broker a moment ago.
+ */
+import type { ClusterImage } from '@relevo/controller/image';
+import { ALL_SUBJECTS, SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
+import type { SchemaVersion, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
+import {
+  LATEST,
+  existingVersion,
+  existingVersions,
+  referrersOf,
+  schemaOf,
+  schemasNamed,
+  settingsOf,
+  subjectNames,
+  usesOf,
+  versionsOf,
+} from '@relevo/controller/schemas/lookups';
+import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
+import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import type { SchemaId } from '@relevo/schema/framing';
+import type { Schema, SchemaSource } from '@relevo/schema/schema';
+import type { Standing } from '../../lifecycle/standing.ts';
+import type { Known } from '../core/access.ts';
+import type { Caller } from '../core/caller.ts';
+import { Candidate } from './candidate.ts';
+import type { NewSchema } from './candidate.ts';
+import { importsOf, loadFormats } from './parsed-schemas.ts';
+import type { ParsedSchemas } from './parsed-schemas.ts';
+import type { TimeSlices } from './time-slices.ts';
+
+export interface SchemasDeps extends Known {
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly parsed: ParsedSchemas;
+  readonly slices: TimeSlices;
+}
+
+/** A version with its schema. The other types here are the messages of schemas.proto. */
+export type VersionedSchema = StoredSchema & Pick<SchemaVersion, 'subject' | 'version' | 'deleted'>;
+
+export interface SubjectSummary {
+  readonly subject: string;
+  readonly type: string;
+  readonly versions: readonly VersionedSchema[];
+  readonly settings: SubjectSettings;
+}
+
+export interface SchemaQuery {
+  readonly id?: number;
+  readonly guid?: string;
+  readonly subject?: string;
+  readonly version?: number;
+  readonly deleted?: boolean;
+  readonly serialized?: boolean;
+}
+
+export interface Verdict {
+  readonly compatibility: string;
+  readonly incompatibilities: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+export class Schemas {
+  readonly #deps: SchemasDeps;
+
+  constructor(deps: SchemasDeps) {
+    this.#deps = deps;
+  }
+
+  async listSubjects(
+    caller: Caller,
+    { prefix = '', deleted = false }: { readonly prefix?: string; readonly deleted?: boolean },
+  ): Promise<{ readonly subjects: readonly SubjectSummary[] }> {
+    const state = await this.#current();
+    const subjects = subjectNames(state).flatMap((subject) => {
+      if (!subject.startsWith(prefix) || !this.#mayRead(caller, subject)) return [];
+      const versions = versionsOf(state, subject, deleted).map((one) => versioned(state, one));
+      const type = versions.at(-1)?.type;
+      return type === undefined
+        ? []
+        : { subject, type, versions, settings: settingsOf(state, subject) };
+    });
+    return { subjects };
+  }
+
+  async versions(
+    caller: Caller,
+    subject: string,
+    withDeleted: boolean,
+  ): Promise<VersionedSchema[]> {
+    const state = await this.#readable(caller, subject);
+    return existingVersions(state, subject, withDeleted).map((one) => versioned(state, one));
+  }
+
+  /** It leaves out the imports, and so needs no right on their subjects. */
+  async getText(caller: Caller, query: SchemaQuery): Promise<VersionedSchema> {
+    const [state, found] = await this.#find(caller, query);
+    return { ...found, text: await this.#textOf(state, found, query) };
+  }
+
+  /** The same schema, in the form that the query asks for. */
+  async formatted(found: VersionedSchema, query: SchemaQuery): Promise<VersionedSchema> {
+    return { ...found, text: await this.#textOf(this.#deps.image(), found, query) };
+  }
+
+  async getSchema(caller: Caller, query: SchemaQuery): Promise<VersionedSchema & SchemaSource> {
+    const [state, found] = await this.#find(caller, query);
+    const imports = [];
+    for (const one of importsOf(state, found)) {
+      this.#deps.access.check(caller, 'readSchemas', 'subject', one.subject);
+      imports.push({ name: one.name, text: await this.#textOf(state, one, query) });
+    }
+    return { ...found, imports, text: await this.#textOf(state, found, query) };
+  }
+
+  /** For decoding and encoding in the broker. That work belongs into `TimeSlices`. */
+  async parsed(
+    caller: Caller,
+    name: SchemaId,
+  ): Promise<VersionedSchema & { readonly schema: Schema }> {
+    const [state, found] = await this.#find(
+      caller,
+      typeof name === 'number' ? { id: name } : { guid: name },
+    );
+    return { ...found, schema: await this.#parse(state, found) };
+  }
+
+  /** The versions with this schema that the caller may read. */
+  async uses(caller: Caller, query: SchemaQuery): Promise<SchemaVersion[]> {
+    await this.#current();
+    const [state, { id }] = await this.#find(caller, query);
+    return usesOf(state, id).filter(({ subject }) => this.#mayRead(caller, subject));
+  }
+
+  /** The ids of the schemas that refer to a version. */
+  async referrers(caller: Caller, query: SchemaQuery): Promise<number[]> {
+    const [state, { subject, version }] = await this.#find(caller, query);
+    const live = referrersOf(state, subject, new Set([version])).filter(({ deleted }) => !deleted);
+    return [...new Set(live.map(({ id }) => id))];
+  }
+
+  async lookUpSchema(
+    caller: Caller,
+    request: NewSchema,
+    withDeleted = false,
+  ): Promise<VersionedSchema> {
+    const candidate = await this.candidate(caller, { ...request, id: 0, guid: '', version: 0 });
+    const found = candidate.registered(withDeleted);
+    if (found !== undefined) return versioned(candidate.state, found);
+    existingVersions(candidate.state, request.subject, withDeleted);
+    throw new RegistryError(
+      'noSchema',
+      `Schema not found: no version of '${request.subject}' has it`,
+    );
+  }
+
+  async checkSchema(caller: Caller, request: NewSchema): Promise<Verdict> {
+    const { slices, parsed } = this.#deps;
+    const { subject, version } = request;
+    const candidate = await this.candidate(caller, { ...request, id: 0, guid: '', version: 0 });
+    const { state } = candidate;
+    const { compatibility } = settingsOf(state, subject);
+    const isFirst = version === LATEST && versionsOf(state, subject).length === 0;
+    const only = version === 0 || isFirst ? undefined : existingVersion(state, request);
+    const isNew = candidate.registered() === undefined;
+    if (isNew) await slices.step(() => candidate.checkStrictly(request.text));
+    // A registration would return the old version without a comparison.
+    const incompatibilities =
+      isNew || only ? await slices.run(candidate.incompatibilities(parsed, only)) : [];
+    return {
+      compatibility,
+      incompatibilities,
+      warnings: await slices.run(candidate.warnings(parsed, only)),
+    };
+  }
+
+  /** Everybody may see the defaults, as those of any subject show them. */
+  async getSubjectSettings(
+    caller: Caller,
+    { subject }: { readonly subject: string },
+  ): Promise<SubjectSettings> {
+    return settingsOf(
+      await (subject === ALL_SUBJECTS ? this.#current() : this.#readable(caller, subject)),
+      subject,
+    );
+  }
+
+  async candidate(caller: Caller, request: NewSchema): Promise<Candidate> {
+    const { access, slices } = this.#deps;
+    for (const { subject } of request.references)
+      access.check(caller, 'readSchemas', 'subject', subject);
+    const state = await this.#readable(caller, request.subject);
+    await loadFormats();
+    return slices.step(() => new Candidate(state, request));
+  }
+
+  async #find(caller: Caller, query: SchemaQuery): Promise<[SchemasState, VersionedSchema]> {
+    const { subject = '', version = 0, guid = '', id = 0 } = query;
+    if (subject !== '') {
+      const state = await this.#readable(caller, subject);
+      return [
+        state,
+        versioned(
+          state,
+          existingVersion(state, { subject, version: version || LATEST }, query.deleted),
+        ),
+      ];
+    }
+    const name = guid.toLowerCase() || id;
+    const readable = (state: SchemasState): SchemaVersion | undefined =>
+      usesOf(state, name).find((one) => this.#mayRead(caller, one.subject));
+    const known = this.#deps.image();
+    const state = readable(known) === undefined ? await this.#current() : known;
+    const use = readable(state) ?? usesOf(state, name)[0];
+    if (use === undefined) {
+      const why =
+        schemasNamed(state, name).length > 0
+          ? ': it was deleted permanently. If it is registered again, it gets this id back'
+          : '';
+      throw new RegistryError('noSchema', `Schema ${String(name).slice(0, 40)} not found${why}`);
+    }
+    this.#deps.access.check(caller, 'readSchemas', 'subject', use.subject);
+    return [state, versioned(state, use)];
+  }
+
+  async #textOf(
+    state: SchemasState,
+    stored: StoredSchema,
+    { serialized }: SchemaQuery,
+  ): Promise<string> {
+    if (serialized !== true || stored.type !== 'PROTOBUF') return stored.text;
+    return (await this.#parse(state, stored)).serialized?.() ?? stored.text;
+  }
+
+  async #parse(state: SchemasState, stored: StoredSchema): Promise<Schema> {
+    await loadFormats();
+    return this.#deps.slices.step(() => this.#deps.parsed.get(state, stored));
+  }
+
+  #mayRead(caller: Caller, subject: string): boolean {
+    return this.#deps.access.allows(caller, 'readSchemas', 'subject', subject);
+  }
+
+  #readable(caller: Caller, subject: string): Promise<ClusterImage> {
+    checkSubject(subject);
+    this.#deps.access.check(caller, 'readSchemas', 'subject', subject);
+    return this.#current();
+  }
+
+  async #current(): Promise<ClusterImage> {
+    await this.#deps.standing.untilCurrent();
+    return this.#deps.image();
+  }
+}
+
+export const versioned = (
+  state: SchemasState,
+  { id, subject, version, deleted }: SchemaVersion,
+): VersionedSchema => ({ ...schemaOf(state, { id }), subject, version, deleted });
+
+export function checkSubject(subject: string): void {
+  const isName =
+    subject !== '' &&
+    subject.length <= SUBJECT_LENGTH_MAX &&
+    !/[\p{Cc}\p{Surrogate}]/u.test(subject);
+  if (isName && !/^:[.*]/.test(subject)) return;
+  const advice = isName
+    ? 'Contexts are not supported: use a name without one'
+    : `Use 1 to ${SUBJECT_LENGTH_MAX} characters, and no control characters`;
+  throw new RegistryError(
+    'invalidSubject',
+    `The specified subject ${JSON.stringify(subject.slice(0, 100))} is not valid. ${advice}`,
+  );
+}
