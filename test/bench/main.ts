@@ -26,6 +26,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['failover', () => import('./failover.ts')],
   ['moves', () => import('./moves.ts')],
   ['archive', () => import('./archive.ts')],
+  ['schemas', () => import('./schemas.ts')],
   ['security', () => import('./security.ts')],
   ['http', () => import('./http.ts')],
   ['mqtt', () => import('./mqtt/mqtt.ts')],

@@ -23,6 +23,7 @@ import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
 import { recordUndo } from './undo.ts';
+import { recordSchemas } from './schemas.ts';
 
 /** Small, so that there are several segments. */
 const SEGMENT_BYTES = 65_536;
@@ -84,6 +85,7 @@ try {
   }));
   await recordDelivery(relevo);
   await recordUndo(relevo);
+  await recordSchemas(relevo);
   await recordSecurity(relevo);
   await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
@@ -114,6 +116,7 @@ try {
     hasMqtt: true,
     hasOwners: true,
     hasUndo: true,
+    hasSchemas: true,
     archive: await recordArchive(),
     files,
   });

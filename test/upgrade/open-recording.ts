@@ -14,6 +14,7 @@ import { readRecorded, recordingsIn, unpackRecorded } from './recorded-cluster.t
 import type { RecordedRecord } from './recorded-cluster.ts';
 import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
 import { UNDO, readUndo } from './undo.ts';
+import { SCHEMAS, readSchemas } from './schemas.ts';
 
 export const RECORDINGS = recordingsIn(import.meta.dirname).map((path) => basename(path));
 /** The released levels 0, 5 and 11, and the two newest. The others are opened by a long test. */
@@ -91,6 +92,7 @@ export async function openRecording(name: string): Promise<void> {
     if (earlier.hasOwners === true)
       expect(await relevo.admin.security.deadLetterRights()).toEqual(OWNERS);
     if (earlier.hasUndo === true) expect(await readUndo(relevo)).toEqual(UNDO);
+    if (earlier.hasSchemas === true) expect(await readSchemas(relevo)).toEqual(SCHEMAS);
     // New records continue the logs.
     const receipt = await relevo.producer().send({ topic: 'orders', value: 'new', partition: 0 });
     const before = earlier.records.filter((one) => one.topic === 'orders' && one.partition === 0);

@@ -49,6 +49,8 @@ export interface RecordedCluster {
   readonly hasOwners?: boolean;
   /** See `undo.ts`. */
   readonly hasUndo?: boolean;
+  /** See `schemas.ts`. */
+  readonly hasSchemas?: boolean;
   readonly archive?: RecordedArchive;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;

@@ -2,6 +2,8 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../../lib/cluster.ts';
 import { API } from '../../lib/http.ts';
+import { connectInbox } from '../../lib/mqtt-inbox.ts';
+import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
 
 let cluster: TestCluster;
 
@@ -11,7 +13,11 @@ beforeAll(async () => {
     'offsets.topic.replication.factor': 1,
     'offsets.topic.num.partitions': 1,
   };
-  cluster = await TestCluster.start({ brokers: 1, settings: { ...API, ...PATIENT, ...single } });
+  cluster = await TestCluster.start({
+    ...WITH_MQTT,
+    brokers: 1,
+    settings: { ...API, ...PATIENT, ...single },
+  });
 });
 afterAll(() => cluster.destroy());
 
@@ -155,4 +161,49 @@ test.each([
 
 test('another site is refused', async () => {
   expect(await code('GET /subjects', undefined, { origin: 'http://other.test' })).toBe(40301);
+});
+
+test('plain JSON from HTTP and MQTT is checked against the versions of the topic', async () => {
+  const settings = { 'value.schema.validation': 'refuse' };
+  await call('POST /v1/topics', { name: 'mqtt', partitions: 1, settings });
+  await call('PUT /config/mqtt-value', { compatibility: 'NONE' });
+  for (const type of ['boolean', 'integer'])
+    await register('mqtt-value', {
+      schemaType: 'JSON',
+      schema: JSON.stringify({ type: 'object', properties: { n: { type } } }),
+    });
+  const write = (values: unknown[], headers?: object) =>
+    call(
+      'POST /v1/topics/mqtt/records',
+      { records: values.map((n) => ({ value: { n } })) },
+      headers,
+    );
+  const key = { 'idempotency-key': 'k' };
+  for (const headers of [{}, key])
+    expect(await write([1, 'x'], headers)).toMatchObject({
+      status: 400,
+      detail: expect.stringMatching(/record 1: .*version 2.*: n: /),
+    });
+  const written = await write([1, true], key);
+
+  const [port] = mqttPorts(cluster);
+  const device = await connectInbox(port, { clientId: 'sensor' });
+  const outcomes = await Promise.allSettled([
+    ...['{"n":2}', '{"n":2.5}', '{"n":3}'].map((text) => device.publish('a/b', text)),
+    device.publish('a/b', '', true),
+  ]);
+  expect(outcomes.map((one) => one.status === 'rejected' && one.reason.code)).toEqual([
+    false,
+    0x99,
+    false,
+    false,
+  ]);
+  await device.client.endAsync();
+  await expect(
+    connectInbox(port, { will: { topic: 'a/b', payload: 'gone' } }),
+  ).rejects.toMatchObject({ code: 0x99 });
+
+  await call('DELETE /subjects/mqtt-value');
+  expect(await write([1, true], key)).toEqual(written);
+  expect((await call('GET /v1/topics/mqtt/records?from=earliest')).records).toHaveLength(5);
 });
