@@ -16,6 +16,9 @@
  *   UNKNOWN_PRODUCER_ID,           The leader does not know what this producer has written. If an
  *   INVALID_PRODUCER_EPOCH         earlier attempt may be in the log, the batch fails; else as above.
  *   MESSAGE_TOO_LARGE              The batch is split in two, if that is possible.
+ *   INVALID_RECORD                 If the answer names records, the others are sent again, alone and
+ *                                  from the same sequence number, so the log can take only one form of
+ *                                  the batch. That leaves a gap: later batches follow in a new epoch.
  *   another error                  `notWritten` says whether this attempt wrote anything. The error
  *                                  code says whether another one can help.
  *
@@ -49,6 +52,13 @@ export interface BatchNumbers extends ProducerIdentity {
 export interface LeaderAnswer {
   readonly error: number;
   readonly notWritten: boolean;
+  readonly recordErrors?: readonly RecordError[];
+}
+
+export interface RecordError {
+  /** The position of the record in its batch. */
+  readonly index: number;
+  readonly message: string;
 }
 
 export interface PartitionProducerOptions<Batch> {
@@ -65,6 +75,8 @@ export interface PartitionProducerOptions<Batch> {
   readonly isTransactional?: boolean;
   /** Returns smaller batches with the records of one that was refused with `code`; undefined if there are none. */
   readonly split?: (batch: Batch, code: ErrorCode) => readonly Batch[] | undefined;
+  /** Takes invalid records out of a batch that also has valid ones. Without it, and in a transaction, the batch fails whole. */
+  readonly reduce?: (batch: Batch, errors: readonly RecordError[], isInDoubt: boolean) => void;
 }
 
 /** A batch that is not settled yet. Its state is changed by `PartitionProducer` only. */
@@ -116,6 +128,8 @@ export class PartitionProducer<
   #spentId: ProducerId | undefined;
   #nextSequence = 0;
   #restartsInARow = 0;
+  /** The oldest batch, if it has fewer records than its numbers were given for. */
+  #reduced: Pending<Batch, Answer> | undefined;
 
   constructor(options: PartitionProducerOptions<Batch>) {
     this.#options = options;
@@ -127,7 +141,7 @@ export class PartitionProducer<
   }
 
   get hasRoom(): boolean {
-    return this.#inFlight < this.#options.maxInFlight;
+    return this.#inFlight < (this.#reduced === undefined ? this.#options.maxInFlight : 1);
   }
 
   /** The batch that `send` takes. */
@@ -218,6 +232,10 @@ export class PartitionProducer<
     if (code === 'NONE' || code === 'DUPLICATE_SEQUENCE_NUMBER') {
       pending.isInDoubt = false;
       this.#restartsInARow = 0;
+      if (pending === this.#reduced && code === 'NONE') {
+        for (const later of this.#queue) later.isInDoubt = false;
+        this.#restart(false);
+      }
       this.#remove(pending);
       return code === 'NONE' ? 'written' : 'duplicate';
     }
@@ -232,6 +250,7 @@ export class PartitionProducer<
     const splits =
       this.#options.isTransactional === true ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
     if (splits && this.#split(pending, code)) return 'split';
+    if (!splits && code === 'INVALID_RECORD' && this.#reduce(pending, answer)) return 'split';
     this.giveUp(pending);
     return 'failed';
   }
@@ -272,6 +291,7 @@ export class PartitionProducer<
       pending.numbers = undefined;
     }
     this.#nextSequence = 0;
+    this.#reduced = undefined;
     if (needsNewId || identity.producerEpoch >= PRODUCER_EPOCH_MAX) {
       this.#spentId = identity.producerId;
       this.#identity = undefined;
@@ -304,7 +324,24 @@ export class PartitionProducer<
       };
       return part;
     });
+    this.#reduced = undefined;
     this.#queue.splice(0, 1, ...added);
+    return true;
+  }
+
+  #reduce(pending: Pending<Batch, Answer>, { recordErrors = [], notWritten }: Answer): boolean {
+    const { reduce } = this.#options;
+    const isMixed = recordErrors.length > 0 && recordErrors.length < pending.batch.recordCount;
+    if (reduce === undefined || !isMixed || !notWritten) return false;
+    if (pending.numbers === undefined) {
+      // The leader writes the other batches in flight, so they must not be sent again.
+      this.#remove(pending);
+      this.#queue.splice(this.#inFlight, 0, pending);
+    } else {
+      this.sendAgain();
+      this.#reduced = pending;
+    }
+    reduce(pending.batch, recordErrors, pending.isInDoubt);
     return true;
   }
 
@@ -313,6 +350,7 @@ export class PartitionProducer<
     assert(at >= 0, 'a batch is settled once');
     this.#queue.splice(at, 1);
     if (at < this.#inFlight) this.#inFlight--;
+    if (pending === this.#reduced) this.#reduced = undefined;
     pending.attempt = undefined;
   }
 

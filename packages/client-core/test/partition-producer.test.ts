@@ -101,6 +101,25 @@ describe('numbers', () => {
     },
   );
 
+  test.each([
+    ['NONE', [7, 4, 0]],
+    ['DUPLICATE_SEQUENCE_NUMBER', [7, 3, 2]],
+  ] as const)(
+    'after a reduced batch are new only if the log lacks its first form: %s',
+    (code, next) => {
+      const { producer, send } = started({
+        reduce: (batch) => void Object.assign(batch, batchOf([2])),
+      });
+      const [first] = [send(), send()];
+      const recordErrors = [{ index: 0, message: 'invalid' }];
+      producer.answered(first, { ...answerOf('INVALID_RECORD'), notWritten: true, recordErrors });
+      const reduced = send();
+      expect([numbersOf(reduced), producer.hasRoom]).toEqual([[7, 3, 0], false]);
+      producer.answered(reduced, answerOf(code));
+      expect(numbersOf(send())).toEqual(next);
+    },
+  );
+
   test('continue after each batch, and stay with it when it is sent again', () => {
     const { producer, send } = started();
     const first = send();

@@ -10,7 +10,12 @@ import type { LeaderEpoch } from '@relevo/base/ids';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
-import type { Decision, Pending, ProducerIdentity } from '@relevo/client-core/partition-producer';
+import type {
+  Decision,
+  Pending,
+  ProducerIdentity,
+  RecordError,
+} from '@relevo/client-core/partition-producer';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import type { CompressionType } from '@relevo/record/compression';
@@ -18,7 +23,7 @@ import { produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ClientPorts } from '../client-ports.ts';
 import type { PartitionView } from '../cluster-view.ts';
-import { RelevoError, brokerError } from '../errors.ts';
+import { RelevoError, brokerError, callError } from '../errors.ts';
 import type { RelevoErrorCode } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
@@ -134,6 +139,7 @@ export class PartitionWriter implements ChannelUser {
       isIdempotent: context.identity !== undefined,
       isTransactional: context.transactionalId !== undefined,
       split: (batch, code) => batch.split() ?? this.#compressOversized(batch, code),
+      reduce: (batch, errors, isInDoubt) => void this.#reduce(batch, errors, isInDoubt),
     });
   }
 
@@ -356,6 +362,40 @@ export class PartitionWriter implements ChannelUser {
     this.drain();
   }
 
+  async #reduce(
+    batch: ProducerBatch,
+    errors: readonly RecordError[],
+    isInDoubt: boolean,
+  ): Promise<void> {
+    const indexes = indexesOf(errors);
+    const handles = batch.remove(indexes);
+    // `onDelivery` may add records, so it must not run while the answer is being applied.
+    await Promise.resolve();
+    this.#failEach(handles, errors, isInDoubt);
+    try {
+      await batch.rebuild(indexes, this.#context.ports.codecs);
+    } catch (error) {
+      const pending = this.#producer.queue.find((each) => each.batch === batch);
+      if (pending) this.#giveUp(pending, callError(this.name, error, pending.isInDoubt));
+    }
+    this.drain();
+  }
+
+  #failEach(
+    handles: readonly (SendHandle | undefined)[],
+    errors: readonly RecordError[],
+    outcomeUnknown: boolean,
+  ): void {
+    const { topic, partition, name } = this;
+    this.#context.figures.recordsFailed += errors.length;
+    for (const [at, { message }] of errors.entries()) {
+      const error = new RelevoError('INVALID_RECORD', `${name}: ${message}`, { outcomeUnknown });
+      const handle = handles[at];
+      if (handle === undefined) this.#context.deliver({ topic, partition, recordCount: 1, error });
+      else handle.reject(error);
+    }
+  }
+
   /** False while waiting for a producer id; `drain` is called when it has arrived. */
   #hasIdentity(): boolean {
     const producer = this.#producer;
@@ -399,6 +439,9 @@ export class PartitionWriter implements ChannelUser {
         this.#succeed(pending, answer);
         return;
       case 'failed': {
+        const { recordErrors: errors } = answer;
+        if (errors.length === pending.batch.recordCount)
+          this.#failEach(pending.batch.remove(indexesOf(errors)), errors, pending.isInDoubt);
         const cause = brokerError(this.name, answer.error, answer.message);
         const more = { cause, outcomeUnknown: pending.isInDoubt };
         this.#fail(pending, new RelevoError(code, cause.message, more));
@@ -453,7 +496,8 @@ export class PartitionWriter implements ChannelUser {
     const { pool, deliver, settings, figures, ports } = this.#context;
     this.#writtenMs = ports.clock.monotonicMs();
     this.#context.onWritten(this);
-    figures.acknowledged(batch.recordCount, batch.sizeInBytes, this.#writtenMs - batch.createdMs);
+    const bytes = batch.sizeInBytes - batch.removedBytes;
+    figures.acknowledged(batch.recordCount, bytes, this.#writtenMs - batch.createdMs);
     const tokens = batch.tokens(this.topicId, answer, ports.crc32c);
     // Answered after a single attempt, so the transport no longer uses the buffer.
     const isOurs = attempts === 1 && settings.acks !== 0;
@@ -473,3 +517,6 @@ export class PartitionWriter implements ChannelUser {
     this.#context.onSettled(this, batch.sizeInBytes);
   }
 }
+
+const indexesOf = (errors: readonly RecordError[]): ReadonlySet<number> =>
+  new Set(errors.map(({ index }) => index));

@@ -7,9 +7,10 @@ import { assert } from '@relevo/base/assert';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { patchProducer, readBatchHeader } from '@relevo/record/batch-header';
-import type { CompressionType } from '@relevo/record/compression';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs, CompressionType } from '@relevo/record/compression';
 import { tokensOf } from '@relevo/record/receipt-token';
-import { decodeRecords } from '@relevo/record/records';
+import { RecordCursor, decodeRecords, recordsSection } from '@relevo/record/records';
 import type { Crc32c } from '@relevo/base/ports';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
@@ -37,6 +38,8 @@ export class ProducerBatch {
   due = false;
   /** The encoded batch. */
   bytes: Uint8Array | undefined;
+  /** The part of `sizeInBytes` that belongs to removed records. */
+  removedBytes = 0;
   #numbers: BatchNumbers | undefined;
   #builder: BatchBuilder | undefined;
   #compressed: { type: CompressionType; records: Uint8Array } | undefined;
@@ -45,7 +48,7 @@ export class ProducerBatch {
   #packing = false;
   #wasPacked = false;
   /** By position in the batch; undefined for an enqueued record. Shorter if all further records are enqueued. */
-  readonly #handles: (SendHandle | undefined)[] = [];
+  #handles: (SendHandle | undefined)[] = [];
   #recordCount = 0;
   #sizeInBytes: number;
   #settled = false;
@@ -174,6 +177,46 @@ export class ProducerBatch {
       });
       return batch;
     });
+  }
+
+  /** Takes records out and returns their handles. The batch cannot be sent until `rebuild` has finished. */
+  remove(indexes: ReadonlySet<number>): (SendHandle | undefined)[] {
+    const removed = [...indexes].map((index) => this.#handles[index]);
+    this.#handles = this.#handles.filter((_, index) => !indexes.has(index));
+    this.#recordCount -= indexes.size;
+    this.#packing = true;
+    return removed;
+  }
+
+  /** Writes the records again without the removed ones. */
+  async rebuild(
+    removed: ReadonlySet<number>,
+    codecs: Pick<CompressionCodecs, 'compress' | 'decompress'>,
+  ): Promise<void> {
+    const { bytes } = this;
+    if (bytes === undefined) return;
+    const header = readBatchHeader(bytes);
+    const { compression } = header;
+    const plain =
+      compression === 'none'
+        ? undefined
+        : await codecs.decompress(
+            compression,
+            recordsSection(bytes, 0, header),
+            DECOMPRESSED_BYTES_MAX,
+          );
+    const builder = new BatchBuilder(bytes.length);
+    const cursor = new RecordCursor(bytes, 0, header, plain);
+    for (let index = 0; cursor.next(); index++) {
+      if (removed.has(index)) continue;
+      builder.tryAppend(cursor.key, cursor.value, cursor.headers, cursor.timestamp, Infinity);
+    }
+    this.bytes = undefined;
+    this.#uncompressed = undefined;
+    this.#builder = builder;
+    this.#packing = false;
+    this.removedBytes = this.#sizeInBytes - builder.sizeInBytes;
+    if (plain !== undefined) await this.pack(compression, (...args) => codecs.compress(...args));
   }
 
   onSettled(listener: () => void): void {
