@@ -91,7 +91,11 @@ import type { ReceiptCheck } from './receipts/verdict.ts';
 import { verifyReceipts } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 import { MqttAdmin } from './mqtt-admin.ts';
+import { registryOf } from './schemas/registry.ts';
 import { SchemasAdmin } from './schemas/schemas-admin.ts';
+import { isTopic } from './schemas/topic.ts';
+import { withValidation } from './schemas/typed-options.ts';
+import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
 import { bounded, deferred } from './waiting.ts';
@@ -156,12 +160,29 @@ export class Admin {
     });
   }
 
+  /** Creates a defined topic, whose brokers refuse records that do not fit, and registers its schemas. */
+  createTopic(options: NewTypedTopic): Promise<CreatedTopic>;
   /**
    * Resolves when the topic exists and is in this client's metadata. Rejects with TOPIC_ALREADY_EXISTS,
    * INVALID_TOPIC_EXCEPTION (also for reserved names such as `__consumer_offsets`), INVALID_PARTITIONS,
    * INVALID_REPLICATION_FACTOR, INVALID_CONFIG and others.
    */
-  async createTopic(options: NewTopic): Promise<CreatedTopic> {
+  createTopic(options: NewTopic): Promise<CreatedTopic>;
+  createTopic(options: NewTopic | NewTypedTopic): Promise<CreatedTopic> {
+    return isTyped(options) ? this.#createTyped(options) : this.#create(options);
+  }
+
+  async #createTyped(options: NewTypedTopic): Promise<CreatedTopic> {
+    const { topic, timeoutMs = TIMEOUT_MS, signal } = options;
+    const named = { ...options, topic: topic.name };
+    checkNewTopic(named);
+    const created = await this.#create({ ...named, config: withValidation(topic, options.config) });
+    if (topic.register && options.validateOnly !== true)
+      await registryOf(this.#deps).register(topic, { timeoutMs, ...(signal && { signal }) });
+    return created;
+  }
+
+  async #create(options: NewTopic): Promise<CreatedTopic> {
     checkNewTopic(options);
     const { topic, partitions = -1, replicationFactor = -1, validateOnly = false } = options;
     const request = {
@@ -625,3 +646,6 @@ function describedTopic(
   const { name, topicId } = topic;
   return { topic: name, topicId, partitions, config: description.config };
 }
+
+const isTyped = (options: NewTopic | NewTypedTopic): options is NewTypedTopic =>
+  isTopic(options?.topic);

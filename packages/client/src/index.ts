@@ -205,3 +205,21 @@ export type {
   SubjectSummary,
   SubjectVersion,
 } from './schemas/schemas-admin.ts';
+export type { TypedSchema } from '@relevo/schema/typed-schema';
+export { defineTopic } from './schemas/topic.ts';
+export type {
+  DataFormat,
+  Topic,
+  TopicKey,
+  TopicOptions,
+  TopicPart,
+  TopicRecord,
+  TopicValue,
+} from './schemas/topic.ts';
+export type {
+  NewTypedTopic,
+  TypedConsumerOptions,
+  TypedGroupOptions,
+  TypedProcessorOptions,
+  TypedQueueOptions,
+} from './schemas/typed-options.ts';

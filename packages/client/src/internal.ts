@@ -31,10 +31,15 @@ export { keyedPartition } from './producer/partitioner.ts';
 export {
   RecordPreparer,
   checkedRecord,
+  encodeRecord,
   headerInputs,
   roughSize,
 } from './producer/prepared-record.ts';
 export type { PreparedRecord } from './producer/prepared-record.ts';
+export { partDecoder, withoutIds } from './schemas/decoding.ts';
+export { isSchemaPending } from './schemas/registry.ts';
+export type { Registry } from './schemas/registry.ts';
+export { isTopic } from './schemas/topic.ts';
 export type { ConnectionSecurity } from './security/connection-options.ts';
 export { loginWith } from './security/login.ts';
 export type { Login } from './security/login.ts';

@@ -33,6 +33,15 @@ import { isList } from './producer/send-all.ts';
 import { register } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
+import type { Topic, TopicKey, TopicValue } from './schemas/topic.ts';
+import { withNames } from './schemas/typed-options.ts';
+import type {
+  DecoderOf,
+  TypedConsumerOptions,
+  TypedGroupOptions,
+  TypedProcessorOptions,
+  TypedQueueOptions,
+} from './schemas/typed-options.ts';
 import { checkedSecurity } from './security/connection-options.ts';
 import type { SecurityOptions } from './security/connection-options.ts';
 import { loadTracing } from './tracing/load-tracing.ts';
@@ -206,36 +215,67 @@ export class Relevo {
     // With `partitions`, the compiler knows their type although this overload does not fit. They are refused in a group.
     options: GroupConsumerOptions<Key, Value> & Pick<ConsumerOptions<Key, Value>, 'partitions'>,
   ): GroupConsumer<Key, Value>;
+  /** Reads defined topics in a group. Records are decoded into the schemas of the definitions. */
+  consumer<From extends Topic>(
+    options: TypedGroupOptions<From>,
+  ): GroupConsumer<TopicKey<From>, TopicValue<From>>;
+  /** Reads defined topics alone. */
+  consumer<From extends Topic>(
+    options: TypedConsumerOptions<From>,
+  ): Consumer<TopicKey<From>, TopicValue<From>>;
   /** Reads the given topics or partitions alone. */
   consumer<Key = DefaultData, Value = DefaultData>(
     options: ConsumerOptions<Key, Value>,
   ): Consumer<Key, Value>;
-  consumer<Key, Value>(
-    options: ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>,
-  ): Consumer<Key, Value> | GroupConsumer<Key, Value> {
-    const deps = this.#consumerDeps();
+  consumer<Key, Value>(given: object): Consumer<Key, Value> | GroupConsumer<Key, Value> {
+    type Options = ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>;
+    const [options, decoderOf] = withNames<Options>(given, this.#deps());
+    const deps = { ...this.#consumerDeps(), decoderOf };
     return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
   }
 
+  /** A processor of defined topics. Its handler can also send to defined topics. */
+  processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
+    options: TypedProcessorOptions<From, OutKey, OutValue>,
+  ): Processor;
   /**
    * Reads topics as a member of a group, and writes the outputs of `handler` for each record exactly once, whatever fails.
    * Instances with the same group share the work. Start it with `run`.
    */
   processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
-  ): Processor {
+  ): Processor;
+  processor(given: object): Processor {
+    const [options, typed] = withNames<ProcessorOptions<unknown, unknown, unknown, unknown>>(
+      given,
+      this.#deps(),
+    );
+    // The consumer only waits for the schemas, because dead letters need the bytes.
+    const decoderOf: DecoderOf<object> | undefined =
+      typed &&
+      ((record) => {
+        const decode = typed(record);
+        return () => ({ decode });
+      });
     const settings = processorSettings(options);
-    const deps = { ...this.#consumerDeps(), admin: this.admin };
+    const deps = { ...this.#consumerDeps(), admin: this.admin, decoderOf };
     return new Processor(settings, new HandlerTransform(options, settings, deps), deps);
   }
 
+  /** A worker whose jobs are the records of defined topics. */
+  queue<From extends Topic>(
+    options: TypedQueueOptions<From>,
+  ): Queue<TopicKey<From>, TopicValue<From>>;
   /** A worker of a queue (a share group, KIP-932): each record of the topics is a job that one worker holds at a time. */
   queue<Key = DefaultData, Value = DefaultData>(
     options: QueueOptions<Key, Value>,
-  ): Queue<Key, Value> {
+  ): Queue<Key, Value>;
+  queue<Key, Value>(given: object): Queue<Key, Value> {
     this.#checkOpen();
+    const [options, decoderOf] = withNames<QueueOptions<Key, Value>>(given, this.#deps());
     const queue: Queue<Key, Value> = new Queue(options, {
       ...this.#deps(),
+      decoderOf,
       onClosed: () => this.#queues.delete(queue),
     });
     this.#queues.add(queue);

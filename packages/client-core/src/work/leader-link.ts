@@ -345,7 +345,9 @@ export class LeaderLink implements JobOrigin {
       if (nowMs >= job.handOverMs) this.#lose(job, NEW_LEADER);
     } else if (job.renewal === 'automatic' && job.lockEndMs - nowMs < (this.#lockMs * 2) / 3) {
       job.renewal = 'sent';
-      this.acknowledge(job, RENEW, () => (job.renewal = 'automatic'));
+      this.acknowledge(job, RENEW, () => {
+        if (job.renewal === 'sent') job.renewal = 'automatic';
+      });
     }
   }
 

@@ -75,7 +75,7 @@ export class PartitionReader {
   isPaused = false;
   /** Like paused, but records are still fetched. */
   isHeld = false;
-  /** Set while the current record, which is invalid, is being handled; nothing after it is read. */
+  /** Set while the current record is being handled as invalid, or waits for its schema; nothing after it is read. */
   burial: Promise<void> | undefined;
   /** A request is in flight. */
   isFetching = false;

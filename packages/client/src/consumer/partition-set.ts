@@ -18,11 +18,14 @@ import { RelevoError, callError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
+import { isSchemaPending } from '../schemas/registry.ts';
+import type { DecoderOf } from '../schemas/typed-options.ts';
 import type { Serializer } from '../serializers.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import type {
   ConsumedRecord,
   ConsumerSettings,
+  DefaultData,
   ReadingOptions,
   StartPosition,
 } from './consumer-options.ts';
@@ -40,6 +43,8 @@ export interface PartitionSetDeps {
   readonly connections: Connections;
   readonly figures: Figures;
   readonly tracing?: Tracing | undefined;
+  /** For defined topics. What it decodes replaces the record's fields. */
+  readonly decoderOf?: DecoderOf<object> | undefined;
 }
 
 export interface PartitionSetEvents {
@@ -327,11 +332,11 @@ export class PartitionSet<Key, Value> {
     return false;
   }
 
-  /** Undefined: the record is invalid. It is or will be skipped, or the consumer has failed. */
+  /** Undefined: the record waits for its schema, is or will be skipped as invalid, or has made the consumer fail. */
   #deserialize(reader: PartitionReader, view: RecordView): ConsumedRecord<Key, Value> | undefined {
     const { topic, partition, leaderEpoch } = reader;
     try {
-      return {
+      const record = {
         topic,
         partition,
         offset: view.offset,
@@ -342,8 +347,12 @@ export class PartitionSet<Key, Value> {
         value: this.#value.deserialize(view.value as Buffer | null),
         headers: view.headers,
       };
+      // Defined topics allow no serializers, so the record still has its bytes.
+      const decode = this.#deps.decoderOf?.(record as ConsumedRecord<DefaultData, DefaultData>);
+      return decode === undefined ? record : Object.assign(record, decode());
     } catch (error) {
-      this.#onInvalid(reader, view, error);
+      if (isSchemaPending(error)) this.#suspend(reader, error.loading, 'repeat');
+      else this.#onInvalid(reader, view, error);
       return undefined;
     }
   }
@@ -367,18 +376,20 @@ export class PartitionSet<Key, Value> {
       this.#fail(callError(reader.name, failure), reader);
       return;
     }
-    if (burial === undefined) {
-      reader.advance();
-      return;
-    }
-    reader.burial = burial;
-    // A seek, a failure and the end of the consumer end the burial too.
-    const isOver = (): boolean => reader.burial !== burial;
-    burial.then(
+    if (burial === undefined) reader.advance();
+    else this.#suspend(reader, burial, 'skip');
+  }
+
+  /** Reads nothing of the partition until `work` is done. `after` says what then happens to the current record. */
+  #suspend(reader: PartitionReader, work: Promise<void>, after: 'skip' | 'repeat'): void {
+    reader.burial = work;
+    // A seek, a failure and the end of the consumer end the wait too.
+    const isOver = (): boolean => reader.burial !== work;
+    work.then(
       () => {
         if (isOver()) return;
         reader.burial = undefined;
-        reader.advance();
+        if (after === 'skip') reader.advance();
         this.#onData(reader);
       },
       (failure: unknown) => {

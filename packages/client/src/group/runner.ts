@@ -42,6 +42,7 @@ interface Task<Key, Value> {
   /** As in the log, for dead letters. */
   readonly key: Buffer | null;
   readonly value: Buffer | null;
+  readonly headers: ConsumedRecord<Key, Value>['headers'];
 }
 
 interface Job<Key, Value> {
@@ -157,7 +158,9 @@ export class Runner<Key, Value> {
         const open = claim.open(record.offset);
         // Views into a Buffer are Buffers.
         const { key, value } = view as { key: Buffer | null; value: Buffer | null };
-        return { claim, open, record, key, value };
+        // A decoded record lacks the headers with schema ids, which its dead letter needs.
+        const { headers } = this.#deps.decoderOf === undefined ? record : view;
+        return { claim, open, record, key, value, headers };
       },
       (reader) => Math.max(1, this.#ahead - this.#host.claimOf(reader).openCount),
     );
@@ -257,8 +260,8 @@ export class Runner<Key, Value> {
     if (deadLetterTopic === undefined) throw handlerFailed(facts, error);
     ports.logger.warn('records go to the dead-letter topic', { ...facts, deadLetterTopic, why });
     const handling = { group: this.#host.group, attempts: job.attempts };
-    for (const { record: each, key, value } of tasks) {
-      const letter = { ...each, key, value, error: why, handling };
+    for (const { record: each, key, value, headers } of tasks) {
+      const letter = { ...each, key, value, headers, error: why, handling };
       await this.#letters.write(letter, deadLetterTopic);
     }
     return true;

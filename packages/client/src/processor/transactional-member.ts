@@ -18,6 +18,8 @@ import { commitRequests } from '../group/offset-snapshot.ts';
 import type { GroupOffset } from '../group/offsets.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
+import { registryOf } from '../schemas/registry.ts';
+import type { Registry } from '../schemas/registry.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, mayGoOnAfter } from '../transactions/transactor.ts';
@@ -62,6 +64,7 @@ export class TransactionalMember {
   readonly id: string;
   readonly logger: Logger;
   readonly tracing: MemberDeps['tracing'];
+  readonly registry: Registry;
   readonly #options: TransactionalMemberOptions;
   readonly #deps: MemberDeps;
   readonly #partitions: PartitionSet<unknown, unknown>;
@@ -76,6 +79,7 @@ export class TransactionalMember {
     this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.logger = deps.ports.logger.child({ group });
     this.tracing = deps.tracing;
+    this.registry = registryOf(deps);
     this.#options = options;
     this.#deps = deps;
     const owner = { group, prefix: `${group}.` };

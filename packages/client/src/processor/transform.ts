@@ -13,9 +13,14 @@ import { RecordPreparer, checkedRecord } from '../producer/prepared-record.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { isList, prepareAll } from '../producer/send-all.ts';
+import type { Fields } from '../schemas/decoding.ts';
+import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 
-export type RawRecord = ConsumedRecord<DefaultData, DefaultData>;
+export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
+  /** Only records of defined topics have it. The consumer has loaded their schemas. */
+  readonly decode?: () => Fields;
+}
 
 /** What to write for the input at an offset. */
 export interface Outputs {
@@ -66,8 +71,13 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     let record: ConsumedRecord<Key, Value>;
     try {
       const { key, value } = this.#input;
-      record = { ...raw, key: key.deserialize(raw.key), value: value.deserialize(raw.value) };
+      record =
+        raw.decode === undefined
+          ? { ...raw, key: key.deserialize(raw.key), value: value.deserialize(raw.value) }
+          : (decoded(raw) as ConsumedRecord<Key, Value>);
     } catch (cause) {
+      // All schemas are loaded, so this rejects with the reason why one cannot be used.
+      if (isSchemaPending(cause)) await cause.loading;
       const message = `the record cannot be deserialized: ${messageOf(cause)}`;
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
     }
@@ -125,6 +135,9 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     };
   };
 }
+
+const decoded = ({ decode, ...record }: RawRecord): ConsumedRecord<unknown, unknown> =>
+  Object.assign(record, decode?.());
 
 const copyOf = <Field>(field: Field): Field | Uint8Array =>
   field instanceof Uint8Array ? new Uint8Array(field) : field;

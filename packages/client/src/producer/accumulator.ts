@@ -15,6 +15,7 @@ import type { Connections } from '../connections.ts';
 import { RelevoError, callError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
+import { registryOf } from '../schemas/registry.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { bounded, deferred, isDoneWithin } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
@@ -179,7 +180,7 @@ export class Accumulator {
     }
     if (handle === undefined) this.#checkOverfull(record);
     else handle.timestamp = record.timestamp;
-    const topic = this.#topics.get(record.topic);
+    const topic = this.#waiting.tryComplete(record) ? this.#topics.get(record.topic) : undefined;
     if (topic !== undefined && !this.#mustWaitForMemory(record, handle)) {
       this.#place(topic, record, handle);
       return;
@@ -302,7 +303,7 @@ export class Accumulator {
     const { deliveryTimeoutMs, bufferBytes } = this.#settings;
     const reason =
       waiting.waitsFor === 'topic'
-        ? 'the topic could not be looked up'
+        ? `${this.#topics.has(waiting.record.topic) ? 'a schema' : 'the topic'} could not be looked up`
         : `the buffer (${bufferBytes} bytes) was full${this.whyLate()}`;
     return new RelevoError(
       'DELIVERY_TIMED_OUT',
@@ -426,9 +427,10 @@ export class Accumulator {
   #newWaitingRoom(): WaitingRoom {
     const timeoutMs = this.#settings.deliveryTimeoutMs;
     const { signal } = this.#abort;
-    return new WaitingRoom({
+    return new WaitingRoom(registryOf(this.#deps), {
       lookUp: (topic) => this.#metadata.waitForTopic(topic, { timeoutMs, signal }),
       onFound: (topic, view) => {
+        if (this.#topics.has(topic)) return;
         // The topic may have been deleted and created again in the meantime, so the view takes precedence.
         const latest = this.#metadata.view.topic(topic) ?? view;
         const sticky = new StickyPartition(this.#ports, this.#settings.batchBytes);

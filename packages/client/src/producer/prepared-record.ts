@@ -6,11 +6,16 @@ import { DELAY_MAX_MS, DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
+import { SCHEMA_ID_HEADERS, frameHead, framed } from '@relevo/schema/framing';
 import type { TopicView } from '../cluster-view.ts';
 import { RelevoError } from '../errors.ts';
 import { foreignNameHint } from '../foreign-names.ts';
 import { invalid, serializersOf, unknownName, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
+import { TOMBSTONE_HINT } from '../schemas/decoding.ts';
+import type { Fields } from '../schemas/decoding.ts';
+import { isTopic } from '../schemas/topic.ts';
+import type { Topic, TopicPart } from '../schemas/topic.ts';
 import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
@@ -30,8 +35,14 @@ export interface PreparedRecord extends PartitionChoice {
   readonly value: FieldInput;
   readonly headers: readonly HeaderInput[];
   readonly timestamp: number;
+  /** The accumulator writes the schema ids of this topic into the record. */
+  readonly definition?: Topic | undefined;
   readonly trace?: TracedSubmit | undefined;
 }
+
+/** The types of a defined topic's record have been checked where it was sent. */
+export type AnyRecord<Key, Value> = ProducerRecord<Key, Value> | DefinedRecord;
+type DefinedRecord = Omit<ProducerRecord<unknown, unknown>, 'topic'> & { readonly topic: Topic };
 
 /** Starts the record's span, which ends with `handle`, and submits the record with the span's context. */
 type TracedSubmit = (
@@ -47,6 +58,7 @@ export interface RecordTracing {
 
 /** Approximate overhead of a record in addition to its key and value. */
 const RECORD_OVERHEAD_BYTES = 24;
+const NO_GUID = '0'.repeat(32);
 const PARTITION_MAX = 2 ** 31 - 1;
 
 export const roughSize = (record: PreparedRecord): number =>
@@ -101,7 +113,23 @@ export class RecordPreparer<Key, Value> {
   }
 
   /** Throws a RelevoError: SERIALIZATION_FAILED or INVALID_ARGUMENT. */
-  prepare(input: ProducerRecord<Key, Value>): PreparedRecord {
+  prepare(input: AnyRecord<Key, Value>): PreparedRecord {
+    const record = isDefined(input) ? this.#defined(input) : this.#named(input);
+    return this.#tracing === undefined ? record : this.#tracing.prepared(record);
+  }
+
+  #defined(input: DefinedRecord): PreparedRecord {
+    const { topic, key, value, ...rest } = input;
+    const record = this.#named({ ...rest, topic: topic.name });
+    // The producer's partitioner also sees these records, whatever their types.
+    const choose =
+      record.choose && this.#chooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
+    return Object.assign(record, encodeRecord(topic, { key, value, headers: record.headers }), {
+      choose,
+    });
+  }
+
+  #named(input: ProducerRecord<Key, Value>): PreparedRecord {
     checkFields(input);
     const { topic, key, value, headers, partition, deliverAt } = input;
     const timestamp = input.timestamp ?? this.#clock.wallMs();
@@ -112,7 +140,7 @@ export class RecordPreparer<Key, Value> {
       );
     }
     const given = headers === undefined ? NO_HEADERS : headerInputs(headers);
-    const record = {
+    return {
       topic,
       key: key === undefined || key === null ? null : field(this.#key, key, 'key'),
       value: value === undefined || value === null ? null : field(this.#value, value, 'value'),
@@ -121,7 +149,6 @@ export class RecordPreparer<Key, Value> {
       partition,
       choose: partition === undefined ? this.#chooser(input) : undefined,
     };
-    return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
   #chooser(input: ProducerRecord<Key, Value>): PreparedRecord['choose'] {
@@ -141,6 +168,37 @@ export class RecordPreparer<Key, Value> {
       return wholeWithin('the result of the partitioner', partition, 0, partitionCount - 1);
     };
   }
+}
+
+const isDefined = <Key, Value>(input: AnyRecord<Key, Value>): input is DefinedRecord =>
+  isTopic(input?.topic);
+
+/** The schema ids are left as zeros, so that a record is checked and has its final size before the registry has answered. */
+export function encodeRecord(
+  definition: Topic,
+  record: Fields,
+): Fields<FieldInput> & { readonly definition: Topic } {
+  let { headers } = record;
+  const encode = ({ name, schema, serializer, isNullable }: TopicPart): FieldInput => {
+    const data = (record[name] ?? null) as never;
+    const header = SCHEMA_ID_HEADERS[name];
+    const plain = serializer === undefined || data === null ? null : field(serializer, data, name);
+    // The id of a forwarded record stays true only if its bytes do.
+    if (plain instanceof Uint8Array && plain === data) return plain;
+    if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
+    if (schema === undefined || (record[name] === null && isNullable)) return plain;
+    try {
+      const payload = schema.encode(data);
+      if (definition.schemaIdIn === 'payload') return framed(0, payload);
+      headers = [...headers, [header, frameHead(NO_GUID, payload.message)]];
+      return payload.bytes;
+    } catch (cause) {
+      const hint = name === 'value' && record.value === null ? TOMBSTONE_HINT : '';
+      const message = `the ${name} does not fit the schema of topic "${definition.name}": ${messageOf(cause)}${hint}`;
+      throw new RelevoError('SERIALIZATION_FAILED', message, { cause });
+    }
+  };
+  return { key: encode(definition.key), value: encode(definition.value), headers, definition };
 }
 
 const FIELDS: NamesOf<ProducerRecord<never, never>> = {

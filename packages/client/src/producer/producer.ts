@@ -2,6 +2,7 @@
 import type { Writable } from 'node:stream';
 import { RelevoError, abortedError, callError, closedError } from '../errors.ts';
 import { checkNames, highWaterMarkOf } from '../options.ts';
+import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 import { TransactionCalls } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
 import { onAbort } from '../waiting.ts';
@@ -9,7 +10,7 @@ import { Accumulator } from './accumulator.ts';
 import type { AccumulatorDeps } from './accumulator.ts';
 import { CoarseClock } from './coarse-clock.ts';
 import { RecordPreparer } from './prepared-record.ts';
-import type { PreparedRecord } from './prepared-record.ts';
+import type { AnyRecord, PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
 import { producerSettings } from './producer-options.ts';
 import type {
@@ -69,9 +70,19 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * Aborting `signal` ends the wait. A record that is already in a batch may still be written.
    */
   send(record: ProducerRecord<Key, Value>, options?: SendOptions): Promise<Receipt>;
+  /** A defined topic gives the types and the bytes. Its schemas are registered before its first record is sent. */
+  send<To extends Topic>(record: TopicRecord<To>, options?: SendOptions): Promise<Receipt>;
+  send<To extends readonly Topic[]>(
+    records: TopicRecords<To>,
+    options?: SendOptions,
+  ): Promise<Receipt[]>;
   send(records: readonly ProducerRecord<Key, Value>[], options?: SendOptions): Promise<Receipt[]>;
+  send<To>(
+    records: Reported<To, readonly ProducerRecord<Key, Value>[]>,
+    options?: SendOptions,
+  ): Promise<Receipt[]>;
   send(
-    input: ProducerRecord<Key, Value> | readonly ProducerRecord<Key, Value>[],
+    input: AnyRecord<Key, Value> | readonly AnyRecord<Key, Value>[],
     options?: SendOptions,
   ): Promise<Receipt | Receipt[]> {
     const signal = options?.signal;
@@ -102,7 +113,10 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * adding more. Throws BUFFER_FULL if you keep adding instead, and the same errors for invalid records as
    * `send`.
    */
-  enqueue(record: ProducerRecord<Key, Value>): boolean {
+  enqueue<To extends Topic>(record: TopicRecord<To>): boolean;
+  enqueue(record: ProducerRecord<Key, Value>): boolean;
+  enqueue<To>(record: [To] extends [Topic] ? TopicRecord<To> : ProducerRecord<Key, Value>): boolean;
+  enqueue(record: AnyRecord<Key, Value>): boolean {
     if (!this.#reportsDeliveries) {
       throw new RelevoError(
         'INVALID_ARGUMENT',
@@ -167,7 +181,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   }
 
   /** Throws if the record is invalid. */
-  #prepare(input: ProducerRecord<Key, Value>): PreparedRecord {
+  #prepare(input: AnyRecord<Key, Value>): PreparedRecord {
     if (this.#closing !== undefined) throw closedError('the producer');
     this.#transactions.checkOutside();
     return this.#preparer.prepare(input);

@@ -1,11 +1,12 @@
 /**
- * Records that cannot be added to a batch yet, because their topic is being looked up or the buffer is full.
+ * Records that cannot be added to a batch yet, because their topic or schema is being looked up, or the buffer is full.
  * They keep their order: first they wait in the queue of their topic, then in the queue for memory.
  */
 import type { TopicView } from '../cluster-view.ts';
-import { callError } from '../errors.ts';
-import type { RelevoError } from '../errors.ts';
+import { RelevoError, callError } from '../errors.ts';
 import { Fifo } from '../fifo.ts';
+import type { Registry } from '../schemas/registry.ts';
+import type { Topic } from '../schemas/topic.ts';
 import { roughSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
@@ -35,16 +36,20 @@ export interface WaitingRoomEvents {
 interface Waiting extends WaitingRecord {
   waitsFor: 'topic' | 'memory';
   onGone: (() => void)[] | undefined;
+  /** Its schema was refused. It still leaves in its turn, because `onceGone` relies on that. */
+  failure?: RelevoError | undefined;
 }
 
 export class WaitingRoom {
   readonly #events: WaitingRoomEvents;
+  readonly #registry: Registry;
   readonly #byTopic = new Map<string, Fifo<Waiting>>();
   readonly #forMemory = new Fifo<Waiting>();
   #bytes = 0;
   #admitting = false;
 
-  constructor(events: WaitingRoomEvents) {
+  constructor(registry: Registry, events: WaitingRoomEvents) {
+    this.#registry = registry;
     this.#events = events;
   }
 
@@ -55,6 +60,12 @@ export class WaitingRoom {
 
   get isShortOfMemory(): boolean {
     return this.#forMemory.size > 0;
+  }
+
+  /** Writes the record's schema ids. False: it must wait for them, or behind a record of its topic that does. */
+  tryComplete(record: PreparedRecord): boolean {
+    if (this.#byTopic.size > 0 && this.#byTopic.has(record.topic)) return false;
+    return record.definition === undefined || this.#registry.writeIds(record, record.definition);
   }
 
   waitForTopic(record: PreparedRecord, handle: SendHandle | undefined, deadlineMs: number): void {
@@ -76,7 +87,8 @@ export class WaitingRoom {
       if (head === undefined || !this.#events.hasRoom(head)) break;
       this.#forMemory.shift();
       this.#leave(head);
-      this.#events.place(head);
+      if (head.failure === undefined) this.#events.place(head);
+      else this.#events.refuse(head, head.failure);
       tellGone(head);
     }
     this.#admitting = false;
@@ -149,13 +161,8 @@ export class WaitingRoom {
     this.#events
       .lookUp(topic)
       .then((view) => {
-        this.#byTopic.delete(topic);
         this.#events.onFound(topic, view);
-        for (const waiting of queue.clear()) {
-          waiting.waitsFor = 'memory';
-          this.#forMemory.push(waiting);
-        }
-        this.admit();
+        return this.#release(topic, queue);
       })
       .catch((error: unknown) => {
         this.#byTopic.delete(topic);
@@ -165,6 +172,37 @@ export class WaitingRoom {
       });
     return queue;
   }
+
+  /** Moves a topic's records to the queue for memory, each as soon as it has its schema ids. */
+  async #release(topic: string, queue: Fifo<Waiting>): Promise<void> {
+    const registry = this.#registry;
+    const failures = new Map<Topic, RelevoError>();
+    for (let head = queue.peek(); head !== undefined; head = queue.peek()) {
+      const { definition } = head.record;
+      if (definition !== undefined && !registry.writeIds(head.record, definition)) {
+        head.failure = failures.get(definition);
+        if (head.failure === undefined) {
+          this.admit();
+          await registry
+            .register(definition)
+            .catch((error: unknown) => registry.tolerate(error))
+            .catch((error: unknown) => failures.set(definition, unsent(topic, error)));
+          continue;
+        }
+      }
+      queue.shift();
+      head.waitsFor = 'memory';
+      this.#forMemory.push(head);
+    }
+    this.#byTopic.delete(topic);
+    this.admit();
+  }
+}
+
+/** The outcome of a registration may be unknown, but that of its records is not. */
+function unsent(topic: string, cause: unknown): RelevoError {
+  const { code, message } = callError(`sending to topic "${topic}"`, cause);
+  return new RelevoError(code, message, { cause });
 }
 
 function tellGone(waiting: Waiting): void {

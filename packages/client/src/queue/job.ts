@@ -14,6 +14,7 @@ import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.t
 import type { Deserializers } from '../consumer/deserializers.ts';
 import { RelevoError } from '../errors.ts';
 import { checkNames, invalid } from '../options.ts';
+import type { DecoderOf } from '../schemas/typed-options.ts';
 
 /** A result or progress, up to 16 KiB. Bytes are stored as they are, strings as UTF-8, and other values as JSON. */
 export type JobData = Uint8Array | string | number | boolean | object | null;
@@ -49,6 +50,7 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
 
 export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
   readonly logger: Logger;
+  readonly decoderOf: DecoderOf | undefined;
   /** The worker does not hold the job any more. Can be called more than once. */
   readonly onEnded: (job: HeldJob) => void;
 }
@@ -70,7 +72,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   /** Created on first use, because it costs more than the rest of a job. */
   #controller: AbortController | undefined;
 
-  /** Throws what the serializers throw. */
+  /** Throws what the serializers throw, and `SchemaPending`. */
   constructor(held: HeldJob, context: JobContext<Key, Value>) {
     const { record } = held;
     this.topic = held.topic;
@@ -84,6 +86,8 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
     this.attempt = held.attempt;
     this.#held = held;
     this.#context = context;
+    // Defined topics allow no serializers, so the job still has its bytes.
+    if (context.decoderOf !== undefined) Object.assign(this, context.decoderOf(this as Job)());
     held.onLost = ({ code, message }) => {
       context.logger.warn('a job has lost its lock', { job: jobName(held), why: message });
       this.#controller ??= new AbortController();

@@ -5,10 +5,12 @@ import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
 import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
-import { RelevoError, abortedError, callbackError, closedError } from '../errors.ts';
+import { RelevoError, abortedError, callError, callbackError, closedError } from '../errors.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import { checkNames, within } from '../options.ts';
+import { isSchemaPending } from '../schemas/registry.ts';
+import type { DecoderOf } from '../schemas/typed-options.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { deferred, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';
@@ -23,6 +25,7 @@ export interface QueueDeps extends LinkDeps {
   readonly clientId: string;
   readonly figures: Figures;
   readonly tracing?: Tracing | undefined;
+  readonly decoderOf?: DecoderOf | undefined;
   readonly onClosed: () => void;
 }
 
@@ -42,6 +45,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   /** Resolves when closing need not wait for started jobs any longer. */
   readonly #mayLeave = deferred<void>();
   readonly #closed = deferred<void>();
+  /** Each function ends the wait of a job for its schema. */
+  readonly #schemaWaits = new Set<() => void>();
   #isUsed = false;
   #isClosing = false;
   #failure: RelevoError | undefined;
@@ -59,6 +64,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#context = {
       ...deserializersOf(options),
       logger: ports.logger,
+      decoderOf: deps.decoderOf,
       onEnded: (job) => this.#feed.ended(job),
     };
     const onFailed = (error: RelevoError): void => this.#fail(error);
@@ -81,7 +87,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     try {
       let started: StartedJob | undefined;
       while ((started = await this.#feed.next(started)) !== undefined) {
-        const job = this.#jobOf(started);
+        let job = this.#jobOf(started);
+        while (job instanceof Promise) {
+          await job;
+          job = this.#jobOf(started);
+        }
         if (job !== undefined) yield job;
       }
       await this.#closed.promise;
@@ -149,6 +159,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
 
   async #leave(): Promise<void> {
     this.#isClosing = true;
+    for (const end of this.#schemaWaits) end();
     this.#stopListening();
     await Promise.race([this.#feed.stop(), this.#mayLeave.promise]);
     await this.#feed.leave();
@@ -162,24 +173,40 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     void this.close();
   }
 
-  /** Undefined: the application does not get this job. */
-  #jobOf({ held, bytes }: StartedJob): Job<Key, Value> | undefined {
+  /** Undefined: the application does not get this job. A promise: its schema is missing, so ask again afterwards. */
+  #jobOf({ held, bytes }: StartedJob): Job<Key, Value> | Promise<void> | undefined {
     if (this.#isClosing || held.ended !== undefined) {
       held.origin.acknowledge(held, GIVE_BACK);
       this.#feed.ended(held);
       return undefined;
     }
-    this.#deps.figures.recordsConsumed++;
-    this.#deps.figures.bytesFetched += bytes;
+    let job: Job<Key, Value> | undefined;
     try {
-      return new DeliveredJob(held, this.#context);
+      job = new DeliveredJob(held, this.#context);
     } catch (error) {
+      if (isSchemaPending(error)) return this.#hold(held, error.loading);
       const reason = errorText(`the job cannot be deserialized: ${messageOf(error)}`);
       this.#warn('a job was rejected', held, reason);
       held.origin.acknowledge(held, { case: 'reject', value: { reason } });
       this.#feed.ended(held);
-      return undefined;
     }
+    this.#deps.figures.recordsConsumed++;
+    this.#deps.figures.bytesFetched += bytes;
+    return job;
+  }
+
+  /** Renews the lock while a schema is loaded. If that fails, the worker closes, and the job loses no attempt. */
+  async #hold(held: HeldJob, loading: Promise<void>): Promise<void> {
+    const wait = deferred<void>();
+    const end = (): void => wait.resolve();
+    this.#schemaWaits.add(end);
+    held.renewal = 'automatic';
+    loading.then(end, (error: unknown) => {
+      if (!this.#isClosing) this.#fail(callError(this.#name, error));
+    });
+    await wait.promise;
+    held.renewal = 'manual';
+    this.#schemaWaits.delete(end);
   }
 
   /** One loop of `run`. It does not wait for confirmations. Rejects only if `onError` throws. */
@@ -190,7 +217,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     let started: StartedJob | undefined;
     while ((started = await this.#feed.next(started)) !== undefined) {
       const { held } = started;
-      const job = this.#jobOf(started);
+      let job = this.#jobOf(started);
+      while (job instanceof Promise) {
+        await job;
+        job = this.#jobOf(started);
+      }
       if (job === undefined) continue;
       held.renewal = 'automatic';
       try {

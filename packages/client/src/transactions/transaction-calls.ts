@@ -3,14 +3,9 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, callError } from '../errors.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
-import type { PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
+import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
-import type {
-  ProducerOptions,
-  ProducerRecord,
-  ProducerSettings,
-  Receipt,
-} from '../producer/producer-options.ts';
+import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
 import { isList, prepareAll } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
@@ -112,7 +107,7 @@ export function transactionOf<Key, Value>(
   open: OpenTransaction,
   preparer: RecordPreparer<Key, Value>,
 ): Transaction<Key, Value> {
-  type Input = ProducerRecord<Key, Value>;
+  type Input = AnyRecord<Key, Value>;
   const prepare = (input: Input): PreparedRecord => preparer.prepare(input);
   const add = (record: PreparedRecord): Promise<Receipt> =>
     new Promise((resolve, reject) => open.add(record, { resolve, reject }));

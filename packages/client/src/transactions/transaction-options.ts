@@ -4,6 +4,7 @@ import type { GroupConsumer } from '../group/group-consumer.ts';
 import { checkMethods, checkNames, invalid, text, wholeWithin } from '../options.ts';
 import type { NamesOf } from '../options.ts';
 import type { ProducerRecord, Receipt } from '../producer/producer-options.ts';
+import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
 
 /** An open transaction. It ends when the function that got it has finished. */
 export interface Transaction<Key, Value> {
@@ -13,7 +14,10 @@ export interface Transaction<Key, Value> {
    * CLOSED if the transaction has ended.
    */
   send(record: ProducerRecord<Key, Value>): Promise<Receipt>;
+  send<To extends Topic>(record: TopicRecord<To>): Promise<Receipt>;
+  send<To extends readonly Topic[]>(records: TopicRecords<To>): Promise<Receipt[]>;
   send(records: readonly ProducerRecord<Key, Value>[]): Promise<Receipt[]>;
+  send<To>(records: Reported<To, readonly ProducerRecord<Key, Value>[]>): Promise<Receipt[]>;
   /** Aborted when a failure or the timeout dooms the transaction while its function runs. */
   readonly signal: AbortSignal;
   /** 1 for the first call of the function; see `attempts`. */

@@ -1,0 +1,104 @@
+/**
+ * Reads the records of defined topics in two steps. Getting a decoder needs the registry, and calling it does not.
+ * Every error except `SchemaPending` means that the record is invalid.
+ */
+import type { Buffer } from 'node:buffer';
+import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import type { Payload, SchemaSource } from '@relevo/schema/schema';
+import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
+import type { ConsumedRecord } from '../consumer/consumer-options.ts';
+import { RelevoError } from '../errors.ts';
+import { SchemaPending } from './registry.ts';
+import type { Registry } from './registry.ts';
+import type { Topic, TopicPart } from './topic.ts';
+
+export type Fields<Data = unknown> = Pick<ConsumedRecord<Data, Data>, 'key' | 'value' | 'headers'>;
+type AnySchema = TypedSchema<never, unknown>;
+type Reader = (payload: Payload) => unknown;
+/** A writer is a registered schema, the reader's own definition, or `PLAIN_JSON`. */
+type Writer = SchemaSource | SchemaDefinition;
+
+const PLAIN_JSON: Writer = { text: '', imports: [] };
+const readers = new WeakMap<AnySchema, WeakMap<Writer, Reader>>();
+
+export function recordDecoder(
+  topic: Topic,
+  record: Fields<Buffer | null>,
+  registry: Registry,
+): () => Fields {
+  const key = partDecoder(topic.key, record, registry);
+  const value = partDecoder(topic.value, record, registry);
+  return () => ({ key: key(), value: value(), headers: withoutIds(topic, record.headers) });
+}
+
+/** Without a registry, the data counts as written with the part's own schema. */
+export function partDecoder(
+  { name, schema, serializer, isNullable }: TopicPart,
+  record: Fields<Buffer | null>,
+  registry: Registry | undefined,
+): () => unknown {
+  const bytes = record[name];
+  if (bytes === null && isNullable) return () => null;
+  if (schema === undefined) return () => serializer?.deserialize(bytes);
+  if (bytes === null)
+    return failing(`the ${name} is null${name === 'value' ? TOMBSTONE_HINT : ''}`);
+  const { schemaType: type } = schema;
+  const header =
+    record.headers.findLast(([each]) => each === SCHEMA_ID_HEADERS[name])?.[1] ?? undefined;
+  const id = schemaIdOf(bytes, header);
+  if (id === undefined) {
+    if (type !== 'JSON') return failing(`the ${name} has no schema id`);
+    return () => readerOf(schema, PLAIN_JSON)({ bytes, message: [] });
+  }
+  const writer = registry === undefined ? schema.definition : registry.writer(id);
+  if (writer === undefined) return failing(`the ${name} names schema ${id}, which does not exist`);
+  if ('type' in writer && writer.type !== type)
+    return failing(`the ${name} is ${writer.type} (schema ${id}), not ${type}`);
+  return () => readerOf(schema, writer)(payloadOf(type, bytes, header));
+}
+
+export const TOMBSTONE_HINT = '; to allow null, define the topic with { tombstones: true }';
+
+/** An id describes bytes. It would be wrong if the headers were sent on with a decoded value. */
+export function withoutIds({ key, value }: Topic, headers: Fields['headers']): Fields['headers'] {
+  if (headers.length === 0) return headers;
+  return headers.filter(
+    ([name]) =>
+      !(key.schema && name === SCHEMA_ID_HEADERS.key) &&
+      !(value.schema && name === SCHEMA_ID_HEADERS.value),
+  );
+}
+
+const failing = (message: string) => (): never => {
+  throw new RelevoError('SERIALIZATION_FAILED', message);
+};
+
+function readerOf(schema: AnySchema, writer: Writer): Reader {
+  const known = readers.get(schema)?.get(writer);
+  if (known !== undefined) return known;
+  const source = 'imports' in writer ? writer : { text: writer.text, imports: importsOf(writer) };
+  const read = schema.reader(writer === PLAIN_JSON ? undefined : source);
+  const reader: Reader = (payload) => {
+    try {
+      return read(payload);
+    } catch (cause) {
+      // The program's own schema is at fault, for example with an asynchronous check. Each bundle has its own class.
+      if (!(cause instanceof Error && cause.name === 'SchemaError')) throw cause;
+      throw new SchemaPending(
+        Promise.reject(new RelevoError('INVALID_SCHEMA', cause.message, { cause })),
+      );
+    }
+  };
+  readers.set(schema, (readers.get(schema) ?? new WeakMap()).set(writer, reader));
+  return reader;
+}
+
+const importsOf = (
+  { references }: SchemaDefinition,
+  seen = new Set<string>(),
+): SchemaSource['imports'] =>
+  references.flatMap(({ name, definition }) =>
+    seen.has(name)
+      ? []
+      : [...importsOf(definition, seen.add(name)), { name, text: definition.text }],
+  );

@@ -1,0 +1,181 @@
+/** What one client knows of the registry: the ids of its own schemas, and the schemas that records were written with. */
+import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
+import type { SchemaId } from '@relevo/schema/framing';
+import type { SchemaType } from '@relevo/schema/schema';
+import type { SchemaDefinition } from '@relevo/schema/typed-schema';
+import { assert } from '@relevo/base/assert';
+import { AdminCalls } from '../admin-calls.ts';
+import type { AdminCallOptions } from '../admin-options.ts';
+import type { ClientPorts } from '../client-ports.ts';
+import { RelevoError } from '../errors.ts';
+import type { Metadata } from '../metadata.ts';
+import type { PreparedRecord } from '../producer/prepared-record.ts';
+import { SchemasAdmin } from './schemas-admin.ts';
+import type { RegisteredSchema, SubjectVersion } from './schemas-admin.ts';
+import type { Topic, TopicPart } from './topic.ts';
+
+export interface RegistryDeps {
+  readonly ports: ClientPorts;
+  readonly metadata: Metadata;
+}
+
+/** After this time, the caller checks whether it still needs the answer, and asks again. */
+const ATTEMPT = { timeoutMs: 20_000 };
+const WRITERS_MAX = 1_000;
+/** An id that does not exist may be imported later. */
+const UNKNOWN_ID_MS = 5_000;
+
+/** A schema is being loaded, or cannot be used. This says nothing about the record, so it must not be skipped. */
+export class SchemaPending extends Error {
+  override readonly name = 'SchemaPending';
+  /** Decode the record again when this resolves. It rejects if waiting cannot help, for example without the right to read. */
+  readonly loading: Promise<void>;
+
+  constructor(loading: Promise<void>) {
+    super('the schema is not available');
+    this.loading = loading;
+  }
+}
+
+/** It compares the name, because streams can run on a client from another bundle. */
+export const isSchemaPending = (error: unknown): error is SchemaPending =>
+  error instanceof Error && error.name === 'SchemaPending';
+
+const registries = new WeakMap<Metadata, Registry>();
+
+export function registryOf(deps: RegistryDeps): Registry {
+  const registry =
+    registries.get(deps.metadata) ?? new Registry({ ports: deps.ports, metadata: deps.metadata });
+  registries.set(deps.metadata, registry);
+  return registry;
+}
+
+export class Registry {
+  readonly #deps: RegistryDeps;
+  readonly #admin: SchemasAdmin;
+  readonly #loading = new Map<SchemaId, SchemaPending>();
+  #cache = new Cache('');
+
+  constructor(deps: RegistryDeps) {
+    this.#deps = deps;
+    this.#admin = new SchemasAdmin(new AdminCalls(deps));
+  }
+
+  /** Writes the ids into the room that `encodeRecord` has left for them. False: call `register` first. */
+  writeIds(record: PreparedRecord, topic: Topic): boolean {
+    return this.#writeId(record, topic, topic.key) && this.#writeId(record, topic, topic.value);
+  }
+
+  /** Finds the ids of a topic's schemas, and registers them if the definition allows that. */
+  async register(topic: Topic, call: AdminCallOptions = ATTEMPT): Promise<void> {
+    const { ids } = this.#current();
+    for (const part of [topic.key, topic.value]) {
+      const { schema, subject } = part;
+      if (schema === undefined) continue;
+      const isFixed =
+        topic.register &&
+        part === topic.key &&
+        (await unlessMissing(this.#admin.get({ subject, ...call }))) !== undefined;
+      const method = topic.register && !isFixed ? 'register' : 'lookUp';
+      const finding = this.#finder(method, schema.schemaType, call)(subject, schema.definition);
+      const found = await (isFixed ? unlessMissing(finding) : finding);
+      if (found === undefined) {
+        const message = `subject "${subject}" has another schema; a new version changes the bytes of the keys, and so their partitions and what compaction keeps; if you want that, add it with "relevo schema register"`;
+        throw new RelevoError('INCOMPATIBLE_SCHEMA', message);
+      }
+      ids.set(part, frameHead(topic.schemaIdIn === 'header' ? found.guid : found.id, []));
+    }
+  }
+
+  /** Undefined: the registry has no such schema. Throws `SchemaPending` until that is known. */
+  writer(id: SchemaId): RegisteredSchema | undefined {
+    if (typeof id === 'number' && id <= 0) return undefined;
+    const known = this.#current().writers.get(id);
+    if (typeof known === 'object') return known;
+    if (known !== undefined && this.#deps.ports.clock.monotonicMs() < known) return undefined;
+    const pending = this.#loading.get(id) ?? new SchemaPending(this.#load(id));
+    this.#loading.set(id, pending);
+    throw pending;
+  }
+
+  /** Logs an error that may pass, and throws any other. */
+  tolerate(error: unknown): void {
+    if (!(error instanceof RelevoError && error.retriable)) throw error;
+    this.#deps.ports.logger.warn('waiting for the schema registry', { why: error.message });
+  }
+
+  async #load(id: SchemaId): Promise<void> {
+    const { writers } = this.#current();
+    const query = { ...(typeof id === 'number' ? { id } : { guid: id }), serialized: true };
+    try {
+      const schema = await unlessMissing(this.#admin.get({ ...query, ...ATTEMPT }));
+      const [oldest = id] = writers.keys();
+      if (writers.size >= WRITERS_MAX) writers.delete(oldest);
+      writers.set(id, schema ?? this.#deps.ports.clock.monotonicMs() + UNKNOWN_ID_MS);
+    } catch (error) {
+      this.tolerate(error);
+    } finally {
+      this.#loading.delete(id);
+    }
+  }
+
+  /** Returns a function that finds a schema after its references. Each is sent once, although many may refer to it. */
+  #finder(
+    method: 'register' | 'lookUp',
+    type: SchemaType,
+    call: AdminCallOptions,
+  ): (subject: string, definition: SchemaDefinition) => Promise<SubjectVersion> {
+    const versions = new Map<string, SubjectVersion>();
+    const find = async (
+      subject: string,
+      { text, references: needed }: SchemaDefinition,
+    ): Promise<SubjectVersion> => {
+      const references = [];
+      for (const { definition, ...reference } of needed) {
+        const key = `${reference.subject}\n${definition.text}`;
+        const found = versions.get(key) ?? (await find(reference.subject, definition));
+        versions.set(key, found);
+        references.push({ ...reference, version: found.version });
+      }
+      return this.#admin[method]({ subject, type, text, references, ...call });
+    };
+    return find;
+  }
+
+  #writeId(record: PreparedRecord, { schemaIdIn }: Topic, part: TopicPart): boolean {
+    if (part.schema === undefined || record[part.name] === null) return true;
+    const id = this.#current().ids.get(part);
+    if (id === undefined) return false;
+    const room =
+      schemaIdIn === 'payload'
+        ? record[part.name]
+        : record.headers.find(([name]) => name === SCHEMA_ID_HEADERS[part.name])?.[1];
+    assert(typeof room === 'object' && room !== null, 'an encoded record has room for its ids');
+    room.set(id);
+    return true;
+  }
+
+  /** If another cluster has taken the place of the first, its ids have other meanings. */
+  #current(): Cache {
+    const { clusterId } = this.#deps.metadata.view;
+    if (this.#cache.clusterId !== clusterId) this.#cache = new Cache(clusterId);
+    return this.#cache;
+  }
+}
+
+class Cache {
+  readonly clusterId: string;
+  readonly ids = new WeakMap<TopicPart, Uint8Array>();
+  /** A number says until when the id counts as unknown, in monotonic ms. */
+  readonly writers = new Map<SchemaId, RegisteredSchema | number>();
+
+  constructor(clusterId: string) {
+    this.clusterId = clusterId;
+  }
+}
+
+const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
+  call.catch((error: unknown) => {
+    if (error instanceof RelevoError && error.code === 'RESOURCE_NOT_FOUND') return undefined;
+    throw error;
+  });

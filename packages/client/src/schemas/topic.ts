@@ -1,0 +1,177 @@
+/** `defineTopic`. A definition is plain data without state, so any number of clients can share it. */
+import { messageOf } from '@relevo/base/errors';
+import type { RecordPart } from '@relevo/schema/framing';
+import { standardSchema } from '@relevo/schema/json/standard';
+import type { TypedSchema } from '@relevo/schema/typed-schema';
+import { RelevoError } from '../errors.ts';
+import { checkNames, flag, invalid, oneOf, text } from '../options.ts';
+import type { NamesOf } from '../options.ts';
+import type { ProducerRecord } from '../producer/producer-options.ts';
+import { string } from '../serializers.ts';
+import type { Serializer } from '../serializers.ts';
+
+/** A Standard Schema that gives JSON Schema, such as zod's; the result of `avro`, `protobuf` or `jsonSchema`; or a serializer. */
+export type DataFormat =
+  Parameters<typeof standardSchema>[0] | TypedSchema<never, unknown> | Serializer<never, unknown>;
+
+export interface TopicOptions<Key = DataFormat, Value = DataFormat, Tombstones = boolean> {
+  /** The schema or serializer of the values. */
+  readonly value: Value;
+  /** The schema or serializer of the keys. With a schema, each record needs a key. Default: UTF-8 text, or null. */
+  readonly key?: Key;
+  /** Whether a value with a schema can be null. Default: false, so such a record is invalid. */
+  readonly tombstones?: Tombstones;
+  /** Default: `TOPIC-key`. */
+  readonly keySubject?: string;
+  /** Default: `TOPIC-value`. */
+  readonly valueSubject?: string;
+  /** With false, sends fail with RESOURCE_NOT_FOUND unless the subject has the schema. Default: true. */
+  readonly register?: boolean;
+  /** Where written records name their schema. Readers accept both. Default: payload. */
+  readonly schemaIdIn?: 'payload' | 'header';
+}
+
+/** How the keys or the values of a topic are written and read. It has either `schema` or `serializer`. */
+export interface TopicPart<In = never, Out = unknown> {
+  readonly name: RecordPart;
+  readonly schema: TypedSchema<In, Out> | undefined;
+  readonly serializer: Serializer<In, Out> | undefined;
+  readonly subject: string;
+  readonly isNullable: boolean;
+}
+
+/** The result of `defineTopic`. Readers get `Key` and `Value`; writers give `KeyInput` and `ValueInput`. */
+export interface Topic<Key = unknown, Value = unknown, KeyInput = never, ValueInput = never> {
+  readonly name: string;
+  readonly key: TopicPart<KeyInput, Key>;
+  readonly value: TopicPart<ValueInput, Value>;
+  readonly register: boolean;
+  readonly schemaIdIn: 'payload' | 'header';
+}
+
+/** The keys that readers of a topic get: `TopicKey<typeof orders>`. */
+export type TopicKey<Of extends Topic> = Of extends Topic<infer Key> ? Key : never;
+/** The values that readers of a topic get: `TopicValue<typeof orders>`. */
+export type TopicValue<Of extends Topic> = Of extends Topic<unknown, infer Value> ? Value : never;
+
+/** For a union of topics, this is what all of them accept. */
+type Accepted<Part> = [Part] extends [TopicPart<infer In>] ? In : never;
+
+/** A record for a defined topic. */
+export type TopicRecord<To extends Topic> = Omit<
+  ProducerRecord<never, never>,
+  'topic' | 'key' | 'value'
+> & {
+  readonly topic: To;
+  readonly key?: Accepted<To['key']>;
+  readonly value: Accepted<To['value']>;
+} & (null extends Accepted<To['key']> ? unknown : { readonly key: unknown });
+
+/** Records of which each fits its own topic. */
+export type TopicRecords<To extends readonly Topic[]> = readonly [
+  ...{ [At in keyof To]: TopicRecord<To[At]> },
+];
+
+/**
+ * The parameter of the last overload of `send`, which accepts nothing new. The compiler reports only that overload, so this
+ * makes it name the wrong field. For `Parameters<…>` and for implementations, it is still `Untyped`.
+ */
+export type Reported<To, Untyped> = unknown extends To
+  ? Untyped
+  : [To] extends [Topic]
+    ? TopicRecord<To> | readonly TopicRecord<To>[]
+    : Untyped;
+
+type TypesOf<Format> = Format extends {
+  readonly '~standard': {
+    readonly types?: { readonly input: infer In; readonly output: infer Out } | undefined;
+  };
+}
+  ? [In, Out]
+  : Format extends TypedSchema<infer In, infer Out>
+    ? [In, Out]
+    : Format extends Serializer<infer In, infer Out>
+      ? [In, Out]
+      : never;
+
+type Tombstone<IsAllowed> = IsAllowed extends true ? null : never;
+
+/** A class would not do, because the client may come from another bundle. */
+const TOPIC = Symbol.for('relevo.topic');
+const NAMES: NamesOf<TopicOptions> = {
+  value: true,
+  key: true,
+  tombstones: true,
+  keySubject: true,
+  valueSubject: true,
+  register: true,
+  schemaIdIn: true,
+};
+
+/**
+ * Gives a topic its types and schemas. Use the result in place of the name in `send`, `consumer`, `queue`, `processor`,
+ * `createTopic` and streams. Throws INVALID_ARGUMENT, or INVALID_SCHEMA if a Standard Schema has no JSON Schema.
+ */
+export function defineTopic<
+  Value extends DataFormat,
+  Key extends DataFormat = typeof string,
+  Tombstones extends boolean = false,
+>(
+  name: string,
+  options: TopicOptions<Key, Value, Tombstones>,
+): Topic<
+  TypesOf<Key>[1],
+  TypesOf<Value>[1] | Tombstone<Tombstones>,
+  TypesOf<Key>[0],
+  TypesOf<Value>[0] | Tombstone<Tombstones>
+>;
+export function defineTopic(name: string, options: TopicOptions): Topic {
+  text('the name of a topic', name);
+  checkNames('topic definition', options, NAMES);
+  const {
+    key = string,
+    value,
+    tombstones = false,
+    register = true,
+    schemaIdIn = 'payload',
+  } = options;
+  const { keySubject = `${name}-key`, valueSubject = `${name}-value` } = options;
+  return Object.freeze({
+    [TOPIC]: true,
+    name,
+    key: partOf('key', key, text('keySubject', keySubject), false),
+    value: partOf(
+      'value',
+      value,
+      text('valueSubject', valueSubject),
+      flag('tombstones', tombstones),
+    ),
+    register: flag('register', register),
+    schemaIdIn: oneOf('schemaIdIn', schemaIdIn, ['payload', 'header']),
+  });
+}
+
+export const isTopic = (topic: unknown): topic is Topic =>
+  typeof topic === 'object' && topic !== null && TOPIC in topic;
+
+function partOf(
+  name: RecordPart,
+  given: DataFormat,
+  subject: string,
+  isNullable: boolean,
+): TopicPart {
+  const part = { name, subject, isNullable, schema: undefined, serializer: undefined };
+  const format: DataFormat = Object(given);
+  if ('schemaType' in format) return { ...part, schema: format };
+  if ('serialize' in format && 'deserialize' in format) return { ...part, serializer: format };
+  if (!('~standard' in format)) {
+    const right =
+      'a Standard Schema, a serializer, or the result of avro(…), protobuf(…) or jsonSchema(…)';
+    throw invalid(name, right, given);
+  }
+  try {
+    return { ...part, schema: standardSchema(format) };
+  } catch (cause) {
+    throw new RelevoError('INVALID_SCHEMA', `subject "${subject}": ${messageOf(cause)}`, { cause });
+  }
+}

@@ -1,0 +1,138 @@
+/** Turns options with defined topics into those with names, which the rest of the SDK works with. */
+import { assert } from '@relevo/base/assert';
+import type { NewTopic, TopicConfig } from '../admin-options.ts';
+import type {
+  ConsumedRecord,
+  ConsumerOptions,
+  DefaultData,
+  PartitionStart,
+} from '../consumer/consumer-options.ts';
+import { RelevoError } from '../errors.ts';
+import type { GroupConsumerOptions } from '../group/group-options.ts';
+import { invalid } from '../options.ts';
+import type { ProcessorContext, ProcessorOptions } from '../processor/processor-options.ts';
+import type { QueueOptions } from '../queue/queue-options.ts';
+import { recordDecoder } from './decoding.ts';
+import type { Fields } from './decoding.ts';
+import { registryOf } from './registry.ts';
+import type { RegistryDeps } from './registry.ts';
+import { isTopic } from './topic.ts';
+import type { Topic, TopicKey, TopicRecord, TopicRecords, TopicValue } from './topic.ts';
+
+type Reading<Options, From> = Omit<
+  Options,
+  'topics' | 'partitions' | 'key' | 'value' | 'serializers' | 'handler'
+> &
+  From;
+type Topics<From> = { readonly topics: readonly From[] };
+type Partitions<From> = {
+  readonly partitions: readonly (Omit<PartitionStart, 'topic'> & { readonly topic: From })[];
+};
+
+export type TypedConsumerOptions<From extends Topic> = Reading<
+  ConsumerOptions<never, never>,
+  Topics<From> | Partitions<From>
+>;
+export type TypedGroupOptions<From extends Topic> = Reading<
+  GroupConsumerOptions<never, never>,
+  Topics<From>
+>;
+export type TypedQueueOptions<From extends Topic> = Reading<
+  QueueOptions<never, never>,
+  Topics<From>
+>;
+
+export interface TypedProcessorOptions<From extends Topic, OutKey, OutValue> extends Reading<
+  ProcessorOptions<never, never, OutKey, OutValue>,
+  Topics<From>
+> {
+  readonly handler: (
+    record: ConsumedRecord<TopicKey<From>, TopicValue<From>>,
+    context: ProcessorContext<OutKey, OutValue> & { readonly send: TypedSend },
+  ) => unknown;
+}
+
+interface TypedSend {
+  <To extends readonly Topic[]>(outputs: TopicRecords<To>): void;
+  <To extends Topic>(output: TopicRecord<To>): void;
+}
+
+export interface NewTypedTopic extends Omit<NewTopic, 'topic'> {
+  readonly topic: Topic;
+}
+
+/** Gets a record as it is in the log; see `decoding.ts`. */
+export type DecoderOf<Decoded = Fields> = (
+  record: Fields<DefaultData> & { readonly topic: string },
+) => () => Decoded;
+
+interface Sources {
+  readonly topics?: readonly unknown[];
+  readonly partitions?: readonly { readonly topic: unknown }[];
+}
+
+const STRATEGY_PREFIX = 'io.confluent.kafka.serializers.subject.';
+
+/** Options without definitions are returned as they are. The caller checks the rest of them. */
+export function withNames<Options extends Sources>(
+  options: Options | Sources,
+  deps: RegistryDeps,
+): [Options, DecoderOf | undefined] {
+  const { topics, partitions } = options ?? {};
+  const given: unknown[] = Array.isArray(topics)
+    ? topics
+    : Array.isArray(partitions)
+      ? partitions.map((each) => each?.topic)
+      : [];
+  if (!given.some(isTopic)) return [options as Options, undefined];
+  for (const name of ['key', 'value', 'serializers']) {
+    if (Reflect.get(options, name) === undefined) continue;
+    throw new RelevoError(
+      'INVALID_ARGUMENT',
+      `defined topics say how they are read, so leave out the option ${name}`,
+    );
+  }
+  const byName = new Map<string, Topic>();
+  const nameOf = (topic: unknown): string => {
+    if (!isTopic(topic))
+      throw invalid('a topic beside a defined one', 'the result of defineTopic too', topic);
+    if ((byName.get(topic.name) ?? topic) !== topic)
+      throw new RelevoError(
+        'INVALID_ARGUMENT',
+        `topic "${topic.name}" is given with two definitions`,
+      );
+    byName.set(topic.name, topic);
+    return topic.name;
+  };
+  const named: Sources =
+    given === topics
+      ? { topics: given.map(nameOf) }
+      : { partitions: (partitions ?? []).map((each) => ({ ...each, topic: nameOf(each?.topic) })) };
+  const registry = registryOf(deps);
+  const decoderOf: DecoderOf = (record) => {
+    const topic = byName.get(record.topic);
+    assert(topic !== undefined, 'records come only from the given topics');
+    return recordDecoder(topic, record, registry);
+  };
+  return [{ ...options, ...named } as Options, decoderOf];
+}
+
+/** Adds the settings with which brokers refuse records that do not fit. Those in `config` take precedence. */
+export function withValidation(topic: Topic, config: TopicConfig = {}): TopicConfig {
+  const added: Record<string, string> = {};
+  for (const { name, schema, subject } of [topic.key, topic.value]) {
+    if (schema === undefined) continue;
+    const setting = `${name}.schema.validation`;
+    const strategy = `confluent.${name}.subject.name.strategy`;
+    if (!(setting in config || `confluent.${setting}` in config)) added[setting] = 'refuse';
+    if (subject === `${topic.name}-${name}` || config[setting] === 'off') continue;
+    if (subject === schema.recordName) added[strategy] = `${STRATEGY_PREFIX}RecordNameStrategy`;
+    else if (subject === `${topic.name}-${schema.recordName}`)
+      added[strategy] = `${STRATEGY_PREFIX}TopicRecordNameStrategy`;
+    else {
+      const message = `brokers cannot check topic "${topic.name}" against subject "${subject}"; name the subject TOPIC-${name}, RECORD or TOPIC-RECORD, or set ${setting} to off`;
+      throw new RelevoError('INVALID_ARGUMENT', message);
+    }
+  }
+  return { ...added, ...config };
+}
