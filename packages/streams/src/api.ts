@@ -1,6 +1,6 @@
 /** The types that flow through a chain of steps. `topology/builder.ts` implements them. docs/streams.md is the manual. */
 import type { Buffer } from 'node:buffer';
-import type { RecordHeaders, RetryOptions } from '@relevo/client';
+import type { RecordHeaders, RetryOptions, Topic } from '@relevo/client';
 import type { Duration } from './durations.ts';
 import type { JoinWindow, SessionWindows, TimeWindows } from './windows.ts';
 
@@ -11,6 +11,9 @@ export type KeyOf<Input extends KeyInput> = Input extends string
   : Input extends null | undefined
     ? null
     : `${Input}`;
+
+/** The text for a defined topic's key. An object becomes JSON. */
+export type KeyText<Key> = Key extends KeyInput ? NonNullable<KeyOf<Key>> : string;
 
 export interface RecordInfo<Key = string | null> {
   readonly key: Key;
@@ -62,6 +65,12 @@ export interface TableOptions<Value> extends SourceOptions<Value> {
 }
 
 export type GlobalTableOptions<Value> = Omit<TableOptions<Value>, 'timestamp' | 'repartition'>;
+
+/** A defined topic says itself how it is read and written. */
+export type WithoutSerializers<Options> = Omit<Options, 'key' | 'value'>;
+
+/** A defined topic that accepts these keys and values. */
+type Accepting<Key, Value> = Topic<unknown, unknown, Key, Value>;
 
 /** `Deleted` is what functions get for a table's deleted row. */
 export interface SinkOptions<Value, Key, Deleted = null> {
@@ -175,6 +184,17 @@ export interface Stream<out Value, out Key extends string | null = string | null
   ): Stream<Result, NonNullable<Key>> & Queryable<KeyValueStore<State, NonNullable<Key>>>;
   /** The last value of each key; null deletes it. */
   toTable(name: string): StoredTable<NonNullable<Value>, NonNullable<Key>>;
+  to(
+    topic: Accepting<NonNullable<Key>, Value>,
+    options?: WithoutSerializers<SinkOptions<Value, Key, never>>,
+  ): void;
+  /** `key` makes the key for a defined topic whose keys are not text. */
+  to<Written>(
+    topic: Accepting<Written, Value>,
+    options: WithoutSerializers<SinkOptions<Value, Key, never>> & {
+      readonly key: Handler<Value, Key, NoInfer<Written>>;
+    },
+  ): void;
   to(topic: string, options?: SinkOptions<Value, Key, never>): void;
 }
 
@@ -189,6 +209,18 @@ export interface Table<out Value, out Key extends string = string> {
   readonly outerJoin: TableJoin<Value | undefined, Key, undefined>;
   /** Every change; null: the row is deleted. */
   toStream(): Stream<Value | null, Key>;
+  /** A deleted row is written as null, so the definition must allow tombstones. */
+  to(
+    topic: Accepting<Key, Value | null>,
+    options?: WithoutSerializers<SinkOptions<Value, Key>>,
+  ): void;
+  /** `key` makes the key for a defined topic whose keys are not text. */
+  to<Written>(
+    topic: Accepting<Written, Value | null>,
+    options: WithoutSerializers<SinkOptions<Value, Key>> & {
+      readonly key: Handler<Value | null, Key, NoInfer<Written>>;
+    },
+  ): void;
   to(topic: string, options?: SinkOptions<Value, Key>): void;
 }
 

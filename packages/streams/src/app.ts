@@ -2,15 +2,17 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { mermaidOf } from '@relevo/base/stream-topology';
 import { RelevoError } from '@relevo/client';
-import type { MetricsRegistry, Relevo } from '@relevo/client';
+import type { MetricsRegistry, Relevo, Topic } from '@relevo/client';
 import { invalid, memberFactoryOf, portsOf, untilAvailable } from '@relevo/client/internal';
 import type {
   GlobalTable,
   GlobalTableOptions,
+  KeyText,
   StoredTable,
   Stream,
   StreamOptions,
   TableOptions,
+  WithoutSerializers,
 } from './api.ts';
 import { deploy } from './instance/deployment.ts';
 import type { Deployment } from './instance/deployment.ts';
@@ -63,6 +65,17 @@ export class StreamsApp {
     return app.#graph;
   }
 
+  /** Reads each record of a defined topic as an event. */
+  stream<Value, Key>(
+    topic: Topic<Key, Value>,
+    options?: WithoutSerializers<StreamOptions<NonNullable<Value>>> & {
+      readonly tombstones?: false;
+    },
+  ): Stream<NonNullable<Value>, KeyText<Key> | null>;
+  stream<Value, Key>(
+    topic: Topic<Key, Value>,
+    options: WithoutSerializers<StreamOptions<NonNullable<Value>>>,
+  ): Stream<Value | null, KeyText<Key> | null>;
   /** Reads each record of the topic as an event. */
   stream<Value = unknown, Key extends string = string>(
     topic: string,
@@ -72,25 +85,35 @@ export class StreamsApp {
     topic: string,
     options: StreamOptions<Value>,
   ): Stream<Value | null, Key | null>;
-  stream(topic: string, options: StreamOptions<unknown> = {}): unknown {
+  stream(topic: string | Topic, options: StreamOptions<unknown> = {}): unknown {
     return streamOf(this.#graph, topic, options);
   }
 
+  /** Reads a defined topic as the last value of each key. */
+  table<Value, Key>(
+    topic: Topic<Key, Value>,
+    options?: WithoutSerializers<TableOptions<NonNullable<Value>>>,
+  ): StoredTable<NonNullable<Value>, KeyText<Key>>;
   /** Reads the topic as the last value of each key. */
   table<Value = unknown, Key extends string = string>(
     topic: string,
     options?: TableOptions<Value>,
   ): StoredTable<Value, Key>;
-  table(topic: string, options: TableOptions<unknown> = {}): unknown {
+  table(topic: string | Topic, options: TableOptions<unknown> = {}): unknown {
     return tableOf(this.#graph, topic, options);
   }
 
+  /** Reads a whole defined topic into the memory of each instance. */
+  globalTable<Value, Key>(
+    topic: Topic<Key, Value>,
+    options?: WithoutSerializers<GlobalTableOptions<NonNullable<Value>>>,
+  ): GlobalTable<NonNullable<Value>, KeyText<Key>>;
   /** Reads the whole topic into the memory of each instance, before any other record. Streams can join it by any key. */
   globalTable<Value = unknown, Key extends string = string>(
     topic: string,
     options?: GlobalTableOptions<Value>,
   ): GlobalTable<Value, Key>;
-  globalTable(topic: string, options: GlobalTableOptions<unknown> = {}): unknown {
+  globalTable(topic: string | Topic, options: GlobalTableOptions<unknown> = {}): unknown {
     return new GlobalTableBuilder(this.#graph, topic, options);
   }
 

@@ -1,6 +1,6 @@
 /** Turns the bytes of an input record into its key and value. Only an asynchronous serializer costs a promise. */
 import type { Buffer } from 'node:buffer';
-import type { SourceOptions } from './api.ts';
+import type { RecordInfo, SourceOptions } from './api.ts';
 import { rememberBytes } from './codec.ts';
 import { losesDigits } from './large-integers.ts';
 import type { TaskContext } from './operators/operator.ts';
@@ -14,9 +14,10 @@ export interface RecordBytes {
   readonly offset: number;
   readonly key: Buffer | null;
   readonly value: Buffer | null;
+  readonly headers: RecordInfo['headers'];
 }
 
-interface Fields {
+export interface Fields {
   readonly key: string | null;
   readonly value: unknown;
 }

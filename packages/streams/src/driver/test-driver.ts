@@ -1,7 +1,16 @@
 import { Buffer } from 'node:buffer';
 import { stringHeaders } from '@relevo/client';
-import type { Serializer } from '@relevo/client';
-import { checkNames, flag, loadTracing, unknownName, wholeWithin } from '@relevo/client/internal';
+import type { Serializer, Topic, TopicRecord } from '@relevo/client';
+import {
+  checkNames,
+  encodeRecord,
+  flag,
+  isTopic,
+  loadTracing,
+  unknownName,
+  wholeWithin,
+  withoutIds,
+} from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { KeyInput, SourceOptions } from '../api.ts';
 import { StreamsApp } from '../app.ts';
@@ -15,6 +24,7 @@ import type { OpenStore } from '../queries.ts';
 import { Semaphore } from '../semaphore.ts';
 import type { Graph } from '../topology/graph.ts';
 import { Plan } from '../topology/plan.ts';
+import { decodeFields, nameOf } from '../typed-topics.ts';
 import { checkedTime, keyText } from '../values.ts';
 import { compareWithBacklog } from './backlog-runs.ts';
 import type { Call } from './backlog-runs.ts';
@@ -44,6 +54,15 @@ export interface TestInput {
   readonly headers?: Readonly<Record<string, string>>;
   /** Default: by the key; without one, partitions take turns. */
   readonly partition?: number;
+}
+
+type TypedInput<To extends Topic> = Omit<TestInput, 'key' | 'value'> &
+  Pick<TopicRecord<To>, 'key' | 'value'>;
+
+interface Source {
+  readonly topic: string;
+  readonly options: SourceOptions<unknown>;
+  readonly definition?: Topic | undefined;
 }
 
 export interface TestOutput<Value> {
@@ -110,8 +129,14 @@ export class TestDriver {
     return this.#clean.wallMs();
   }
 
+  send<To extends Topic>(
+    topic: To,
+    records: TypedInput<To> | readonly TypedInput<To>[],
+  ): Promise<void>;
   /** Writes the records, and processes them. Rejects as `app.run` would, or if the run with faults differs. */
-  send(topic: string, records: TestInput | readonly TestInput[]): Promise<void> {
+  send(topic: string, records: TestInput | readonly TestInput[]): Promise<void>;
+  send(to: string | Topic, records: TestInput | readonly TestInput[]): Promise<void> {
+    const topic = nameOf(to);
     return this.#calls.run(async () => {
       const sources = sourcesOf(this.#clean.plan.graph);
       const source = sources.find((each) => each.topic === topic);
@@ -121,7 +146,7 @@ export class TestDriver {
           topic,
           sources.map((each) => each.topic),
         );
-      const prepared = [records].flat().map((input) => this.#prepare(topic, input, source.options));
+      const prepared = [records].flat().map((input) => this.#prepare(source, input));
       return this.#run(0, await Promise.all(prepared));
     });
   }
@@ -141,13 +166,19 @@ export class TestDriver {
     );
   }
 
+  read<Value>(topic: Topic<unknown, Value>): TestOutput<Value>[];
   /** The records since the last call. Without a serializer, a value is parsed if it is JSON, and else text. */
   read<Value = unknown>(
     topic: string,
+    options?: { readonly value?: Pick<Serializer<never, Value | null>, 'deserialize'> },
+  ): TestOutput<Value>[];
+  read<Value>(
+    from: string | Topic,
     {
       value: values,
     }: { readonly value?: Pick<Serializer<never, Value | null>, 'deserialize'> } = {},
   ): TestOutput<Value>[] {
+    const topic = nameOf(from);
     const output = this.#outputs.get(topic);
     if (output === undefined)
       throw unknownName('the application does not write', topic, [...this.#outputs.keys()]);
@@ -158,6 +189,10 @@ export class TestDriver {
       (record) =>
         ({
           ...outputOf(record),
+          ...(isTopic(from) && {
+            ...decodeFields(from, record, undefined),
+            headers: stringHeaders({ headers: withoutIds(from, record.headers) }),
+          }),
           ...(values && { value: values.deserialize(record.value) }),
         }) as TestOutput<Value>,
     );
@@ -168,9 +203,8 @@ export class TestDriver {
   }
 
   async #prepare(
-    topic: string,
+    { topic, options, definition }: Source,
     input: TestInput,
-    options: SourceOptions<unknown>,
   ): Promise<PreparedRecord> {
     checkNames('record', input, {
       key: true,
@@ -182,12 +216,18 @@ export class TestDriver {
     const { key, value, timestamp = this.now, headers = {}, partition } = input;
     if (partition !== undefined)
       wholeWithin('partition', partition, 0, this.#clean.topic(topic).partitions.length - 1);
+    const list = Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)] as const);
+    const fields = definition
+      ? encodeRecord(definition, { key, value, headers: list })
+      : {
+          key: await fieldOf(key, options.key, keyText),
+          value: await fieldOf(value, options.value, plainValue),
+          headers: list,
+        };
     return {
       topic,
-      key: await fieldOf(key, options.key, keyText),
-      value: await fieldOf(value, options.value, plainValue),
+      ...fields,
       timestamp: checkedTime('a timestamp', timestamp),
-      headers: Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)]),
       partition,
       choose: undefined,
     };
@@ -203,10 +243,7 @@ export class TestDriver {
   }
 }
 
-const sourcesOf = ({
-  steps,
-  globalTables,
-}: Graph): { topic: string; options: SourceOptions<unknown> }[] => [
+const sourcesOf = ({ steps, globalTables }: Graph): Source[] => [
   ...steps.flatMap(({ reads }) => (reads?.kind === 'input' ? reads : [])),
   ...globalTables,
 ];

@@ -8,7 +8,7 @@ import { partitionName } from '@relevo/base/ids';
 import { addressOf, memberName } from '@relevo/base/stream-topology';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
 import { callError, deferred, memberFactoryOf, untilAvailable } from '@relevo/client/internal';
-import type { TransactionalMember } from '@relevo/client/internal';
+import type { Registry, TransactionalMember } from '@relevo/client/internal';
 import type { KeyLocation } from '../api.ts';
 import { Counters, addCounters } from '../metrics.ts';
 import type { StreamsMetrics } from '../metrics.ts';
@@ -72,17 +72,6 @@ export class Instance implements TaskHost, StoreHost {
     this.#deployment = deployment;
     this.#continuity = new Continuity(relevo, deployment);
     this.#restorer = new Restorer(relevo, deployment, storage, this.#counters);
-    this.#globals = plan.graph.globalTables.map(
-      (source) =>
-        new GlobalReader(source, {
-          relevo,
-          settings: plan.graph.settings,
-          counters: this.#counters,
-          signal: this.#closed.signal,
-          warn: (event, fields) => this.warn(event, fields),
-          fail: (error) => this.#fail(error),
-        }),
-    );
     const sources = plan.stages.flatMap((stage) => stage.sources);
     this.#member = memberFactoryOf(relevo)({
       group: id,
@@ -109,6 +98,18 @@ export class Instance implements TaskHost, StoreHost {
         this.#due.resolve();
       },
     });
+    this.#globals = plan.graph.globalTables.map(
+      (source) =>
+        new GlobalReader(source, {
+          relevo,
+          registry: this.registry,
+          settings: plan.graph.settings,
+          counters: this.#counters,
+          signal: this.#closed.signal,
+          warn: (event, fields) => this.warn(event, fields),
+          fail: (error) => this.#fail(error),
+        }),
+    );
   }
 
   /** Resolves when it is closed, and does not use its storage any more. */
@@ -191,6 +192,10 @@ export class Instance implements TaskHost, StoreHost {
 
   get tracing(): TaskHost['tracing'] {
     return this.#member.tracing;
+  }
+
+  get registry(): Registry {
+    return this.#member.registry;
   }
 
   globalStore(name: string): GlobalStore {

@@ -1,4 +1,5 @@
 /** An operator is one step of the topology in one task. */
+import type { Topic } from '@relevo/client';
 import type { DeadLetter } from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
 import type { Codec } from '../codec.ts';
@@ -69,7 +70,13 @@ export interface TaskContext {
   readonly spans: Spans | undefined;
   globalRow(table: string, key: string): unknown;
   /** Throws if the topic would refuse the record. */
-  write(topic: string, key: Field, value: Field, record: Omit<RecordInfo, 'key'>): void;
+  write(
+    topic: string,
+    key: Field,
+    value: Field,
+    record: Omit<RecordInfo, 'key'>,
+    definition?: Topic,
+  ): void;
   repartition(topic: string, event: Event, watermarkMs: number): void;
   /** Changes the number of events in asynchronous steps, and of such steps that take no more. */
   inFlight(events: number, fullSteps: number): void;

@@ -1,13 +1,15 @@
 /** Writes events to a topic. They keep their order, also if a serializer returns promises for only some of them. */
-import { headerInputs } from '@relevo/client/internal';
-import type { RecordInfo, SinkOptions } from '../api.ts';
+import type { Topic } from '@relevo/client';
+import { encodeRecord, headerInputs } from '@relevo/client/internal';
+import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
 import { fieldOf, outputOf } from '../output-format.ts';
 import { checkedTime, isThenable } from '../values.ts';
 import { synchronous } from './operator.ts';
-import type { CreateOperator, Event } from './operator.ts';
+import type { CreateOperator, Event, EventHandler } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
 
 export type AnySinkOptions = SinkOptions<unknown, string | null>;
+export type TypedSinkOptions = WithoutSerializers<AnySinkOptions> & { readonly key?: EventHandler };
 
 const SERIALIZING_MAX = 64;
 
@@ -31,7 +33,28 @@ export function sink(topic: string, options: AnySinkOptions): CreateOperator {
   };
 }
 
-function recordOf(event: Event, { headers, timestamp }: AnySinkOptions): Omit<RecordInfo, 'key'> {
+/** The schemas are registered when the records are committed, so a failure of that never follows the policy for errors. */
+export const typedSink =
+  (topic: Topic, options: TypedSinkOptions): CreateOperator =>
+  ({ task }) => ({
+    onEvent(event) {
+      const { timestamp, headers } = recordOf(event, options);
+      const key = options.key ? synchronous(options.key(event.value, event)) : event.key;
+      const record = encodeRecord(topic, { key, value: event.value ?? null, headers });
+      task.write(
+        topic.name,
+        record.key,
+        record.value,
+        { timestamp, headers: record.headers },
+        topic,
+      );
+    },
+  });
+
+function recordOf(
+  event: Event,
+  { headers, timestamp }: WithoutSerializers<AnySinkOptions>,
+): Omit<RecordInfo, 'key'> {
   if (headers === undefined && timestamp === undefined) return event;
   return {
     timestamp: timestamp

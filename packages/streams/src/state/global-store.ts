@@ -1,6 +1,9 @@
 /** All rows of a global table, in memory. Its topic is its changelog, and it takes no part in transactions. */
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
+import type { Topic } from '@relevo/client';
+import { isSchemaPending } from '@relevo/client/internal';
+import type { Registry } from '@relevo/client/internal';
 import type { GlobalTableOptions, RecordInfo } from '../api.ts';
 import { CodecError, pack, unpack } from '../codec.ts';
 import type { Codec } from '../codec.ts';
@@ -9,6 +12,7 @@ import type { RecordBytes } from '../deserialization.ts';
 import { Failure } from '../error-policy.ts';
 import type { Counters } from '../metrics.ts';
 import type { Settings } from '../options.ts';
+import { decodeFields } from '../typed-topics.ts';
 import { decode, encode } from '../values.ts';
 import type { KeyRange, ReadableStore } from './local-store.ts';
 import { keysInRange } from './memory-storage.ts';
@@ -18,11 +22,15 @@ export interface GlobalSource {
   readonly topic: string;
   readonly options: GlobalTableOptions<unknown>;
   readonly codec: Codec;
+  readonly definition?: Topic;
 }
 
 export interface GlobalStoreDeps {
   readonly settings: Settings;
   readonly counters: Counters;
+  readonly registry?: Registry;
+  /** It is aborted when the instance has closed. */
+  readonly signal?: AbortSignal;
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
 }
 
@@ -63,16 +71,23 @@ export class GlobalStore implements ReadableStore {
 
   /** Rejects if a record fails, and the policy for errors is to stop. */
   async apply(records: readonly RowRecord[]): Promise<void> {
-    for (const record of records) {
+    const { definition } = this.source;
+    for (let at = 0, record = records[0]; record !== undefined; record = records[++at]) {
       try {
-        const fields = deserialize(record, this.source.options, (event) =>
-          this.#deps.warn(event, { step: this.source.name }),
-        );
+        const fields = definition
+          ? decodeFields(definition, record, this.#deps.registry)
+          : deserialize(record, this.source.options, (event) =>
+              this.#deps.warn(event, { step: this.source.name }),
+            );
         const { key, value } = fields instanceof Promise ? await fields : fields;
         if (key === null) this.#withoutKey();
         else this.#set(key, value, record);
       } catch (cause) {
-        this.#failed(record, cause);
+        if (isSchemaPending(cause)) {
+          await cause.loading;
+          this.#deps.signal?.throwIfAborted();
+          at--;
+        } else this.#failed(record, cause);
       }
     }
   }

@@ -3,8 +3,9 @@ import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
+import type { Topic } from '@relevo/client';
 import { callError, deadLetterHeaders } from '@relevo/client/internal';
-import type { PreparedRecord, Tracing } from '@relevo/client/internal';
+import type { PreparedRecord, Registry, Tracing } from '@relevo/client/internal';
 import type { RecordInfo } from '../api.ts';
 import { Failure } from '../error-policy.ts';
 import { Counters } from '../metrics.ts';
@@ -42,6 +43,7 @@ export interface TaskHost {
   /** False: the clock stands still while tasks run, so they must not wait for it. */
   readonly isRealTime: boolean;
   readonly tracing: Tracing | undefined;
+  readonly registry?: Registry;
   globalStore(name: string): GlobalStore;
   wallMs(): number;
   /** A task waits for its checkpoint when it holds this much. */
@@ -138,6 +140,7 @@ export class TaskState implements TaskContext, StoreOwner {
     key: Field,
     value: Field,
     { timestamp, headers }: Omit<RecordInfo, 'key'>,
+    definition?: Topic,
   ): void {
     const { bytesMax, needsKey, retentionMs, ageMaxMs, aheadMaxMs } = this.host.limitsOf(topic);
     if (needsKey && key === null)
@@ -165,6 +168,7 @@ export class TaskState implements TaskContext, StoreOwner {
       timestamp: time,
       partition: undefined,
       choose: undefined,
+      definition,
     };
     const record = this.spans?.traced(untraced) ?? untraced;
     const size = sizeOf(record, lengthOf);

@@ -2,13 +2,14 @@
 import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { keyedPartition } from '@relevo/client/internal';
+import { isSchemaPending, keyedPartition, withoutIds } from '@relevo/client/internal';
 import { PartitionDeserializer } from '../deserialization.ts';
 import { NO_TIME, result } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import { mistake, upstreamOf } from '../topology/graph.ts';
 import type { InputTopic } from '../topology/graph.ts';
 import type { Plan } from '../topology/plan.ts';
+import { decodeFields } from '../typed-topics.ts';
 import { checkedTime } from '../values.ts';
 import { SETTLE_MS } from './input.ts';
 import type { Input, RawRecord, RecordSource } from './input.ts';
@@ -58,6 +59,7 @@ export class TopicInput implements Input {
   readonly #graceMaxMs: number;
   /** As much of the next event's timestamp as the records after it confirm. */
   #credibleMs = NO_TIME;
+  #waitsForSchema = false;
 
   constructor(source: RecordSource, node: StepNode, topic: InputTopic, plan: Plan) {
     const stage = plan.stageOf(node.step);
@@ -193,8 +195,9 @@ export class TopicInput implements Input {
     );
   }
 
-  /** Undefined: an asynchronous serializer is still at work. */
+  /** Undefined: an asynchronous serializer is still at work, or a schema is being loaded. */
   #decode(record: RawRecord): Entry | undefined {
+    if (this.#waitsForSchema) return undefined;
     const { topic, partition } = this.source;
     const { offset, timestamp, headers } = record;
     // Views into a Buffer are Buffers.
@@ -215,6 +218,10 @@ export class TopicInput implements Input {
       const event = decoded.value !== null || this.#topic.options.tombstones ? decoded : undefined;
       return { offset, timeMs: event?.timestamp ?? NO_TIME, readMs, event, failure: undefined };
     } catch (cause) {
+      if (isSchemaPending(cause)) {
+        void this.#waitFor(cause.loading);
+        return undefined;
+      }
       const event = {
         ...result(origin.key && String(origin.key), origin.value, timestamp),
         headers,
@@ -225,8 +232,19 @@ export class TopicInput implements Input {
     }
   }
 
+  async #waitFor(loading: Promise<void>): Promise<void> {
+    const { task } = this.#node;
+    this.#waitsForSchema = true;
+    await loading.catch((error: unknown) => task.stop(error));
+    this.#waitsForSchema = false;
+    task.host.wake();
+  }
+
   #eventOf(origin: NonNullable<Event['origin']>): Event | 'pending' {
-    const fields = this.#deserializer.fieldsOf(origin);
+    const { definition } = this.#topic;
+    const fields = definition
+      ? decodeFields(definition, origin, this.#node.task.host.registry)
+      : this.#deserializer.fieldsOf(origin);
     if (fields === 'pending') return fields;
     const { key, value } = fields;
     const { timestamp: extract } = this.#topic.options;
@@ -239,7 +257,7 @@ export class TopicInput implements Input {
       key,
       value,
       timestamp,
-      headers: origin.headers,
+      headers: definition ? withoutIds(definition, origin.headers) : origin.headers,
       partitionTimeMs: NO_TIME,
       origin,
     };

@@ -1,4 +1,5 @@
 /** Implements the chains of `api.ts`: checks the arguments, and adds steps. The types of keys and values end here. */
+import type { Topic } from '@relevo/client';
 import {
   checkFunction,
   checkMethods,
@@ -6,6 +7,7 @@ import {
   flag,
   headerInputs,
   invalid,
+  isTopic,
   oneOf,
   retrySettings,
   text,
@@ -29,8 +31,8 @@ import type { EventHandler } from '../operators/operator.ts';
 import { process, processLayout } from '../operators/process.ts';
 import type { AnyProcessor } from '../operators/process.ts';
 import { sessions, sessionsLayout } from '../operators/sessions.ts';
-import { sink } from '../operators/sink.ts';
-import type { AnySinkOptions } from '../operators/sink.ts';
+import { sink, typedSink } from '../operators/sink.ts';
+import type { AnySinkOptions, TypedSinkOptions } from '../operators/sink.ts';
 import { branch, filter, flatMap, keyBy, map, pass, peek } from '../operators/stateless.ts';
 import {
   globalJoin,
@@ -44,6 +46,7 @@ import type { JoinKind, RowHandler } from '../operators/tables.ts';
 import { timeWindows, timeWindowsLayout } from '../operators/time-windows.ts';
 import { WindowJoin } from '../operators/window-join.ts';
 import type { GlobalSource } from '../state/global-store.ts';
+import { hasTextKeys, nameOf, topicCodec } from '../typed-topics.ts';
 import type { JoinWindow, SessionWindows, TimeWindows } from '../windows.ts';
 import { Flow } from './flow.ts';
 import { mistake, upstreamOf } from './graph.ts';
@@ -63,29 +66,33 @@ const TIMEOUT_MAX_MS = 86_400_000;
 
 export function streamOf(
   graph: Graph,
-  topic: string,
+  source: string | Topic,
   options: StreamOptions<unknown>,
 ): StreamBuilder {
   checkNames('stream', options, { ...SOURCE_NAMES, from: true, tombstones: true });
-  const codec = sourceCodec(options);
+  const { topic, definition, codec } = sourceOf(source, options);
   checkFunction('timestamp', options.timestamp);
   oneOf('from', options.from ?? 'earliest', ['earliest', 'latest']);
   flag('tombstones', options.tombstones ?? false);
-  const reads: InputTopic = { kind: 'input', topic: text('topic', topic), options, isKeyed: false };
+  const reads: InputTopic = { kind: 'input', topic, definition, options, isKeyed: false };
   // The producer has hashed the key's bytes, which a serializer may turn into any text.
   const flow = new Flow(
     graph,
     { label: 'read', create: pass, inputs: [], reads, codec },
-    options.key ? undefined : [reads],
+    options.key || (definition && !hasTextKeys(definition)) ? undefined : [reads],
   );
   return new StreamBuilder(
     flag('repartition', options.repartition ?? false) ? flow.repartitioned(`${topic}-input`) : flow,
   );
 }
 
-export function tableOf(graph: Graph, topic: string, options: TableOptions<unknown>): TableBuilder {
+export function tableOf(
+  graph: Graph,
+  topic: string | Topic,
+  options: TableOptions<unknown>,
+): TableBuilder {
   checkNames('table', options, { ...SOURCE_NAMES, name: true });
-  const { name = topic, ...rest } = options;
+  const { name = nameOf(topic), ...rest } = options;
   return streamOf(graph, topic, { ...rest, tombstones: true }).toTable(name);
 }
 
@@ -93,10 +100,10 @@ export class GlobalTableBuilder {
   readonly source: GlobalSource;
   readonly storeName: string;
 
-  constructor(graph: Graph, topic: string, options: GlobalTableOptions<unknown>) {
+  constructor(graph: Graph, topic: string | Topic, options: GlobalTableOptions<unknown>) {
     checkNames('global table', options, { ...SERIALIZER_NAMES, name: true });
-    const { name = topic } = options;
-    this.source = { name, topic: text('topic', topic), options, codec: sourceCodec(options) };
+    const { name = nameOf(topic) } = options;
+    this.source = { name, options, ...sourceOf(topic, options) };
     this.storeName = name;
     graph.addGlobalTable(this.source);
   }
@@ -111,14 +118,16 @@ class Builder {
     this.storeName = flow.step.store;
   }
 
-  to(topic: string, options: AnySinkOptions = {}): void {
-    checkNames('call of to', options, { key: true, value: true, headers: true, timestamp: true });
+  to(topic: string | Topic, options: AnySinkOptions & TypedSinkOptions = {}): void {
+    const value = isTopic(topic) ? undefined : { value: true as const };
+    checkNames('call of to', options, { key: true, ...value, headers: true, timestamp: true });
     checkFunction('timestamp', options.timestamp);
     if (typeof options.headers !== 'function') headerInputs(options.headers ?? []);
-    checkMethods('key', options.key, ['serialize']);
+    if (isTopic(topic)) checkFunction('key', options.key);
+    else checkMethods('key', options.key, ['serialize']);
     checkMethods('value', options.value, ['serialize']);
-    this.flow.next('write', sink(topic, options), {
-      writes: text('topic', topic),
+    this.flow.next('write', isTopic(topic) ? typedSink(topic, options) : sink(topic, options), {
+      writes: text('topic', nameOf(topic)),
       writesTable: this instanceof TableBuilder,
     });
   }
@@ -400,6 +409,17 @@ const ownKey: EventHandler = (_, { key }) => key;
 function codecOf(serializer: StateSerializer<unknown> | undefined): Codec {
   checkMethods('storedAs', serializer, ['serialize', 'deserialize']);
   return serializer && { kind: 'storedAs', serializer };
+}
+
+function sourceOf(
+  topic: string | Topic,
+  options: GlobalTableOptions<unknown>,
+): Pick<GlobalSource, 'topic' | 'definition' | 'codec'> {
+  const codec = sourceCodec(options);
+  if (!isTopic(topic)) return { topic: text('topic', topic), codec };
+  if (options.key || options.value)
+    throw mistake('a defined topic says how it is read, so leave out the options key and value');
+  return { topic: topic.name, definition: topic, codec: codec ?? topicCodec(topic) };
 }
 
 function sourceCodec({ key, value, storedAs }: GlobalTableOptions<unknown>): Codec {

@@ -3,6 +3,7 @@ import { TOPOLOGY_SUFFIX } from '@relevo/base/stream-topology';
 import type { StoredStep } from '@relevo/base/stream-topology';
 import { isTopicName } from '@relevo/base/topic-name';
 import { RelevoError } from '@relevo/client';
+import type { Topic } from '@relevo/client';
 import { invalid } from '@relevo/client/internal';
 import type { StreamOptions } from '../api.ts';
 import type { Codec } from '../codec.ts';
@@ -40,6 +41,7 @@ export interface InputTopic {
   readonly kind: 'input';
   readonly topic: string;
   readonly options: StreamOptions<unknown>;
+  readonly definition?: Topic | undefined;
   /** A step relies on each key being in the partition of its hash. */
   isKeyed: boolean;
 }
