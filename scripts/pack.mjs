@@ -37,6 +37,8 @@ const WITH_TARBALLS = !process.argv.includes('--folders');
  * program:       a command instead of a library, whose entry is src/index.ts
  * uses:          libraries above it in this table that it loads instead of including their code
  * internal:      the modules behind its entry point NAME/internal, which is for the libraries that use it
+ * entries:       further entry points NAME/ENTRY. Each is a bundle of its own, and shares only plain data with the others
+ * shared:        libraries that its types refer to, so they are installed and not bundled
  * native:        libraries with native code that only this package needs
  * leftOut:       libraries that its code mentions but never loads
  * loadedByName:  libraries that it loads in a way that the bundler does not see
@@ -53,6 +55,8 @@ const PACKAGES = [
     leftOut: ['@grpc/proto-loader'],
     // Streams recognise the SDK's failed assertions by their class.
     internal: ['@relevo/client/internal', '@relevo/base/assert'],
+    entries: ['avro', 'json-schema', 'protobuf'],
+    shared: ['@bufbuild/protobuf'],
   },
   {
     name: '@relevo/streams',
@@ -114,7 +118,7 @@ async function create(one) {
   mkdirSync(join(target, 'dist'), { recursive: true });
   const { needed, bundled } = one.program
     ? await createProgram(one, home, target)
-    : await createLibrary(one, target);
+    : await createEntries(one, target);
   const { exports, files, ...fields } = one.program ? PROGRAM_FIELDS : LIBRARY_FIELDS;
   const manifest = {
     name: one.name,
@@ -127,6 +131,7 @@ async function create(one) {
     ...fields,
     exports: {
       ...exports,
+      ...Object.fromEntries((one.entries ?? []).map((entry) => [`./${entry}`, exportOf(entry)])),
       ...(one.internal && { './internal': './dist/internal.cjs' }),
       './package.json': './package.json',
     },
@@ -147,25 +152,41 @@ async function create(one) {
 
 // ---------------------------------------------------------------------------------- the two kinds
 
+const exportOf = (entry) => ({
+  import: { types: `./dist/${entry}.d.mts`, default: `./dist/${entry}.mjs` },
+  default: { types: `./dist/${entry}.d.cts`, default: `./dist/${entry}.cjs` },
+});
+
 const LIBRARY_FIELDS = {
   main: './dist/index.cjs',
   types: './dist/index.d.cts',
-  exports: {
-    '.': {
-      import: { types: './dist/index.d.mts', default: './dist/index.mjs' },
-      default: { types: './dist/index.d.cts', default: './dist/index.cjs' },
-    },
-  },
+  exports: { '.': exportOf('index') },
   files: ['dist', 'THIRD-PARTY-LICENSES'],
 };
+
+async function createEntries(one, target) {
+  const all = [await createLibrary(one, target, 'index')];
+  for (const entry of one.entries ?? [])
+    all.push(
+      await createLibrary(
+        { ...one, name: `${one.name}/${entry}`, internal: undefined },
+        target,
+        entry,
+      ),
+    );
+  return {
+    needed: all.flatMap(({ needed }) => needed),
+    bundled: all.flatMap(({ bundled }) => bundled),
+  };
+}
 
 /**
  * One CommonJS bundle, and an ES module that exports the same. So a program that uses both has each
  * class once, and `instanceof` works. For the same reason, an internal entry point is the bundle
  * itself, and the public one selects from its exports.
  */
-async function createLibrary(one, target) {
-  const file = join(target, 'dist', one.internal ? 'internal.cjs' : 'index.cjs');
+async function createLibrary(one, target, entry) {
+  const file = join(target, 'dist', one.internal ? 'internal.cjs' : `${entry}.cjs`);
   const contents = [one.name, ...(one.internal ?? [])]
     .map((path) => `export * from '${path}';`)
     .join('\n');
@@ -181,22 +202,22 @@ async function createLibrary(one, target) {
     writeFileSync(join(target, 'dist', 'index.cjs'), lines.join(''));
   }
   writeFileSync(
-    join(target, 'dist', 'index.mjs'),
-    `import all from './index.cjs';\nexport const { ${names.join(', ')} } = all;\n`,
+    join(target, 'dist', `${entry}.mjs`),
+    `import all from './${entry}.cjs';\nexport const { ${names.join(', ')} } = all;\n`,
   );
   const imported = copyDeclarations({
     packages: WORKSPACE,
     name: one.folder,
-    entry: 'index',
+    entry,
     target: join(target, 'dist', 'types'),
     published: (specifier, folder) => {
       const library = usedBy(one).find(({ name }) => name === specifier);
       return library && specifierOf(library, folder);
     },
   });
-  const types = `export * from './types/${one.folder}/index.js';\n`;
-  writeFileSync(join(target, 'dist', 'index.d.cts'), types);
-  writeFileSync(join(target, 'dist', 'index.d.mts'), types);
+  const types = `export * from './types/${one.folder}/${entry}.js';\n`;
+  writeFileSync(join(target, 'dist', `${entry}.d.cts`), types);
+  writeFileSync(join(target, 'dist', `${entry}.d.mts`), types);
   return { needed: [...needed, ...imported, '@types/node'], bundled };
 }
 
@@ -229,7 +250,7 @@ async function createProgram(one, home, target) {
 
 /** Bundles from the sources, so that the source map has their text. */
 async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.includes(path)) {
-  const { name, uses = [], native = [], loadedByName = [] } = one;
+  const { name, uses = [], native = [], shared = [], loadedByName = [] } = one;
   const checks = WITH_TARBALLS ? uses.map((library) => versionCheck(name, library)) : [];
   const { metafile } = await build({
     ...BUNDLE_OPTIONS,
@@ -244,7 +265,7 @@ async function bundle(one, entry, outfile, isLeftOut = (path) => one.leftOut?.in
       without(isLeftOut),
       fromLibraries(dirname(outfile)),
     ],
-    external: [...NATIVE, ...native, LOADER],
+    external: [...NATIVE, ...native, ...shared, LOADER],
     sourcemap: 'linked',
   });
   const map = JSON.parse(readFileSync(`${outfile}.map`, 'utf8'));

@@ -22,9 +22,10 @@ export function inUsersProject<Result>(
     skipLibCheck: true,
     allowImportingTsExtensions: true,
     experimentalDecorators: true,
-    paths: Object.fromEntries(
-      LIBRARIES.map((name) => [`relevo/${name}`, [`./packages/${name}/dist/index.d.ts`]]),
-    ),
+    paths: Object.fromEntries([
+      ...LIBRARIES.map((name) => [`relevo/${name}`, [`./packages/${name}/dist/index.d.ts`]]),
+      ['relevo/client/*', ['./packages/client/dist/*.d.ts']],
+    ]),
   };
   const files = new Map(sources).set(
     config,

@@ -44,6 +44,7 @@ const SECTIONS: readonly (readonly [title: string, where: string, ...types: stri
   ],
   ['Admin', 'every call of `relevo.admin`', 'AdminCallOptions'],
   ['Topic', '`relevo.admin.createTopic(options)`', 'NewTopic'],
+  ['Topic definition', '[`defineTopic(name, options)`](schemas/typed-topics.md)', 'TopicOptions'],
 ];
 
 test('docs/sdk-options.md says what the types say', async () => {

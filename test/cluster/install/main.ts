@@ -49,14 +49,17 @@ const MODULES = [
   'pipelines.mts',
   'own.ts',
   'even.ts',
+  'typed.mts',
+  'payments.mts',
 ];
-const COMMON_JS = ['program.cts', 'streams.cts'];
+const COMMON_JS = ['program.cts', 'streams.cts', 'typed.cts'];
 /** What users have in tsconfig.json. Without moduleResolution, it follows from module. */
 const TYPE_SETTINGS = [
   { module: 'esnext', moduleResolution: 'bundler', files: MODULES },
   { module: 'nodenext', files: [...MODULES, ...COMMON_JS] },
   { module: 'node20', files: [...MODULES, ...COMMON_JS] },
 ];
+const ZOD = 'zod@4';
 /** TypeScript: next to the version of this repository. */
 const DEVELOPMENT =
   'typescript@5.9 jest@30 vitest@4 @opentelemetry/api@1 @opentelemetry/sdk-trace-base@2';
@@ -88,11 +91,12 @@ async function main(): Promise<void> {
 
   // As docs/streams.md says. Without it, npm 11 warns of an install script that is not needed.
   run(project, 'npm pkg set allowScripts.classic-level=false --json');
-  install(project, ...tarballs);
+  install(project, ZOD, ...tarballs);
   const finishStreams = await startStreams(project, broker);
 
   await runPipelines(project, broker);
   checkEntryPoints(project);
+  useTypedTopics(project, broker, '@relevo/client');
 
   readWithoutCodec(slim, broker, 'program.mjs');
   report('a consumer without the library of a codec says what to install');
@@ -159,7 +163,7 @@ async function installFromGit(): Promise<string> {
   run(ROOT, [...git, ...author, 'commit', '--no-gpg-sign', '--message', 'test']);
 
   const project = emptyProject('from-git', renamed);
-  const args = ['install', '--no-audit', '--no-fund', `git+${pathToFileURL(repository).href}`];
+  const args = ['install', '--no-audit', '--no-fund', ZOD, `git+${pathToFileURL(repository).href}`];
   const installing = promisify(execFile)('npm', args, {
     cwd: project,
     timeout: 2 * COMMAND_TIMEOUT_MS,
@@ -182,6 +186,7 @@ async function useFromGit(project: string): Promise<void> {
   run(project, [process.execPath, '--test', 'cluster.test.mjs']);
   report('relevo/client and relevo/testing work');
   await runPipelines(project, broker);
+  useTypedTopics(project, broker, 'relevo/client');
   checkTypes(project, [ROOT]);
   await finishStreams();
   await stop();
@@ -252,6 +257,24 @@ async function runPipelines(project: string, broker: string): Promise<void> {
   report('the connectors run TypeScript, as a command and as a library, and name a missing driver');
 }
 
+function useTypedTopics(project: string, broker: string, sdk: string): void {
+  const evaluate = (code: string): string =>
+    run(project, [process.execPath, '--input-type=module', '--eval', code, '.', broker]);
+  const readme = `
+    await import('./payments.mjs');
+    const { cache } = (await import('node:module')).createRequire(process.cwd() + '/');
+    console.log(Object.keys(cache).filter((path) => /avro|protobuf/.test(path)));`;
+  deepStrictEqual(evaluate(readme), '5\n[]\n');
+  for (const name of ['typed.mjs', 'typed.cjs']) {
+    const output = evaluate(`
+      const relevo = await (await import('${sdk}')).Relevo.connect({ bootstrap: '${broker}' });
+      console.log(await (await import('./${name}')).roundTrip(relevo));
+      await relevo.close();`);
+    deepStrictEqual(output, `${2n ** 60n},3,SERIALIZATION_FAILED,paid\n`);
+  }
+  report("typed topics work in all formats, and the README's example loads no Avro or Protobuf");
+}
+
 function checkEntryPoints(project: string): void {
   const print = (code: string): string => run(project, [process.execPath, '--print', code]).trim();
   deepStrictEqual(
@@ -298,13 +321,20 @@ function emptyProject(name: string, edited = (source: string): string => source)
     const { code } = transformSync(edited(source), { loader: 'ts', format, platform: 'node' });
     writeFileSync(join(project, file.replace(/ts$/, 'js')), code);
   };
-  for (const program of ['program', 'streams']) {
+  for (const program of ['program', 'streams', 'typed']) {
     const source = readFileSync(join(PROGRAMS, `${program}.mts`), 'utf8');
     for (const extension of ['mts', 'cts']) write(`${program}.${extension}`, source);
   }
   const page = readFileSync(join(ROOT, 'docs', 'streams.md'), 'utf8');
   const scoped = (source: string): string => source.replaceAll("'relevo/", "'@relevo/");
   write('shop.mts', scoped(/```ts\n([^]*?)```/.exec(page)?.[1] ?? ''));
+  const typed = /```ts\n([^`]*defineTopic[^`]*)```/.exec(
+    readFileSync(join(ROOT, 'README.md'), 'utf8'),
+  );
+  write(
+    'payments.mts',
+    scoped(typed?.[1] ?? '').replace("'localhost:9093'", 'String(process.argv[2])'),
+  );
   for (const file of ['own.yaml', 'own.ts', 'even.ts'])
     writeFileSync(join(project, file), edited(scoped(fileOfPage('connectors.md', file))));
   const library = fileOfPage('../packages/connect/README.md', 'pipelines.mts');
