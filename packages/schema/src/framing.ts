@@ -4,11 +4,14 @@
  *     in the data:   0  id:int32  [indexes]  payload
  *     in a header:   1  guid:16   [indexes]             the data is only the payload; 0 and an id also work
  *     indexes:       count  index…                      zigzag varints, only for Protobuf; a count of 0 means [0]
+ *
+ * KafkaJS's registry client writes the first message of the file, without indexes. Its first tag looks like a count of 4
+ * or more, so only the schema can tell the two apart.
  */
 import { Buffer } from 'node:buffer';
 import { DEPTH_MAX } from './limits.ts';
 import { PayloadError } from './schema.ts';
-import type { Payload, SchemaType } from './schema.ts';
+import type { Payload, Schema, SchemaType } from './schema.ts';
 
 export const SCHEMA_ID_HEADERS = { key: '__key_schema_id', value: '__value_schema_id' } as const;
 export type RecordPart = keyof typeof SCHEMA_ID_HEADERS;
@@ -20,6 +23,8 @@ const ID_BYTES = 5;
 const GUID_BYTES = 17;
 const NO_INDEXES: readonly number[] = [];
 const FIRST_MESSAGE: readonly number[] = [0];
+const NO_MESSAGE: readonly number[] = [-1];
+const TAG_MIN = 8;
 
 /** `header` is the last header with the name in `SCHEMA_ID_HEADERS`. Undefined: no schema is named. */
 export function schemaIdOf(data: Uint8Array, header?: Uint8Array): SchemaId | undefined {
@@ -36,8 +41,26 @@ export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Arra
   const from = header ?? data;
   const cursor = { from, at: from[0] === 0 ? ID_BYTES : GUID_BYTES };
   const message = type === 'PROTOBUF' ? readIndexes(cursor) : NO_INDEXES;
-  return { bytes: header === undefined ? data.subarray(cursor.at) : data, message };
+  const bytes = header === undefined ? data.subarray(cursor.at) : data;
+  if (
+    type === 'PROTOBUF' &&
+    header === undefined &&
+    data[0] === 0 &&
+    (data[ID_BYTES] ?? TAG_MIN) >= TAG_MIN
+  )
+    return { bytes, message, unindexed: data.subarray(ID_BYTES) };
+  if (message !== NO_MESSAGE) return { bytes, message };
+  throw new PayloadError({
+    path: '',
+    message: 'the message indexes after the schema id are invalid',
+  });
 }
+
+/** Decides whether a payload has indexes. `writer` is the schema that it names. */
+export const located = (payload: Payload, writer: Pick<Schema, 'recordName'>): Payload =>
+  payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
+    ? payload
+    : { bytes: payload.unindexed, message: FIRST_MESSAGE };
 
 /** The value of the header, or what comes before the payload. */
 export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array {
@@ -75,9 +98,10 @@ function readIndexes(cursor: Cursor): readonly number[] {
   if (count === 0) return FIRST_MESSAGE;
   const indexes = [];
   while (indexes.length < count) indexes.push(readIndex(cursor, Infinity));
-  return indexes;
+  return count < 0 || indexes.includes(-1) ? NO_MESSAGE : indexes;
 }
 
+/** Returns -1 if the index is invalid. */
 function readIndex(cursor: Cursor, max: number): number {
   let zigzag = 0;
   for (let shift = 0; shift < 28; shift += 7) {
@@ -88,8 +112,5 @@ function readIndex(cursor: Cursor, max: number): number {
     if (zigzag % 2 === 0 && zigzag / 2 <= max) return zigzag / 2;
     break;
   }
-  throw new PayloadError({
-    path: '',
-    message: 'the message indexes after the schema id are invalid',
-  });
+  return -1;
 }

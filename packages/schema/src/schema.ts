@@ -21,6 +21,8 @@ export interface Payload {
   readonly bytes: Uint8Array;
   /** Protobuf's message indexes, such as `[0]` for the first message of the file. The other formats have none. */
   readonly message: readonly number[];
+  /** All bytes after the id, if they may be a Protobuf message without indexes. They count if `message` names none. */
+  readonly unindexed?: Uint8Array;
 }
 
 /** Something that is wrong with a value, or with a change of a schema. */
@@ -43,6 +45,8 @@ export interface Schema {
   normalized(): string;
   /** Only Protobuf has it: the FileDescriptorProto in base64. */
   serialized?(): string;
+  /** Only Avro has it: the canonical text with the types of its references inlined. */
+  resolved?(normalize?: boolean): string;
   /** The full name of the record or message, or the `title`. The record name strategies use it. */
   recordName(message: readonly number[]): string | undefined;
   /** Why this schema cannot read all that `writer` can write. Empty: it can. */

@@ -37,6 +37,10 @@ class AvroSchema implements Schema {
     return canonicalText(this.#root, this.#imported, true);
   }
 
+  resolved(normalize = false): string {
+    return canonicalText(this.#root, () => false, normalize);
+  }
+
   recordName(): string | undefined {
     return this.#root.kind === 'record' ? this.#root.name : undefined;
   }

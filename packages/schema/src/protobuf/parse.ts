@@ -1,5 +1,6 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '@relevo/base/assert';
+import { located } from '../framing.ts';
 import { SCHEMA_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
@@ -64,11 +65,13 @@ class ProtobufSchema implements Schema {
     return this.compare(writer).warnings;
   }
 
-  check({ bytes, message }: Payload): Finding | undefined {
+  check(payload: Payload): Finding | undefined {
+    const { bytes, message } = located(payload, this);
     return checkPayload(this.layout(message), bytes, 'writer');
   }
 
-  checkRead({ bytes, message }: Payload, writer: Schema): Finding | undefined {
+  checkRead(payload: Payload, writer: Schema): Finding | undefined {
+    const { bytes, message } = located(payload, writer);
     const name = writer.recordName(message);
     const layout = this.compiled.layouts.get(name ?? '');
     if (name !== undefined && layout === undefined)
@@ -79,12 +82,10 @@ class ProtobufSchema implements Schema {
   toJson(payload: Payload, options?: { readonly asRow?: boolean }): string {
     const finding = this.check(payload);
     if (finding !== undefined) throw new PayloadError(finding);
-    const layout = this.layout(payload.message);
+    const { bytes, message } = located(payload, this);
+    const layout = this.layout(message);
     assert(layout !== undefined, 'a valid payload names a message');
-    return new JsonDecoder(this.compiled.layouts, options?.asRow === true).message(
-      layout,
-      payload.bytes,
-    );
+    return new JsonDecoder(this.compiled.layouts, options?.asRow === true).message(layout, bytes);
   }
 
   fromJson(json: string, message?: string): Payload {

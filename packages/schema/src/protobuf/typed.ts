@@ -8,6 +8,7 @@ import type {
   MessageShape,
 } from '@bufbuild/protobuf';
 import type { GenMessage } from '@bufbuild/protobuf/codegenv2';
+import { located } from '../framing.ts';
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
@@ -91,10 +92,17 @@ function typed(
     },
     reader(source) {
       const writer = source && compile(source);
-      return ({ bytes, message }) => {
+      const layoutAt = (message: readonly number[]) =>
+        writer && messageAt(writer.file, writer.layouts, message);
+      const names = { recordName: (message: readonly number[]) => layoutAt(message)?.name };
+      return (payload) => {
         if (writer === undefined) fail('', 'the data names no schema');
-        const name =
-          messageAt(writer.file, writer.layouts, message)?.name ?? 'no message of its schema';
+        const { bytes, message } = located(payload, names);
+        // Without indexes the data could be another message, whose fields a reader would skip.
+        const finding =
+          message !== payload.message && checkPayload(layoutAt(message), bytes, 'writer');
+        if (finding) throw new PayloadError(finding);
+        const name = names.recordName(message) ?? 'no message of its schema';
         if (name !== desc.typeName) fail('', `expected ${desc.typeName}, but the data is ${name}`);
         checked(bytes, 'reader');
         return inLibrary(() =>

@@ -2,7 +2,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
 import { schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';
-import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import { SCHEMA_ID_HEADERS, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import { PayloadError, findingText } from '@relevo/schema/schema';
@@ -79,7 +79,12 @@ export class PartCheck {
     const { schema, subjects } = named;
     let payload: Payload;
     try {
-      payload = payloadOf(schema.type, data, header);
+      const asFramed = payloadOf(schema.type, data, header);
+      payload = located(asFramed, schema);
+      if (payload !== asFramed && this.rule.requiresId)
+        return this.#mismatch(
+          'has no message indexes after its schema id, and the topic has schema.id.required',
+        );
     } catch (error) {
       if (!(error instanceof PayloadError)) throw error;
       return this.#mismatch(`is malformed: ${error.message}`);
