@@ -146,7 +146,7 @@ test.each([
   ['GET /subjects/none/versions', undefined, 40401],
   ['GET /subjects/one/versions/2', undefined, 40402],
   ['GET /subjects/one/versions/0', undefined, 42202],
-  ['GET /subjects/one/versions/1?format=resolved', undefined, 400],
+  ['GET /subjects/one/versions/1?format=logical', undefined, 400],
   ['DELETE /subjects/one/versions/', undefined, 42202],
   ['POST /subjects/one', record('R'), 40403],
   ['POST /subjects/x/versions', { schema: '{' }, 42201],

@@ -1,6 +1,5 @@
 /** A schema that a client offers to a subject, as one image of the registry sees it. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { messageOf } from '@relevo/base/errors';
 import type { Cryptography } from '@relevo/base/ports';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type {
@@ -10,6 +9,7 @@ import type {
   StoredSchema,
 } from '@relevo/controller/parts/schemas';
 import {
+  LATEST,
   existingVersion,
   schemaOf,
   settingsOf,
@@ -20,6 +20,7 @@ import { guidOf } from '@relevo/schema/framing';
 import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import { findingText } from '@relevo/schema/schema';
 import type { Finding, Schema } from '@relevo/schema/schema';
+import { canonicalJson, meansSame, withVersion } from './contracts.ts';
 import { invalidSchema, parseWithImports } from './parsed-schemas.ts';
 import type { ParsedSchemas } from './parsed-schemas.ts';
 import type { Work } from './time-slices.ts';
@@ -34,11 +35,17 @@ export interface NewSchema extends Omit<StoredSchema, 'digest'> {
   readonly normalize: boolean;
 }
 
+export interface Search {
+  readonly isLookUp?: boolean;
+  readonly withDeleted?: boolean;
+}
+
 export class Candidate {
   readonly state: SchemasState;
   /** The request, with canonical texts and with numbers in place of "latest". */
   readonly #offer: NewSchema;
   readonly #schema: Schema;
+  #equivalent: SchemaVersion | undefined;
 
   /** Throws INVALID_SCHEMA. */
   constructor(state: SchemasState, request: NewSchema) {
@@ -59,22 +66,65 @@ export class Candidate {
     checkLimits(this.#offer);
   }
 
-  /** The latest version that has this schema. Serializers send no metadata or rules, and match any. */
+  /** The latest version that has this schema. */
   registered(withDeleted = false): SchemaVersion | undefined {
+    const { text, references } = this.#offer;
+    const same = this.#eligible(
+      withDeleted,
+      (stored) =>
+        [text, this.#schema.canonical].includes(stored.text) &&
+        keyOf(stored.references) === keyOf(references),
+    );
+    return same[0] ?? this.#equivalent;
+  }
+
+  /**
+   * Lets `registered` also find a version with another text. Java's generated Avro classes have their references inlined.
+   * A lookup adds nothing, so with `isLookUp` an order without meaning never makes it fail.
+   */
+  *findEquivalent(
+    parsed: ParsedSchemas,
+    { isLookUp = false, withDeleted = false }: Search,
+  ): Work<void> {
+    if (this.registered(withDeleted) !== undefined) return;
+    const key = keyOf(this.#offer.references);
+    const mayBeInlined = key === '' && this.#schema.resolved !== undefined;
+    const textOf = (schema: Schema): string => schema.resolved?.(true) ?? schema.normalized();
+    let own: string | undefined;
+    for (const one of this.#eligible(withDeleted, ({ references }) =>
+      keyOf(references) === key ? isLookUp : mayBeInlined,
+    )) {
+      own ??= textOf(this.#schema);
+      yield;
+      const old = parsed.get(this.state, schemaOf(this.state, one));
+      yield;
+      if (textOf(old) !== own) continue;
+      this.#equivalent = one;
+      return;
+    }
+  }
+
+  /** The versions that fit the rest of the request, the best first. Serializers send no metadata or rules, and match any. */
+  #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
     const offer = this.#offer;
-    const matches = versionsOf(this.state, offer.subject, withDeleted).filter((one) => {
+    const versions = versionsOf(this.state, offer.subject, withDeleted).slice(
+      offer.version === LATEST ? -1 : 0,
+    );
+    const matches = versions.filter((one) => {
       const stored = schemaOf(this.state, one);
       return (
         stored.type === offer.type &&
-        [offer.text, this.#schema.canonical].includes(stored.text) &&
-        keyOf(stored.references) === keyOf(offer.references) &&
+        isWanted(stored) &&
         (offer.version <= 0 || offer.version === one.version) &&
-        (['id', 'guid', 'metadata', 'ruleSet'] as const).every(
+        (['id', 'guid'] as const).every(
           (field) => !offer[field] || offer[field] === stored[field],
+        ) &&
+        (['metadata', 'ruleSet'] as const).every(
+          (field) => !offer[field] || meansSame(offer[field], stored[field]),
         )
       );
     });
-    return matches.findLast(({ deleted }) => !deleted) ?? matches.at(-1);
+    return matches.reverse().sort((a, b) => Number(a.deleted) - Number(b.deleted));
   }
 
   /** A new version inherits metadata and rules: losing a rule could switch off the encryption in clients. */
@@ -83,7 +133,11 @@ export class Candidate {
     const { subject, id, guid, type, text, references, ...own } = this.#offer;
     const latest = id === 0 ? versionsOf(state, subject).at(-1) : undefined;
     const inherited = latest === undefined ? own : schemaOf(state, latest);
-    const metadata = own.metadata || inherited.metadata;
+    const next = (versionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
+    const metadata =
+      id === 0
+        ? withVersion(own.metadata || inherited.metadata, next, own.version === LATEST)
+        : own.metadata;
     const ruleSet = own.ruleSet || inherited.ruleSet;
     const targets = references.map(
       (to) => schemaOf(state, existingVersion(state, to, true)).digest,
@@ -131,9 +185,9 @@ export class Candidate {
     return [...found.values()];
   }
 
-  /** A new schema must pass checks that an imported or registered one is spared. `text` has the user's own lines. */
+  /** A new schema must pass checks that an imported or registered one is spared. `text` has the user's own lines, if any. */
   checkStrictly(text: string): void {
-    parseWithImports(this.state, { ...this.#offer, text }, { strict: true });
+    if (text !== '') parseWithImports(this.state, { ...this.#offer, text }, { strict: true });
   }
 }
 
@@ -175,20 +229,5 @@ function resolved(
     throw invalidSchema(
       `No schema reference found for subject "${to.subject}" and version ${to.version}: register it first`,
     );
-  }
-}
-
-/** Clients differ in the order of keys, and in whether they send nulls. */
-function canonicalJson(field: string, json: string): string {
-  if (json === '') return '';
-  const sorted = (_: string, value: unknown): unknown =>
-    typeof value !== 'object' || value === null || Array.isArray(value)
-      ? (value ?? undefined)
-      : Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
-  if (!json.trimStart().startsWith('{')) throw invalidSchema(`its ${field} is no JSON object`);
-  try {
-    return JSON.stringify(JSON.parse(json), sorted);
-  } catch (error) {
-    throw invalidSchema(`its ${field} is no JSON object: ${messageOf(error)}`);
   }
 }

@@ -25,7 +25,7 @@ import type { Standing } from '../../lifecycle/standing.ts';
 import type { Known } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { Candidate } from './candidate.ts';
-import type { NewSchema } from './candidate.ts';
+import type { NewSchema, Search } from './candidate.ts';
 import { importsOf, loadFormats } from './parsed-schemas.ts';
 import type { ParsedSchemas } from './parsed-schemas.ts';
 import type { TimeSlices } from './time-slices.ts';
@@ -53,6 +53,9 @@ export interface SchemaQuery {
   readonly version?: number;
   readonly deleted?: boolean;
   readonly serialized?: boolean;
+  readonly resolved?: boolean;
+  /** If this subject has the id, the answer names its version. Clients choose their migration rules by it. */
+  readonly preferredSubject?: string;
 }
 
 export interface Verdict {
@@ -135,9 +138,16 @@ export class Schemas {
 
   /** The ids of the schemas that refer to a version. */
   async referrers(caller: Caller, query: SchemaQuery): Promise<number[]> {
-    const [state, { subject, version }] = await this.#find(caller, query);
-    const live = referrersOf(state, subject, new Set([version])).filter(({ deleted }) => !deleted);
-    return [...new Set(live.map(({ id }) => id))];
+    const [state, { subject, version }] = await this.#find(caller, {
+      ...query,
+      deleted: query.version !== LATEST,
+    });
+    const all = referrersOf(state, subject, new Set([version]));
+    return [
+      ...new Set(
+        all.filter(({ deleted }) => query.deleted === true || !deleted).map(({ id }) => id),
+      ),
+    ];
   }
 
   async lookUpSchema(
@@ -145,7 +155,11 @@ export class Schemas {
     request: NewSchema,
     withDeleted = false,
   ): Promise<VersionedSchema> {
-    const candidate = await this.candidate(caller, { ...request, id: 0, guid: '', version: 0 });
+    const candidate = await this.candidate(
+      caller,
+      { ...request, id: 0, guid: '', version: 0 },
+      { isLookUp: true, withDeleted },
+    );
     const found = candidate.registered(withDeleted);
     if (found !== undefined) return versioned(candidate.state, found);
     existingVersions(candidate.state, request.subject, withDeleted);
@@ -186,13 +200,22 @@ export class Schemas {
     );
   }
 
-  async candidate(caller: Caller, request: NewSchema): Promise<Candidate> {
-    const { access, slices } = this.#deps;
+  /** A request that has only metadata or rules means the latest schema of its subject. */
+  async candidate(caller: Caller, given: NewSchema, search: Search = {}): Promise<Candidate> {
+    const { access, slices, parsed } = this.#deps;
+    const state = await this.#readable(caller, given.subject);
+    const latest =
+      given.text === '' &&
+      given.metadata + given.ruleSet !== '' &&
+      versionsOf(state, given.subject).at(-1);
+    const { type, text, references } = latest ? schemaOf(state, latest) : given;
+    const request = { ...given, type, text, references };
     for (const { subject } of request.references)
       access.check(caller, 'readSchemas', 'subject', subject);
-    const state = await this.#readable(caller, request.subject);
     await loadFormats();
-    return slices.step(() => new Candidate(state, request));
+    const candidate = await slices.step(() => new Candidate(state, request));
+    await slices.run(candidate.findEquivalent(parsed, search));
+    return candidate;
   }
 
   async #find(caller: Caller, query: SchemaQuery): Promise<[SchemasState, VersionedSchema]> {
@@ -208,8 +231,12 @@ export class Schemas {
       ];
     }
     const name = guid.toLowerCase() || id;
+    const rank = (one: SchemaVersion): number =>
+      (one.subject === query.preferredSubject ? 0 : 2) + Number(one.deleted);
     const readable = (state: SchemasState): SchemaVersion | undefined =>
-      usesOf(state, name).find((one) => this.#mayRead(caller, one.subject));
+      usesOf(state, name)
+        .sort((a, b) => rank(a) - rank(b))
+        .find((one) => this.#mayRead(caller, one.subject));
     const known = this.#deps.image();
     const state = readable(known) === undefined ? await this.#current() : known;
     const use = readable(state) ?? usesOf(state, name)[0];
@@ -227,8 +254,9 @@ export class Schemas {
   async #textOf(
     state: SchemasState,
     stored: StoredSchema,
-    { serialized }: SchemaQuery,
+    { serialized, resolved }: SchemaQuery,
   ): Promise<string> {
+    if (resolved === true) return (await this.#parse(state, stored)).resolved?.() ?? stored.text;
     if (serialized !== true || stored.type !== 'PROTOBUF') return stored.text;
     return (await this.#parse(state, stored)).serialized?.() ?? stored.text;
   }

@@ -1,11 +1,12 @@
 /** The routes of Confluent's schema registry. */
+import { LATEST } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { z } from 'zod';
 import type { Caller } from '../../../services/core/caller.ts';
 import type { VersionedSchema } from '../../../services/schemas/schemas.ts';
 import type { HttpDoorDeps } from '../call.ts';
-import { CONFIG, MODE, bodyOf, newSchemaOf } from './registry-inputs.ts';
+import { configOf, modeOf, newSchemaOf } from './registry-inputs.ts';
 import type { Input } from './registry-inputs.ts';
 
 /** The keys are `METHOD /path`. An answer is sent as JSON, unless it is a text. */
@@ -17,7 +18,8 @@ export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
   ...schemaHandlers(deps),
   ...subjectHandlers(deps),
   ...settingHandlers(deps),
-  'GET /contexts': async () => ['.'],
+  'GET /contexts': async (_, input) =>
+    page('.'.startsWith(input.contextPrefix) ? ['.'] : [], input),
   'GET /v1/metadata/id': async () => ({
     scope: {
       path: [],
@@ -40,6 +42,9 @@ function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
     'GET /schemas/types': async () => ['JSON', 'PROTOBUF', 'AVRO'],
     'GET /schemas/ids/:id': byId,
     'GET /schemas/guids/:guid': byId,
+    'GET /schemas/guids/:guid/ids': async (caller, input) => [
+      { context: '.', id: (await schemas.getText(caller, input)).id },
+    ],
     'GET /schemas/ids/:id/schema': async (caller, input) =>
       (await schemas.getText(caller, input)).text,
     'GET /schemas/ids/:id/versions': async (caller, input) =>
@@ -61,12 +66,18 @@ function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
 
 function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   const check: Handlers[string] = async (caller, input) => {
-    const { incompatibilities: messages } = await schemas.checkSchema(caller, {
-      ...newSchemaOf(input),
-      version: input.version,
-    });
+    const { incompatibilities: messages } = await schemas
+      .checkSchema(caller, { ...newSchemaOf(input), version: input.version })
+      .catch((error: unknown) => {
+        if (input.verbose && error instanceof RegistryError && error.code === 'INVALID_SCHEMA')
+          return { incompatibilities: [error.message] };
+        throw error;
+      });
     return { is_compatible: messages.length === 0, ...(input.verbose && { messages }) };
   };
+  // A deleted version is never the latest.
+  const byVersion = (caller: Caller, input: Input): Promise<VersionedSchema> =>
+    schemas.getText(caller, { ...input, deleted: input.deleted && input.version !== LATEST });
   const remove = async (
     caller: Caller,
     { subject, version, permanent }: Input,
@@ -106,18 +117,23 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       return page(
         all.filter(({ deleted }) => deleted || !input.deletedOnly),
         input,
-      ).map(({ version }) => version);
+      ).map(({ version, deleted }) => (deleted && input.deletedAsNegative ? -version : version));
     },
     'POST /subjects/:subject/versions': async (caller, input) => {
+      if (input.force)
+        throw new RegistryError(
+          'notPermitted',
+          'force is not supported here: set the compatibility level NONE instead',
+        );
       const registered = await schemaChanges.registerSchema(caller, newSchemaOf(input));
       return described(await schemas.formatted(registered, input));
     },
     'GET /subjects/:subject/versions/:version': async (caller, input) =>
-      described(await schemas.getText(caller, input)),
+      described(await byVersion(caller, input)),
     'GET /subjects/:subject/versions/:version/schema': async (caller, input) =>
-      (await schemas.getText(caller, input)).text,
+      (await byVersion(caller, input)).text,
     'GET /subjects/:subject/versions/:version/referencedby': async (caller, input) =>
-      page(await schemas.referrers(caller, { ...input, deleted: true }), input),
+      page(await schemas.referrers(caller, input), input),
     'DELETE /subjects/:subject/versions/:version': async (caller, input) =>
       (await remove(caller, input))[0],
     'POST /compatibility/subjects/:subject/versions': check,
@@ -139,49 +155,44 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
     throw new RegistryError(what === 'mode' ? 'noOwnMode' : 'noOwnLevel', message);
   };
   const config: Handlers[string] = async (caller, input) => {
-    const { compatibility, normalize } = await own(caller, input, 'compatibility');
-    return { compatibilityLevel: compatibility, ...(normalize === 'true' && { normalize: true }) };
+    const settings = await own(caller, input, 'compatibility');
+    return { compatibilityLevel: settings.compatibility, ...normalization(settings) };
   };
   const mode: Handlers[string] = async (caller, input) => ({
     mode: (await own(caller, input, 'mode')).mode,
   });
+  const reset =
+    (read: Handlers[string], change: object): Handlers[string] =>
+    async (caller, input) => {
+      const before = await read(caller, input).catch((error: unknown) => {
+        if (!(error instanceof RegistryError) || error.code !== 'RESOURCE_NOT_FOUND') throw error;
+        throw new RegistryError(
+          'noSubject',
+          `Subject '${input.subject}' not found. ${error.message}`,
+        );
+      });
+      await schemaChanges.alterSubjectSettings(caller, { subject: input.subject, ...change });
+      return before;
+    };
   return {
     'GET /config/:subject?': config,
     'PUT /config/:subject?': async (caller, input) => {
-      const change = bodyOf(CONFIG, input);
-      await schemaChanges.alterSubjectSettings(caller, {
-        ...change,
-        subject: input.subject,
-        normalize: change.normalize?.toString(),
-      });
-      return change;
+      const settings = await schemaChanges.alterSubjectSettings(caller, configOf(input));
+      return { compatibility: settings.compatibility, ...normalization(settings) };
     },
-    'DELETE /config/:subject?': async (caller, input) => {
-      const before = await config(caller, input);
-      await schemaChanges.alterSubjectSettings(caller, {
-        subject: input.subject,
-        compatibility: '',
-        normalize: '',
-      });
-      return before;
-    },
+    'DELETE /config/:subject?': reset(config, { compatibility: '', normalize: '' }),
     'GET /mode/:subject?': mode,
     'PUT /mode/:subject?': async (caller, input) => {
-      const change = bodyOf(MODE, input);
-      await schemaChanges.alterSubjectSettings(caller, {
-        ...change,
-        subject: input.subject,
-        force: input.force,
-      });
-      return change;
+      const change = modeOf(input);
+      await schemaChanges.alterSubjectSettings(caller, change);
+      return { mode: change.mode || null };
     },
-    'DELETE /mode/:subject?': async (caller, input) => {
-      const before = await mode(caller, input);
-      await schemaChanges.alterSubjectSettings(caller, { subject: input.subject, mode: '' });
-      return before;
-    },
+    'DELETE /mode/:subject?': reset(mode, { mode: '' }),
   };
 }
+
+const normalization = ({ normalize, own }: SubjectSettings): object =>
+  normalize === 'true' || own.includes('normalize') ? { normalize: normalize === 'true' } : {};
 
 const page = <Item>(items: readonly Item[], { offset, limit }: Input): Item[] =>
   items.slice(offset, limit > 0 ? offset + limit : undefined);

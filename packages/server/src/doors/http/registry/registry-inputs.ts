@@ -5,11 +5,15 @@ import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
 import type { NewSchema } from '../../../services/schemas/candidate.ts';
+import type { SettingsChange } from '../../../services/schemas/schema-changes.ts';
 import { jsonObject, jsonText } from '../bodies.ts';
 import { HttpError } from '../problems.ts';
 
 /** Python writes `False`. */
 const flag = z.stringbool().default(false);
+/** Clients send these switches also when they are off. */
+const off = z.literal(false, 'it is not supported').optional();
+const offFlag = flag.refine((isWanted) => !isWanted, 'it is not supported');
 const object = z
   .looseObject({})
   .transform((value) => JSON.stringify(value))
@@ -17,20 +21,24 @@ const object = z
 
 const QUERY = z.strictObject({
   ...{ deleted: flag, deletedOnly: flag, permanent: flag, latestOnly: flag, normalize: flag },
-  ...{ verbose: flag, defaultToGlobal: flag, force: flag, aliases: flag },
+  ...{ verbose: flag, defaultToGlobal: flag, force: flag, aliases: flag, deletedAsNegative: flag },
+  // With one context, a qualified reference is the plain one.
+  referenceFormat: z.string().optional(),
+  contextPrefix: z.string().default(''),
   subjectPrefix: z
     .string()
     .default('')
     .transform((prefix) => prefix.replace(/^:[.*]:/, '')),
   offset: z.coerce.number().int().min(0).default(0),
   limit: z.coerce.number().int().default(-1),
-  format: z.enum(['serialized', 'default']).optional(),
-  // Beside an id, it chooses the context.
+  format: z.enum(['serialized', 'resolved', 'default']).optional(),
+  // Beside an id, it chooses the context and the version.
   subject: z
     .string()
     .regex(/^(?!:\.[^:])/, 'contexts are not supported')
     .optional(),
-  fetchMaxId: flag.refine((isWanted) => !isWanted, 'it is not supported'),
+  fetchMaxId: offFlag,
+  recursive: offFlag,
   key: z.union([z.string(), z.array(z.string())]).default([]),
   value: z.union([z.string(), z.array(z.string())]).default([]),
 });
@@ -52,22 +60,26 @@ const SCHEMA = z.strictObject({
   // Tools send back what they have read.
   subject: z.string().optional(),
   ts: z.number().optional(),
-  deleted: z.literal(false).optional(),
+  deleted: off,
+  propagateSchemaTags: off,
 });
 
-export const CONFIG: z.ZodType<{
-  compatibility?: string | undefined;
-  normalize?: boolean | undefined;
-}> = z.strictObject({
+const CONFIG = z.strictObject({
   compatibility: z.string().optional(),
+  // Clients send back what they have read.
+  compatibilityLevel: z.string().optional(),
   normalize: z.boolean().optional(),
+  validateFields: off,
+  validateRules: off,
+  validateNewSchemas: z.literal(true, 'it cannot be switched off').optional(),
 });
 
-export const MODE: z.ZodType<{ mode: string }> = z.strictObject({ mode: z.string() });
+const MODE = z.strictObject({ mode: z.string() });
 
 type Flag =
   | 'deleted'
   | 'deletedOnly'
+  | 'deletedAsNegative'
   | 'permanent'
   | 'latestOnly'
   | 'normalize'
@@ -85,13 +97,21 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
   readonly offset: number;
   readonly limit: number;
   readonly serialized: boolean;
+  readonly resolved: boolean;
+  readonly preferredSubject: string;
+  readonly contextPrefix: string;
   /** Properties that the metadata of a schema must have. */
   readonly properties: readonly (readonly [string, string | undefined])[];
   readonly body: Uint8Array;
 }
 
 export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
-  const { format, key, value, ...query } = checked(QUERY, request.query ?? {}, 400);
+  // Python writes `deleted_only` and `reference_format`.
+  const parameters = Object.entries(request.query ?? {}).map(
+    ([name, text]) =>
+      [name.replace(/_(.)/, (_, letter: string) => letter.toUpperCase()), text] as const,
+  );
+  const { format, key, value, ...query } = checked(QUERY, Object.fromEntries(parameters), 400);
   const {
     subject = '',
     version,
@@ -104,17 +124,52 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
     ...{ ...query, body, guid, id: Number(id) },
     subject: withoutContext(subject),
     version: version === undefined ? 0 : versionOf(version),
-    deleted: query.deleted || query.deletedOnly,
+    deleted: query.deleted || query.deletedOnly || query.deletedAsNegative,
+    resolved: format === 'resolved',
+    preferredSubject: withoutContext(query.subject ?? ''),
     serialized: format === 'serialized',
     properties: [key].flat().map((name, at) => [name, [value].flat()[at]]),
   };
 }
 
-export const bodyOf = <Body>(shape: z.ZodType<Body>, { body }: Input): Body =>
-  checked(shape, jsonObject(jsonText(body)), 422);
+const bodyOf = ({ body }: Input): Readonly<Record<string, unknown>> => jsonObject(jsonText(body));
+
+/** A null removes a setting. */
+export function configOf(input: Input): SettingsChange {
+  const body = bodyOf(input);
+  const {
+    compatibilityLevel: level,
+    compatibility = level,
+    normalize,
+  } = checked(CONFIG, body, 422);
+  if (level !== undefined && level !== compatibility)
+    throw new HttpError(422, 'compatibility and compatibilityLevel differ: send only one');
+  return {
+    subject: input.subject,
+    compatibility: compatibility ?? (body['compatibility'] === null ? '' : undefined),
+    normalize: body['normalize'] === null ? '' : normalize?.toString(),
+  };
+}
+
+export function modeOf(input: Input): SettingsChange {
+  const body = bodyOf(input);
+  const { mode } = checked<{ mode?: string | undefined }>(
+    body['mode'] === null ? MODE.partial() : MODE,
+    body,
+    422,
+  );
+  return { subject: input.subject, force: input.force, mode: mode ?? '' };
+}
 
 export function newSchemaOf(input: Input): NewSchema {
-  const { schema: text, schemaType: type, references, id, guid, ...rest } = bodyOf(SCHEMA, input);
+  const {
+    schema: text,
+    schemaType: type,
+    references,
+    id,
+    guid,
+    ...rest
+  } = checked(SCHEMA, bodyOf(input), 422);
   return {
     ...{ ...rest, text, type, id: Math.max(id, 0), guid: guid.toLowerCase() },
     references: references.map((to) => ({ ...to, subject: withoutContext(to.subject) })),

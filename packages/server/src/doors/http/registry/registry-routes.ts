@@ -20,6 +20,7 @@ const PREFIXES = [
   'compatibility',
   'config',
   'mode',
+  'contexts',
   'associations',
   'exporters',
   'dek-registry',
@@ -62,7 +63,8 @@ export function addRegistryRoutes(
         return typeof answer === 'string' ? answer : JSON.stringify(answer);
       },
     );
-    for (const url of path.endsWith('?') ? [path] : [path, `${path}/`])
+    // Some clients append the path to a URL that ends with a slash.
+    for (const url of [path, `/${path}`, ...(path.endsWith('?') ? [] : [`${path}/`])])
       app.route({
         method,
         url,
@@ -73,6 +75,10 @@ export function addRegistryRoutes(
   const handler = (): never => {
     throw new HttpError(404, 'HTTP 404 Not Found: this registry has no such route');
   };
-  for (const url of [...PREFIXES.map((prefix) => `/${prefix}/*`), '/associations', '/exporters'])
+  for (const url of [
+    ...PREFIXES.flatMap((prefix) => [`/${prefix}/*`, `//${prefix}/*`]),
+    '/associations',
+    '/exporters',
+  ])
     app.route({ method: ['GET', 'POST', 'PUT', 'DELETE'], url, errorHandler, handler });
 }

@@ -1,0 +1,46 @@
+/** The metadata and the rules of a schema, which Confluent calls its data contract. They are JSON texts, and empty if absent. */
+import { messageOf } from '@relevo/base/errors';
+import { invalidSchema } from './parsed-schemas.ts';
+
+/** This property lets one schema be several versions of a subject, each with its own id. */
+const VERSION = 'confluent:version';
+
+/** Clients differ in the order of keys, and in whether they send nulls. */
+export function canonicalJson(field: string, json: string): string {
+  if (json === '') return '';
+  const sorted = (_: string, value: unknown): unknown =>
+    typeof value !== 'object' || value === null || Array.isArray(value)
+      ? (value ?? undefined)
+      : Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
+  if (!json.trimStart().startsWith('{')) throw invalidSchema(`its ${field} is no JSON object`);
+  try {
+    return JSON.stringify(JSON.parse(json), sorted);
+  } catch (error) {
+    throw invalidSchema(`its ${field} is no JSON object: ${messageOf(error)}`);
+  }
+}
+
+/** Compares canonical texts. Terraform sends empty lists, which Java leaves out, and Java adds `disabled: false` to rules. */
+export function meansSame(offered: string, stored: string): boolean {
+  if (offered === stored) return true;
+  const hasVersion = offered.includes(VERSION);
+  const essential = (key: string, value: unknown): unknown => {
+    const isEmpty = typeof value === 'object' && Object.keys(value ?? {}).length === 0;
+    return isEmpty || (key === 'disabled' && value === false) || (key === VERSION && !hasVersion)
+      ? undefined
+      : value;
+  };
+  const essence = (json: string): string => JSON.stringify(JSON.parse(json || '{}', essential));
+  return essence(offered) === essence(stored);
+}
+
+/** Updates the version in the metadata. If there is none, `isRequired` adds it. */
+export function withVersion(metadata: string, version: number, isRequired: boolean): string {
+  const all = JSON.parse(metadata || '{}') as { readonly properties?: object };
+  const properties = { ...all.properties };
+  if (!isRequired && !(VERSION in properties)) return metadata;
+  return canonicalJson(
+    'metadata',
+    JSON.stringify({ ...all, properties: { ...properties, [VERSION]: String(version) } }),
+  );
+}
