@@ -33,10 +33,10 @@ import { isList } from './producer/send-all.ts';
 import { register } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
+import type { DecoderOf } from './schemas/decoding.ts';
 import type { Topic, TopicKey, TopicValue } from './schemas/topic.ts';
 import { withNames } from './schemas/typed-options.ts';
 import type {
-  DecoderOf,
   TypedConsumerOptions,
   TypedGroupOptions,
   TypedProcessorOptions,

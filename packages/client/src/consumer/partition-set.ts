@@ -19,7 +19,7 @@ import { Fifo } from '../fifo.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
-import type { DecoderOf } from '../schemas/typed-options.ts';
+import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import type {

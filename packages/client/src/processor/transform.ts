@@ -13,7 +13,7 @@ import { RecordPreparer, checkedRecord } from '../producer/prepared-record.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { isList, prepareAll } from '../producer/send-all.ts';
-import type { Fields } from '../schemas/decoding.ts';
+import type { Fields } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
 

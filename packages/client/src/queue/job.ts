@@ -14,7 +14,7 @@ import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.t
 import type { Deserializers } from '../consumer/deserializers.ts';
 import { RelevoError } from '../errors.ts';
 import { checkNames, invalid } from '../options.ts';
-import type { DecoderOf } from '../schemas/typed-options.ts';
+import type { DecoderOf } from '../schemas/decoding.ts';
 
 /** A result or progress, up to 16 KiB. Bytes are stored as they are, strings as UTF-8, and other values as JSON. */
 export type JobData = Uint8Array | string | number | boolean | object | null;

@@ -10,7 +10,7 @@ import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import { checkNames, within } from '../options.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
-import type { DecoderOf } from '../schemas/typed-options.ts';
+import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { deferred, onAbort } from '../waiting.ts';
 import { JobFeed } from './job-feed.ts';

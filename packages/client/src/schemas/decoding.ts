@@ -6,13 +6,17 @@ import type { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { Payload, SchemaSource } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
-import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { RelevoError } from '../errors.ts';
 import { SchemaPending } from './registry.ts';
 import type { Registry } from './registry.ts';
-import type { Topic, TopicPart } from './topic.ts';
+import { TOMBSTONE_HINT } from './topic.ts';
+import type { Fields, Topic, TopicPart } from './topic.ts';
 
-export type Fields<Data = unknown> = Pick<ConsumedRecord<Data, Data>, 'key' | 'value' | 'headers'>;
+/** Gets a record as it is in the log. */
+export type DecoderOf<Decoded = Fields> = (
+  record: Fields<Buffer | null> & { readonly topic: string },
+) => () => Decoded;
+
 type AnySchema = TypedSchema<never, unknown>;
 type Reader = (payload: Payload) => unknown;
 /** A writer is a registered schema, the reader's own definition, or `PLAIN_JSON`. */
@@ -56,8 +60,6 @@ export function partDecoder(
     return failing(`the ${name} is ${writer.type} (schema ${id}), not ${type}`);
   return () => readerOf(schema, writer)(payloadOf(type, bytes, header));
 }
-
-export const TOMBSTONE_HINT = '; to allow null, define the topic with { tombstones: true }';
 
 /** An id describes bytes. It would be wrong if the headers were sent on with a decoded value. */
 export function withoutIds({ key, value }: Topic, headers: Fields['headers']): Fields['headers'] {

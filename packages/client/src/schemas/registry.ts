@@ -1,18 +1,18 @@
 /** What one client knows of the registry: the ids of its own schemas, and the schemas that records were written with. */
+import { assert } from '@relevo/base/assert';
+import type { FieldInput } from '@relevo/record/batch-builder';
 import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
-import { assert } from '@relevo/base/assert';
 import { AdminCalls } from '../admin-calls.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import type { ClientPorts } from '../client-ports.ts';
 import { RelevoError } from '../errors.ts';
 import type { Metadata } from '../metadata.ts';
-import type { PreparedRecord } from '../producer/prepared-record.ts';
 import { SchemasAdmin } from './schemas-admin.ts';
 import type { RegisteredSchema, SubjectVersion } from './schemas-admin.ts';
-import type { Topic, TopicPart } from './topic.ts';
+import type { Fields, Topic, TopicPart } from './topic.ts';
 
 export interface RegistryDeps {
   readonly ports: ClientPorts;
@@ -62,7 +62,7 @@ export class Registry {
   }
 
   /** Writes the ids into the room that `encodeRecord` has left for them. False: call `register` first. */
-  writeIds(record: PreparedRecord, topic: Topic): boolean {
+  writeIds(record: Fields<FieldInput>, topic: Topic): boolean {
     return this.#writeId(record, topic, topic.key) && this.#writeId(record, topic, topic.value);
   }
 
@@ -142,7 +142,7 @@ export class Registry {
     return find;
   }
 
-  #writeId(record: PreparedRecord, { schemaIdIn }: Topic, part: TopicPart): boolean {
+  #writeId(record: Fields<FieldInput>, { schemaIdIn }: Topic, part: TopicPart): boolean {
     if (part.schema === undefined || record[part.name] === null) return true;
     const id = this.#current().ids.get(part);
     if (id === undefined) return false;

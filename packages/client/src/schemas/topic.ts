@@ -96,6 +96,14 @@ type TypesOf<Format> = Format extends {
 
 type Tombstone<IsAllowed> = IsAllowed extends true ? null : never;
 
+/** The parts of a record that a definition encodes and decodes. */
+export interface Fields<Data = unknown> {
+  readonly key: Data;
+  readonly value: Data;
+  readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
+}
+
+export const TOMBSTONE_HINT = '; to allow null, define the topic with { tombstones: true }';
 /** A class would not do, because the client may come from another bundle. */
 const TOPIC = Symbol.for('relevo.topic');
 const NAMES: NamesOf<TopicOptions> = {

@@ -4,7 +4,6 @@ import type { NewTopic, TopicConfig } from '../admin-options.ts';
 import type {
   ConsumedRecord,
   ConsumerOptions,
-  DefaultData,
   PartitionStart,
 } from '../consumer/consumer-options.ts';
 import { RelevoError } from '../errors.ts';
@@ -13,7 +12,7 @@ import { invalid } from '../options.ts';
 import type { ProcessorContext, ProcessorOptions } from '../processor/processor-options.ts';
 import type { QueueOptions } from '../queue/queue-options.ts';
 import { recordDecoder } from './decoding.ts';
-import type { Fields } from './decoding.ts';
+import type { DecoderOf } from './decoding.ts';
 import { registryOf } from './registry.ts';
 import type { RegistryDeps } from './registry.ts';
 import { isTopic } from './topic.ts';
@@ -60,11 +59,6 @@ interface TypedSend {
 export interface NewTypedTopic extends Omit<NewTopic, 'topic'> {
   readonly topic: Topic;
 }
-
-/** Gets a record as it is in the log; see `decoding.ts`. */
-export type DecoderOf<Decoded = Fields> = (
-  record: Fields<DefaultData> & { readonly topic: string },
-) => () => Decoded;
 
 interface Sources {
   readonly topics?: readonly unknown[];
