@@ -22,8 +22,16 @@ export const isJsonObject = (value: unknown): value is JsonObject =>
   !Array.isArray(value) &&
   !(value instanceof ExactNumber);
 
+const INDEX_MAX = 2 ** 30 - 1;
+
 /** Sets an own property, even one that is called `__proto__`. */
 export function setOwn<T>(object: Record<string, T>, name: string, value: T): void {
+  const first = name.charCodeAt(0);
+  if (first >= 0x30 && first <= 0x39 && !(INDEX_MAX in object)) {
+    // V8 would give {"1000":1} an array of 12 KiB. After a huge index, it uses a hash table for good.
+    object[INDEX_MAX] = value;
+    delete object[INDEX_MAX];
+  }
   if (name !== '__proto__') object[name] = value;
   else
     Object.defineProperty(object, name, {
@@ -126,7 +134,7 @@ class Parser {
     const first = this.#peek();
     if (sought !== undefined) this.foundAt = this.#at;
     if (++this.#values > this.#valuesMax)
-      this.#fail(`there are more than ${this.#valuesMax} values`);
+      this.#fail(`there are more than ${this.#valuesMax} values and names`);
     if (first === '"') return this.#string();
     if (first !== '[' && first !== '{') return this.#scalar();
     if (depth >= this.#depthMax) this.#fail(`the nesting is deeper than ${this.#depthMax} levels`);
@@ -145,6 +153,7 @@ class Parser {
     do {
       if (this.#peek() !== '"') this.#expected('a name in double quotes');
       const name = this.#string();
+      this.#values++;
       if (!this.#take(':')) this.#expected('":"');
       setOwn(object, name, this.#value(depth + 1, sought?.[depth] === name ? sought : undefined));
     } while (this.#take(','));
@@ -180,10 +189,13 @@ class Parser {
     const size = Math.abs(number);
     const safe = size <= Number.MAX_SAFE_INTEGER;
     if (safe && ((text.length <= 15 && size > 1e-300) || String(number) === text)) return number;
+    if (number === 0 && text.length <= 5) return number;
+    // What follows takes as long as several other values.
+    this.#values += 2;
     const exact = new ExactNumber(text);
     const { digits, exponent } = decimalOf(exact);
     if (Math.abs(exponent) > EXPONENT_MAX) this.#fail(`an exponent is beyond ${EXPONENT_MAX}`);
-    return safe && decimalOf(number).digits === digits ? number : exact;
+    return safe && digits.length <= 17 && decimalOf(number).digits === digits ? number : exact;
   }
 
   #peek(): string | undefined {

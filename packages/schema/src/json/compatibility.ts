@@ -28,7 +28,7 @@ import {
   typesText,
 } from './node.ts';
 import type { Bound, Node, Union } from './node.ts';
-import { findingOf, validate, violation } from './validate.ts';
+import { findingOf, mayMatch, validate, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
 const FINDINGS_MAX = 20;
@@ -90,7 +90,11 @@ class Proof {
   }
 
   /** Compares the schemas of a property or an item. */
-  #descend(step: string | number, nodes: readonly Node[], reader: Node): Violation[] {
+  #descend(step: string | number, written: readonly Node[], read: Node): Violation[] {
+    const reader = this.#equivalence.target(read);
+    const nodes = written
+      .filter((node) => node !== ANY)
+      .map((node) => this.#equivalence.target(node));
     this.#budget.spend(20 + 3 * nodes.length);
     const key = this.#equivalence.key([reader, ...nodes]);
     let found = this.#results.get(key);
@@ -121,8 +125,10 @@ class Proof {
       reader.unevaluatedProperties;
     if (intricate && writer.parts.some((part) => this.#equivalence.holds(part, reader))) return [];
     this.#budget.enter(3);
-    let found = this.#collect(this.#keywords(writer, reader));
-    if (found.length > 0 && writer.unions[0])
+    // A union seldom fits into one branch of another union, so that attempt is skipped.
+    const split = writer.unions.length === 1 && reader.unions.length > 0;
+    let found = split ? [] : this.#collect(this.#keywords(writer, reader));
+    if ((split || found.length > 0) && writer.unions[0])
       found = this.#collect(this.#cases(writer, writer.unions[0], reader));
     this.#budget.leave(3);
     return found;
@@ -396,7 +402,11 @@ class Proof {
     for (let types = 1; types <= whole.types; types *= 2) {
       if ((whole.types & types) === 0) continue;
       const writer = { ...whole, types };
-      let possible = branches.filter((branch) => !this.#disjoint(writer, branch));
+      const tags = types === TYPES.object ? this.#tags(writer) : undefined;
+      let possible = branches.filter(
+        (branch) =>
+          (!tags || mayMatch(branch, tags, this.#budget)) && !this.#disjoint(writer, branch),
+      );
       if (possible.length > 1)
         possible = possible.filter((branch) => !this.#excludes(writer, branch));
       if (possible.length === 1 && possible[0]) yield* this.#prove(writer, possible[0]);
@@ -412,13 +422,25 @@ class Proof {
     }
   }
 
+  /** The properties that have the same value in every object of the writer. */
+  #tags({ parts }: Writer): Json {
+    const required = this.#names(parts, (part) => part.required);
+    const tags = parts.flatMap((part) => part.tags);
+    this.#budget.spend(10 * tags.length);
+    return Object.fromEntries(
+      tags
+        .filter(([name]) => required.has(name))
+        .map(([name, { values }]) => [name, values?.values().next().value ?? null]),
+    );
+  }
+
   #excludes({ excluded }: Writer, reader: Node): boolean {
     return excluded.some((node) => this.#equivalence.holds(node, reader));
   }
 
   /** Says whether it is certain that no value of the writer matches the reader. */
   #disjoint(writer: Writer, reader: Node, depth = 0): boolean {
-    this.#budget.spend(5 + writer.parts.length);
+    this.#budget.spend(5 + 2 * writer.parts.length);
     const types = writer.types & reader.types;
     if (types === 0) return true;
     const values = this.#values(writer);
@@ -438,11 +460,7 @@ class Proof {
       return true;
     if (types !== TYPES.object) return false;
     const required = this.#names([reader, ...writer.parts], (node) => node.required);
-    this.#budget.spend(reader.tags.length);
-    return [
-      ...reader.tags.map(([name]) => name).filter((name) => required.has(name)),
-      ...required,
-    ].some((name) => {
+    return [...required].some((name) => {
       const written = this.#and(EVERYTHING, this.#property(writer, name));
       return (
         written.types === 0 ||

@@ -1,7 +1,13 @@
 /** Checks the text of a JSON Schema, draft 4 to 2020-12, and turns it into a graph of nodes. */
 import { Buffer } from 'node:buffer';
 import { unescape } from 'node:querystring';
-import { exactJsonText, isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
+import {
+  exactJsonText,
+  isJsonObject,
+  parseExactJson,
+  positionInJson,
+  setOwn,
+} from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { DEPTH_MAX, IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
 import { SchemaError } from '../schema.ts';
@@ -340,18 +346,18 @@ class Compiler {
         node.multipleOf = value;
         break;
       case 'pattern':
-        node.pattern = this.#pattern(textAt(at), at);
+        node.pattern = this.#pattern(interned(textAt(at)), at);
         break;
       case 'format':
-        node.format = textAt(at);
+        node.format = interned(textAt(at));
         break;
       case 'uniqueItems':
         node.uniqueItems = typeof value === 'boolean' ? value : fail(at, 'must be true or false');
         break;
       case 'required':
         if (!Array.isArray(value)) fail(at, 'must be an array of names, beside "properties"');
-        this.#budget.spend(20 * value.length);
-        node.required = [...new Set(elements(at).map(textAt))];
+        this.#budget.spend(40 * value.length);
+        node.required = [...new Set(elements(at).map(textAt))].map(interned);
         break;
       default:
         if (!key.startsWith('min') && !key.startsWith('max')) break;
@@ -506,6 +512,13 @@ function elements(parent: Place): Place[] {
     key: String(index),
     scope: parent.scope,
   }));
+}
+
+/** V8 keeps one copy of each property name, and compares such strings in constant time. */
+function interned(text: string): string {
+  const holder = {};
+  setOwn(holder, text, true);
+  return Object.keys(holder)[0] ?? text;
 }
 
 const textAt = (at: Place): string =>

@@ -1,6 +1,5 @@
 import type { Budget } from './budget.ts';
-import { numberText } from './node.ts';
-import type { Node } from './node.ts';
+import { ANY, Node, numberText } from './node.ts';
 
 /** A node's own keywords as a text, and its subschemas in a fixed order. */
 interface Shape {
@@ -13,6 +12,8 @@ interface Pair {
   readonly b: Node;
   readonly parent: string | undefined;
 }
+
+const BARE_REFERENCE = Object.assign(new Node(), { allOf: [ANY] });
 
 /** Finds subschemas that differ only in annotations, also through references and cycles. */
 export class Equivalence {
@@ -31,6 +32,15 @@ export class Equivalence {
     return nodes
       .map((node) => this.#ids.get(node) ?? this.#ids.set(node, this.#ids.size).size - 1)
       .join();
+  }
+
+  /** Follows the references that add no rule of their own. */
+  target(node: Node): Node {
+    this.#budget.spend(3);
+    const [first] = node.allOf;
+    return first && this.#shape(node).text === this.#shape(BARE_REFERENCE).text
+      ? this.target(first)
+      : node;
   }
 
   holds(first: Node, second: Node): boolean {

@@ -1,7 +1,7 @@
 /** Turns payloads into JSON values and back, without changing a value on the way. */
 import { Buffer } from 'node:buffer';
-import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '../exact-json.ts';
-import type { Json } from '../exact-json.ts';
+import { ExactNumber, decimalOf, isJsonObject, parseExactJson, setOwn } from '../exact-json.ts';
+import type { Json, JsonObject } from '../exact-json.ts';
 import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 import type { Finding, Payload } from '../schema.ts';
@@ -10,11 +10,15 @@ import type { Node } from './node.ts';
 import { check, findingOf, inside, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
-/** The scalars, arrays and objects in one document. Parsing builds each of them. */
+/** The scalars, arrays, objects and property names in one document. Parsing builds each of them. */
 export const VALUES_MAX = 250_000;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** Finds every number in an array or object that a double may not hold, and some text in strings. */
 const LONG_NUMBER = /[:,[][ \t\r\n]*-?([\d.]{16}[\d.eE+-]*|[\d.]{1,15}[eE][\d+-]+)/g;
+
+/** These rule out most texts much faster. The digits are written out, because V8 then skips ahead. */
+const MANY_DIGITS = new RegExp('[\\d.]'.repeat(16));
+const TINY_NUMBER = /\d[eE]-\d\d\d+[\s,\]}]/;
 
 const invalid = (message: string, cause?: unknown): PayloadError =>
   new PayloadError({ path: '', message }, { cause });
@@ -47,35 +51,46 @@ export function decode({ bytes }: Payload): { text: string; value: Json; exact: 
 function parseNatively(text: string): Json | undefined {
   if (text.length > VALUES_MAX) return undefined;
   LONG_NUMBER.lastIndex = 0;
-  for (let match; (match = LONG_NUMBER.exec(text));) {
+  const suspect = MANY_DIGITS.test(text) || TINY_NUMBER.test(text);
+  for (let match; suspect && (match = LONG_NUMBER.exec(text));) {
     const number = Number(match[1]);
     if (number > Number.MAX_SAFE_INTEGER || String(number) !== match[1]) return undefined;
   }
   try {
     const value = JSON.parse(text) as Json;
-    return typeof value === 'number' || isDeeper(value, DEPTH_MAX) ? undefined : value;
+    return typeof value === 'number' || isTooDeepOrLarge(value, DEPTH_MAX) ? undefined : value;
   } catch {
     // The exact parser reports the same error with its position, and without quoting the text.
     return undefined;
   }
 }
 
-function isDeeper(value: unknown, levels: number): boolean {
+function isTooDeepOrLarge(value: Json, levels: number): boolean {
+  if (typeof value === 'number') return Math.abs(value) > Number.MAX_SAFE_INTEGER;
   if (typeof value !== 'object' || value === null) return false;
   if (levels === 0) return true;
-  for (const item of Array.isArray(value) ? value : Object.values(value)) {
-    if (typeof item === 'object' && isDeeper(item, levels - 1)) return true;
+  if (Array.isArray(value)) return value.some((item) => isTooDeepOrLarge(item, levels - 1));
+  for (const name in value) {
+    const item = (value as JsonObject)[name];
+    if (item !== undefined && isTooDeepOrLarge(item, levels - 1)) return true;
   }
   return false;
 }
 
 /** Copies a value for a program. A fraction becomes the nearest double, but no integer may lose digits. */
-export function withDoubles(value: Json, path: readonly (string | number)[] = []): unknown {
-  if (Array.isArray(value)) return value.map((item, index) => withDoubles(item, [...path, index]));
-  if (isJsonObject(value))
-    return Object.fromEntries(
-      Object.entries(value).map(([name, item]) => [name, withDoubles(item, [...path, name])]),
-    );
+export function withDoubles(value: Json, path: (string | number)[] = []): unknown {
+  const inner = (item: Json, step: string | number): unknown => {
+    path.push(step);
+    const copy = withDoubles(item, path);
+    path.pop();
+    return copy;
+  };
+  if (Array.isArray(value)) return value.map(inner);
+  if (isJsonObject(value)) {
+    const copy = {};
+    for (const [name, item] of Object.entries(value)) setOwn(copy, name, inner(item, name));
+    return copy;
+  }
   if (!(value instanceof ExactNumber)) return value;
   const number = Number(value.text);
   if (
@@ -102,7 +117,8 @@ export const isRecord = (value: unknown): value is Record<string, unknown> =>
 
 /** Finds what `JSON.stringify` would change, and what readers would refuse. */
 function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violation | undefined {
-  if (++count.values > VALUES_MAX) return violation(`there are more than ${VALUES_MAX} values`);
+  if (++count.values > VALUES_MAX)
+    return violation(`there are more than ${VALUES_MAX} values and names`);
   if (
     typeof value === 'string' ||
     typeof value === 'boolean' ||
@@ -116,8 +132,11 @@ function validateJson(value: unknown, depth = 0, count = { values: 0 }): Violati
       typeof value === 'number' ? value : Object.prototype.toString.call(value).slice(8, -1);
     return violation(`JSON cannot hold this ${kind}; convert it to plain data`);
   }
+  if (isRecord(value) && Object.keys(Object.getPrototypeOf(value) ?? {}).length > 0)
+    return violation('JSON cannot hold inherited properties; convert it to plain data');
   for (const [step, item] of Array.isArray(value) ? value.entries() : Object.entries(value)) {
     if (item === undefined && typeof step === 'string') continue;
+    if (typeof step === 'string') count.values++;
     const found = validateJson(item, depth + 1, count);
     if (found) return inside(step, found);
   }

@@ -6,7 +6,7 @@
  * objects, because only those can gain an optional property compatibly.
  */
 import { isDeepStrictEqual, types } from 'node:util';
-import { isJsonObject } from '../exact-json.ts';
+import { exactJsonText, isJsonObject } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
@@ -43,6 +43,32 @@ interface Issue {
 const ASYNC =
   'the schema of a topic must be synchronous; do asynchronous checks before sending, or in the handler';
 
+const notJson = (): never => {
+  throw new TypeError('JSON has no dates, bigints or other classes');
+};
+const LIBRARY_OPTIONS: Record<string, Record<string, unknown>> = {
+  // ArkType would describe these as any value, although none could be sent.
+  arktype: {
+    fallback: {
+      date: notJson,
+      proto: notJson,
+      domain: notJson,
+      default: ({ base }: { base: unknown }) => base,
+    },
+  },
+  // Valibot would refuse these actions, which need to run only in the program.
+  valibot: {
+    ignoreActions: [
+      'check',
+      'partial_check',
+      'raw_check',
+      'trim',
+      'to_lower_case',
+      'to_upper_case',
+    ],
+  },
+};
+
 /** Throws a `SchemaError` if JSON Schema cannot describe the input. */
 export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedSchema<In, Out> {
   const { given, preprocesses } = jsonSchemaOf(schema);
@@ -66,7 +92,12 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
       // Defaults and clean-ups such as `trim` are stored, if reading them gives the same output again.
       const forms = same(value, output)
         ? []
-        : [() => output, () => pruned(root, filled(value, output)), () => pruned(root, value)];
+        : [
+            () => output,
+            () => pruned(root, filled(value, output, true)),
+            () => pruned(root, filled(value, output)),
+            () => pruned(root, value),
+          ];
       for (const form of forms) {
         const stored = form();
         if (checkValue(root, stored)) continue;
@@ -75,6 +106,13 @@ export function standardSchema<In, Out>(schema: StandardSchema<In, Out>): TypedS
       }
       const finding = checkValue(root, value);
       if (finding) throw new PayloadError(finding);
+      if (forms.length > 0 && !same(value, pruned(root, filled(value, output)))) {
+        throw new PayloadError({
+          path: '',
+          message:
+            'a computed default cannot be stored through a transform, so each reader would get another value; give all properties that have defaults',
+        });
+      }
       return encode(value);
     },
     reader: () => (payload) => {
@@ -122,14 +160,18 @@ function same(a: unknown, b: unknown, depth = 0): boolean {
   );
 }
 
-/** Adds to the input what only the output has. */
-function filled(input: unknown, output: unknown): unknown {
+/** Adds to the input what only the output has. With `cleaned`, strings are taken from the output too. */
+function filled(input: unknown, output: unknown, cleaned = false): unknown {
+  if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
   if (input === undefined || input === output) return output;
   if (Array.isArray(input) && Array.isArray(output))
-    return input.map((item, index) => filled(item, output[index]));
+    return input.map((item, index) => filled(item, output[index], cleaned));
   if (!isRecord(input) || !isRecord(output)) return input;
   return Object.fromEntries(
-    Object.keys({ ...input, ...output }).map((name) => [name, filled(input[name], output[name])]),
+    Object.keys({ ...input, ...output }).map((name) => [
+      name,
+      filled(input[name], output[name], cleaned),
+    ]),
   );
 }
 
@@ -147,7 +189,7 @@ function jsonSchemaOf(schema: StandardSchema): { given: string; preprocesses: bo
       checkZodType(zodSchema, path);
       preprocesses ||= zodSchema._zod?.def?.in?._zod?.def?.transform !== undefined;
     };
-    const libraryOptions = vendor === 'zod' ? { override } : {};
+    const libraryOptions = vendor === 'zod' ? { override } : (LIBRARY_OPTIONS[vendor] ?? {});
     const given = JSON.stringify(jsonSchema.input({ target: 'draft-07', libraryOptions }));
     return { given, preprocesses };
   } catch (cause) {
@@ -220,7 +262,7 @@ function closedForm(text: string): string {
     delete node.raw['default'];
     if ('properties' in node.raw && !open.has(node)) node.raw['additionalProperties'] ??= false;
   }
-  return JSON.stringify(json);
+  return exactJsonText(json);
 }
 
 /** Writes an intersection of plain objects with different properties as one object, which can be closed. */

@@ -119,12 +119,14 @@ const wrongType = (expected: number, type: number): Violation =>
   );
 
 function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: Budget): boolean {
+  if (typeof value === 'number' && typeof limit === 'number' && value !== limit)
+    return value > limit === side > 0;
   let size = isNumeric(value) ? value : 0;
   if (typeof value === 'string') {
     size = value.length;
     // Lengths count code points. That matters only near the limit.
     if (size >= Number(limit) && size <= 2 * Number(limit)) {
-      budget.spend(size >> 3);
+      budget.spend(size >> 2);
       for (let at = 0; at < value.length; at++) if ((value.codePointAt(at) ?? 0) > 0xffff) size--;
     }
   } else if (Array.isArray(value)) size = value.length;
@@ -222,12 +224,19 @@ function validateObject(
   budget: Budget,
   seen: Evaluated,
 ): Violation | undefined {
-  const names = Object.keys(object);
+  const { required } = node;
+  let [count, present] = [0, 0];
+  // Most writers keep the order of the schema, which saves a look-up for each required name.
+  for (const name in object) {
+    count++;
+    if (present < required.length && name === required[present] && object[name] !== undefined)
+      present++;
+  }
   // Large objects are hash tables, which are slow to list.
-  budget.spend(node.required.length + names.length * (names.length > 100 ? 12 : 1));
-  for (const name of node.required)
+  budget.spend(required.length + count * (count > 100 ? 24 : 2));
+  for (const name of required.slice(present))
     if (own(object, name) === undefined) return inside(name, violation('is required'));
-  for (const name of names) {
+  for (const name in object) {
     const value = object[name];
     if (value === undefined) continue;
     const badName = node.propertyNames && validate(node.propertyNames, name, budget);

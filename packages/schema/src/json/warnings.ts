@@ -1,7 +1,9 @@
 /** Finds changes under which old records stay valid, but mean something else. */
 import { exactJsonText } from '../exact-json.ts';
+import { findingText } from '../schema.ts';
 import type { Finding } from '../schema.ts';
 import { Budget, BudgetError } from './budget.ts';
+import { Equivalence } from './equivalence.ts';
 import { clipped, conjunctsOf, keyOf, pathText } from './node.ts';
 import type { Node } from './node.ts';
 
@@ -12,6 +14,7 @@ const MEANINGS = ['default', 'contentEncoding', 'contentMediaType', 'connect.par
 export function warnings(reader: Node, writer: Node): Finding[] {
   const budget = new Budget();
   const found: Finding[] = [];
+  const equivalence = new Equivalence(budget);
   const visited = new Map<Node, Set<Node>>();
   const queue: [Node, Node, (string | number)[]][] = [];
   const visit = (
@@ -38,6 +41,12 @@ export function warnings(reader: Node, writer: Node): Finding[] {
           message: `"${keyword}" changes from ${clipped(exactJsonText(a))} to ${clipped(exactJsonText(b))}, so old records are read with another meaning; use a new property`,
         });
       }
+      // What many properties refer to is compared once.
+      const targets = [equivalence.target(read), equivalence.target(written)] as const;
+      if (targets[0] !== read || targets[1] !== written) {
+        visit(...targets, path);
+        continue;
+      }
       const lost = [...before.properties.keys()].find((name) => !now.properties.has(name));
       const added = [...now.properties.keys()].find((name) => !before.properties.has(name));
       if (lost !== undefined && added !== undefined) {
@@ -61,8 +70,9 @@ export function warnings(reader: Node, writer: Node): Finding[] {
         const old = summaryOf(branch, budget);
         let [best, most]: [Node | undefined, number] = [undefined, -Infinity];
         for (const { node, types, tags, properties } of candidates) {
-          budget.spend(2 + old.properties.size);
+          budget.spend(2 + (tags.length >> 6));
           if ((types & old.types) === 0 || tags !== old.tags) continue;
+          budget.spend(5 + old.properties.size);
           const likeness =
             2 * [...old.properties.keys()].filter((name) => properties.has(name)).length -
             properties.size;
@@ -78,7 +88,7 @@ export function warnings(reader: Node, writer: Node): Finding[] {
       message: `the search for changes of meaning is incomplete: ${error.message}`,
     });
   }
-  return found;
+  return [...new Map(found.map((each) => [findingText(each), each])).values()];
 }
 
 function summaryOf(node: Node, budget: Budget) {
