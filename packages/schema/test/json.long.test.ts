@@ -1,0 +1,42 @@
+import { execFileSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { judgePairs, judgePatterns, judgePayloads } from './json-generators.ts';
+
+test('in 2,000 pairs, ajv accepts every old value after a change that is called compatible', () => {
+  const totals = judgePairs(2000);
+  console.log(totals);
+  expect(totals.compatible).toBeGreaterThan(1500);
+  expect(totals.oldValues).toBeGreaterThan(100_000);
+  // For most refusals, a value shows that they were needed.
+  expect(totals.refuted / totals.refused).toBeGreaterThan(0.7);
+});
+
+test('the check agrees with ajv on whole, cut and damaged payloads of 2,000 schemas', () => {
+  const totals = judgePayloads(2000);
+  console.log(totals);
+  expect(Math.min(totals.accepted, totals.refused)).toBeGreaterThan(20_000);
+});
+
+test('10,000 patterns match what RegExp matches', () => {
+  expect(judgePatterns(10_000)).toBeGreaterThan(50_000);
+});
+
+test('no schema or payload takes a second of CPU, or a heap of 256 MiB', () => {
+  const script = fileURLToPath(new URL('json-worst-cases.mjs', import.meta.url));
+  const output = execFileSync(
+    process.execPath,
+    ['--max-old-space-size=256', '--single-threaded-gc', script],
+    { encoding: 'utf8', timeout: 240_000 },
+  );
+  console.log(output);
+  const cases = output
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line) as { name: string; ms: number[]; messages: string[] });
+  expect(cases.at(-1)?.name).toBe('random keywords');
+  expect(cases.filter(({ ms }) => Math.max(...ms) >= 1000)).toEqual([]);
+  expect(
+    cases.filter(({ name, messages }) => name.startsWith('ordinary') && messages.length > 0),
+  ).toEqual([]);
+}, 250_000);
