@@ -24,6 +24,11 @@ export function rememberBytes(value: unknown, bytes: Buffer): void {
   if (hasInstances(value)) sourceBytes.set(value, bytes);
 }
 
+/** Like `rememberBytes`, but also for a plain object. */
+export function keepBytes(value: unknown, bytes: Buffer): void {
+  if (typeof value === 'object' && value !== null) sourceBytes.set(value, bytes);
+}
+
 export function pack(codec: Codec, value: unknown): unknown {
   if (codec === undefined || value === null || value === undefined) return value;
   if (codec.kind === 'source') {

@@ -1,14 +1,17 @@
 /** Sources and sinks for the results of `defineTopic`. Between them, keys are text and values are plain data, as always. */
+import { Buffer } from 'node:buffer';
+import { createHash } from 'node:crypto';
+import { messageOf } from '@relevo/base/errors';
 import { defineTopic, serializers } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import { encodeRecord, isTopic, partDecoder } from '@relevo/client/internal';
 import type { Registry } from '@relevo/client/internal';
 import type { Codec } from './codec.ts';
-import { rememberBytes } from './codec.ts';
+import { CodecError, keepBytes, rememberBytes } from './codec.ts';
 import type { Fields, RecordBytes } from './deserialization.ts';
 import { outputOf } from './output-format.ts';
 import { textOf } from './record-text.ts';
-import { keyText } from './values.ts';
+import { decode, encode, keyText } from './values.ts';
 
 export const nameOf = (topic: string | Topic): string => (isTopic(topic) ? topic.name : topic);
 
@@ -26,20 +29,46 @@ export function decodeFields(
     (hasTextKeys(topic) ? textOf(record.key, 'key') : partDecoder(topic.key, record, registry)());
   const value = record.value && (partDecoder(topic.value, record, registry)() ?? null);
   if (topic.value.serializer && record.value) rememberBytes(value, record.value);
+  if (topic.value.schema?.schemaType === 'JSON' && record.value) keepBytes(value, record.value);
   return { key: keyText(typeof key === 'object' && key !== null ? outputOf(key) : key), value };
 }
 
-/** Protobuf messages are stored as their bytes, because they can have prototypes, and any version can read those. */
-export function topicCodec(topic: Topic): Codec {
-  const { schema, serializer } = topic.value;
-  if (schema?.schemaType !== 'PROTOBUF') return serializer && { kind: 'source', serializer };
-  const stored = defineTopic(topic.name, { value: schema });
+/**
+ * Stored values outlive a definition, and must be read into the next one without the registry. JSON and Protobuf need no
+ * writer's schema, so their bytes are kept. Avro values are kept decoded, and pass through the new schema if it has changed.
+ */
+export function topicCodec({ name, value: { schema, serializer } }: Topic): Codec {
+  if (schema === undefined) return serializer && { kind: 'source', serializer };
+  const topic = defineTopic(name, { value: schema });
+  const write = (value: unknown): Buffer =>
+    Buffer.from(encodeRecord(topic, { key: null, value, headers: [] }).value ?? '');
+  const read = (bytesOf: () => Buffer): unknown => {
+    try {
+      return decodeFields(topic, { offset: 0, key: null, value: bytesOf(), headers: [] }, undefined)
+        .value;
+    } catch (cause) {
+      const message = `a stored value of topic "${name}" does not fit its definition (${messageOf(cause)}); undo that change, or use relevo streams reset`;
+      throw new CodecError(message, { cause });
+    }
+  };
+  if (schema.schemaType !== 'AVRO') {
+    const kind = schema.schemaType === 'JSON' ? 'source' : 'storedAs';
+    return {
+      kind,
+      serializer: { serialize: write, deserialize: (bytes: Buffer) => read(() => bytes) },
+    };
+  }
+  const version = createHash('sha256')
+    .update(JSON.stringify(schema.definition))
+    .digest('base64')
+    .slice(0, 8);
+  const deserialize = (bytes: Buffer): unknown => {
+    const text = String(bytes);
+    const value = decode(text.slice(version.length));
+    return text.startsWith(version) ? value : read(() => write(value));
+  };
   return {
     kind: 'storedAs',
-    serializer: {
-      serialize: (value) => encodeRecord(stored, { key: null, value, headers: [] }).value,
-      deserialize: (value) =>
-        partDecoder(stored.value, { key: null, value, headers: [] }, undefined)(),
-    },
+    serializer: { serialize: (value) => version + encode(value), deserialize },
   };
 }
