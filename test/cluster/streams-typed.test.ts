@@ -7,8 +7,8 @@ import { streams, testDriver } from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { z } from 'zod';
-import { ORDER_MESSAGE } from '../lib/order-message.ts';
-import { withRegistryOutage } from '../lib/registry-outage.ts';
+import { ORDER_MESSAGE } from '../../packages/client/test/schemas/order-message.ts';
+import { withRegistryOutage } from '../../packages/client/test/schemas/registry-outage.ts';
 import { until } from '../lib/wait.ts';
 
 const BIG = 2n ** 60n + 1n;
