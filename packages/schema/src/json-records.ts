@@ -1,0 +1,141 @@
+/** Converts keys and values to and from JSON, for tools that know no schema beforehand. The formats are loaded on first use. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import { SCHEMA_ID_HEADERS, framed, payloadOf, schemaIdOf } from './framing.ts';
+import type { RecordPart, SchemaId } from './framing.ts';
+import { PayloadError } from './schema.ts';
+import type { Payload, Schema, SchemaSource, SchemaType } from './schema.ts';
+
+const CACHED_SCHEMAS_MAX = 1_000;
+
+type Query = { readonly id: number } | { readonly guid: string } | SubjectQuery;
+
+interface SubjectQuery {
+  readonly subject: string;
+  readonly version?: number;
+}
+
+/** Asks the registry. It rejects with the code RESOURCE_NOT_FOUND only if it is certain. */
+export type GetSchema = (
+  query: Query,
+) => Promise<SchemaSource & { readonly id: number; readonly type: SchemaType }>;
+
+export interface RawRecord extends Readonly<Record<RecordPart, Uint8Array | null>> {
+  readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[];
+}
+
+interface Writer {
+  readonly id: number;
+  readonly schema: Schema;
+}
+
+/** Returns undefined if that part names no schema. Throws a `PayloadError` if its schema does not exist. */
+export type Unframe = (
+  record: RawRecord,
+  part: RecordPart,
+) => (Writer & { readonly payload: Payload }) | undefined;
+
+/** For `catch`: only a schema that certainly does not exist becomes undefined. */
+export function unlessNotFound(error: unknown): undefined {
+  if (!(error instanceof Error && 'code' in error && error.code === 'RESOURCE_NOT_FOUND'))
+    throw error;
+}
+
+/** The schemas that records were written with. */
+export class WriterSchemas {
+  readonly #get: GetSchema;
+  readonly #cache = new Map<SchemaId, Writer>();
+
+  constructor(get: GetSchema) {
+    this.#get = get;
+  }
+
+  /** Only this step asks the registry, so its failures cannot be taken for those of a record. */
+  async load(records: readonly RawRecord[], parts: readonly RecordPart[]): Promise<Unframe> {
+    const writers = new Map<SchemaId, Writer | undefined>();
+    for (const record of records)
+      for (const part of parts) {
+        const id = idOf(record, part);
+        if (id !== undefined && !writers.has(id)) writers.set(id, await this.#find(id));
+      }
+    return (record, part) => {
+      const [id, data] = [idOf(record, part), record[part]];
+      if (id === undefined || data === null) return undefined;
+      const writer = writers.get(id);
+      if (writer === undefined)
+        throw new PayloadError({
+          path: '',
+          message: `the registry has no schema with the id ${id}`,
+        });
+      return { ...writer, payload: payloadOf(writer.schema.type, data, headerOf(record, part)) };
+    };
+  }
+
+  async #find(id: SchemaId): Promise<Writer | undefined> {
+    if (typeof id === 'number' && id <= 0) return undefined;
+    const query = typeof id === 'number' ? { id } : { guid: id };
+    const writer = this.#cache.get(id) ?? (await writerOf(this.#get, query).catch(unlessNotFound));
+    if (this.#cache.size >= CACHED_SCHEMAS_MAX) this.#cache.clear();
+    if (writer !== undefined) this.#cache.set(id, writer);
+    return writer;
+  }
+}
+
+/** A header that names the schema is untrue once its part has been converted. */
+export const withoutIdHeader = <Header extends readonly [string, unknown]>(
+  headers: readonly Header[],
+  part: RecordPart,
+): Header[] => headers.filter(([name]) => name !== SCHEMA_ID_HEADERS[part]);
+
+/** Reads `SUBJECT@VERSION#MESSAGE`, of which each piece may be left out. */
+export function parseSchemaChoice(text: string): SubjectQuery & { readonly message?: string } {
+  const [, subject = '', version, message] =
+    /^(.*?)(?:@([1-9]\d{0,8}|latest))?(?:#([\w.]+))?$/s.exec(text) ?? [];
+  return {
+    subject,
+    ...(version !== undefined && version !== 'latest' && { version: Number(version) }),
+    ...(message !== undefined && { message }),
+  };
+}
+
+/** Takes JSON, or a string without its quotes. Returns the schema id and the payload. Throws a `PayloadError`. */
+export type Encode = (data: Uint8Array | string) => Uint8Array;
+
+/** `choice` is for `parseSchemaChoice`. */
+export async function encoderOf(
+  get: GetSchema,
+  topic: string,
+  part: RecordPart,
+  choice: string,
+): Promise<Encode> {
+  const { message, ...query } = parseSchemaChoice(choice);
+  const { id, schema } = await writerOf(get, {
+    ...query,
+    subject: query.subject || `${topic}-${part}`,
+  });
+  return (data) => {
+    if (typeof data !== 'string' && !isUtf8(data))
+      throw new PayloadError({ path: '', message: 'it is not UTF-8 text' });
+    const text = typeof data === 'string' ? data : Buffer.from(data).toString();
+    try {
+      return framed(id, schema.fromJson(text, message));
+    } catch (error) {
+      // A broken object must not pass as a string.
+      if (!(error instanceof PayloadError) || /^\s*["[{]/.test(text)) throw error;
+      return framed(id, schema.fromJson(JSON.stringify(text), message));
+    }
+  };
+}
+
+async function writerOf(get: GetSchema, query: Query): Promise<Writer> {
+  const found = await get(query);
+  const { parseSchema } = await import('./formats.ts');
+  return { id: found.id, schema: parseSchema(found.type, found) };
+}
+
+const headerOf = ({ headers }: RawRecord, part: RecordPart): Uint8Array | undefined =>
+  headers.findLast(([name]) => name === SCHEMA_ID_HEADERS[part])?.[1] ?? undefined;
+
+function idOf(record: RawRecord, part: RecordPart): SchemaId | undefined {
+  const data = record[part];
+  return data === null ? undefined : schemaIdOf(data, headerOf(record, part));
+}

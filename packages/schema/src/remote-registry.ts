@@ -1,0 +1,171 @@
+/** Reads all that another registry has, through Confluent's API. The caller brings the transport. */
+import { isJsonObject } from './exact-json.ts';
+import type { JsonObject } from './exact-json.ts';
+
+/** Resolves to the JSON of the answer, or to undefined after a 404. Rejects after any other failure. */
+export type Get = (path: string) => Promise<unknown>;
+
+export interface VersionName {
+  readonly subject: string;
+  readonly version: number;
+}
+
+export interface RemoteVersion extends VersionName {
+  readonly id: number;
+  /** Older registries have none, and then it is empty. */
+  readonly guid: string;
+  readonly type: string;
+  readonly text: string;
+  readonly references: readonly (VersionName & { readonly name: string })[];
+  /** These two are JSON, or empty. */
+  readonly metadata: string;
+  readonly ruleSet: string;
+  readonly deleted: boolean;
+}
+
+/** An empty setting is inherited. */
+export type RemoteSettings = Readonly<Record<'compatibility' | 'mode' | 'normalize', string>>;
+
+export interface RemoteRegistry {
+  readonly defaults: RemoteSettings;
+  readonly subjects: ReadonlyMap<string, RemoteSettings>;
+  /** Each one comes after the earlier versions of its subject, and after those that it refers to, as far as they exist. */
+  readonly versions: readonly RemoteVersion[];
+  /** What the registry uses and Relevo does not have. It is not part of the fields above. */
+  readonly unsupported: readonly string[];
+}
+
+/** An answer is not what Confluent's API gives. */
+export class RemoteRegistryError extends Error {
+  override readonly name = 'RemoteRegistryError';
+}
+
+const CONCURRENT_SUBJECTS = 8;
+const PAGES_MAX = 1_000;
+const MODES = /^(|READWRITE|READONLY|READONLY_OVERRIDE|IMPORT)$/;
+const CONTEXT_PREFIX = ':.';
+
+export const versionText = ({ subject, version }: VersionName): string =>
+  `${subject} version ${version}`;
+
+export async function readRegistry(
+  get: Get,
+  isWanted: (subject: string) => boolean,
+): Promise<RemoteRegistry> {
+  const listed = (await subjectNames(get)).filter(isWanted);
+  const unsupported = listed
+    .filter((name) => name.startsWith(CONTEXT_PREFIX))
+    .map((name) => `${name}: a subject in a context`);
+  const names = listed.filter((name) => !name.startsWith(CONTEXT_PREFIX));
+  const defaults = await settingsOf(get, '', unsupported);
+  const subjects = new Map<string, RemoteSettings>();
+  const histories: RemoteVersion[][] = [];
+  for (let at = 0; at < names.length; at += CONCURRENT_SUBJECTS) {
+    const reading = names.slice(at, at + CONCURRENT_SUBJECTS).map(async (name) => {
+      subjects.set(name, await settingsOf(get, name, unsupported));
+      const versions = await versionsOf(get, name);
+      if (versions.some(({ ruleSet }) => ruleSet.includes('"type":"ENCRYPT')))
+        unsupported.push(`${name}: the keys of its encryption rules`);
+      return versions;
+    });
+    histories.push(...(await Promise.all(reading)));
+  }
+  return { defaults, subjects, versions: ordered(histories), unsupported: unsupported.sort() };
+}
+
+/** Some registries cut the list short, and others ignore `offset`. */
+async function subjectNames(get: Get): Promise<string[]> {
+  const names = new Set<string>();
+  for (let page = 0; page < PAGES_MAX; page++) {
+    const { size } = names;
+    const path = `/subjects?deleted=true${size === 0 ? '' : `&offset=${size}`}`;
+    for (const name of listOf(path, await get(path), isString)) names.add(name);
+    if (names.size === size) return [...names].sort();
+  }
+  throw new RemoteRegistryError(`the list of subjects has more than ${PAGES_MAX} pages`);
+}
+
+async function settingsOf(
+  get: Get,
+  subject: string,
+  unsupported: string[],
+): Promise<RemoteSettings> {
+  const read = async (route: string): Promise<JsonObject> => {
+    const path = subject === '' ? route : `${route}/${encodeURIComponent(subject)}`;
+    return expected(path, (await get(path)) ?? {}, isJsonObject);
+  };
+  const { compatibilityLevel, normalize, ...others } = await read('/config');
+  const mode = expected('/mode', (await read('/mode'))['mode'] ?? '', isString);
+  if (!MODES.test(mode)) unsupported.push(`${subject || 'the defaults'}: the mode ${mode}`);
+  for (const [name, value] of Object.entries(others))
+    if (value !== null && value !== false)
+      unsupported.push(`${subject || 'the defaults'}: the setting ${name}`);
+  return {
+    compatibility: expected('/config', compatibilityLevel ?? '', isString),
+    mode: MODES.test(mode) ? mode : '',
+    normalize: typeof normalize === 'boolean' ? String(normalize) : '',
+  };
+}
+
+async function versionsOf(get: Get, subject: string): Promise<RemoteVersion[]> {
+  const list = `/subjects/${encodeURIComponent(subject)}/versions`;
+  // In this order, a version that is registered meanwhile is not taken for a deleted one.
+  const all = listOf(list, await get(`${list}?deleted=true`), isInteger);
+  const live = new Set(listOf(list, (await get(list)) ?? [], isInteger));
+  const versions: RemoteVersion[] = [];
+  for (const version of all.sort((a, b) => a - b)) {
+    const path = `${list}/${version}?deleted=true`;
+    const answer = expected(path, await get(path), isJsonObject);
+    const { id, guid, schemaType, schema, references, metadata, ruleSet } = answer;
+    versions.push({
+      subject,
+      version,
+      id: expected(path, id, isInteger),
+      guid: expected(path, guid ?? '', isString),
+      type: expected(path, schemaType ?? 'AVRO', isString),
+      text: expected(path, schema, isString),
+      references: listOf(path, references ?? [], isJsonObject).map((reference) => ({
+        name: expected(path, reference['name'], isString),
+        subject: expected(path, reference['subject'], isString),
+        version: expected(path, reference['version'], isInteger),
+      })),
+      metadata: jsonOf(metadata),
+      ruleSet: jsonOf(ruleSet),
+      deleted: !live.has(version),
+    });
+  }
+  return versions;
+}
+
+/** A null means the same as an absent field. */
+const jsonOf = (value: unknown): string =>
+  JSON.stringify(value, (_, each: unknown) => each ?? undefined) ?? '';
+
+/** Versions that refer to each other in a circle come last. */
+function ordered(histories: RemoteVersion[][]): RemoteVersion[] {
+  const waiting = new Set(histories.flat().map(versionText));
+  const isReady = ({ references }: RemoteVersion): boolean =>
+    !references.some((reference) => waiting.has(versionText(reference)));
+  const order: RemoteVersion[] = [];
+  for (let before = -1; order.length > before;) {
+    before = order.length;
+    for (const history of histories)
+      for (; history[0] !== undefined && isReady(history[0]); history.shift()) {
+        waiting.delete(versionText(history[0]));
+        order.push(history[0]);
+      }
+  }
+  return order.concat(histories.flat());
+}
+
+type Guard<Value> = (value: unknown) => value is Value;
+const isString = (value: unknown): value is string => typeof value === 'string';
+const isInteger = (value: unknown): value is number => Number.isInteger(value);
+
+function expected<Value>(path: string, value: unknown, is: Guard<Value>): Value {
+  if (is(value)) return value;
+  throw new RemoteRegistryError(`the answer to GET ${path} is not that of a schema registry`);
+}
+
+const listOf = <Item>(path: string, value: unknown, is: Guard<Item>): Item[] =>
+  expected(path, value, Array.isArray).map((item) => expected(path, item, is));
