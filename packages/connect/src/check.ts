@@ -3,12 +3,13 @@ import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/base/pipe
 import { isTopicName } from '@relevo/base/topic-name';
 import type { Relevo, RightPattern } from '@relevo/client';
 import type { SinkRecord } from './connector.ts';
-import { isFatal } from './errors.ts';
+import { RefusedError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline, SourcePipeline } from './pipeline/pipeline.ts';
 import { transformed } from './pipeline/user-code.ts';
 import { bufferOf, textOf } from './values.ts';
 import { readTopic } from './read-topic.ts';
 import { Converter } from './worker/conversion.ts';
+import { SourceEncoder } from './worker/schemas.ts';
 import { completed } from './worker/source-output.ts';
 import { applyPosition } from './worker/source-task.ts';
 
@@ -100,16 +101,23 @@ class Check {
 
   async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
     const { connector, transform } = pipeline;
+    const results = [];
     for (const record of (await connector.sample?.(count, signal)) ?? []) {
       try {
         const given = completed(pipeline, record, Date.now());
         const result = transform === undefined ? given : await transformed(transform, given);
         if (result === undefined) this.note('ok', 'the transform drops a record');
-        else if (isTopicName(result.topic)) this.#show(result);
+        else if (isTopicName(result.topic)) results.push(result);
         else throw new Error(`${JSON.stringify(result.topic)} is not a topic name`);
       } catch (error) {
         this.#refused(error);
       }
+    }
+    const encoder = new SourceEncoder(pipeline, this.#relevo.admin);
+    for (const result of results) {
+      this.#show(result);
+      const encoded = encoder.cached(result, results) ?? (await encoder.load(result, results));
+      if (encoded instanceof RefusedError) this.#refused(encoded);
     }
   }
 

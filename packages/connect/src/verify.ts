@@ -10,6 +10,7 @@ import { isTableSink } from './table-sink.ts';
 import { Converter } from './worker/conversion.ts';
 import type { Converted } from './worker/conversion.ts';
 import { HEADER_PREFIX } from './worker/dead-letters.ts';
+import { decodedWherePossible } from './worker/schemas.ts';
 import { offsetsAfter } from './worker/truncation.ts';
 
 export { readTopic };
@@ -47,8 +48,10 @@ export async function verifyPipeline(
     else if (pipeline.transform !== undefined)
       throw new Error('its transform may have changed the records');
     else {
-      const read = (topic: string): AsyncIterable<readonly SinkRecord[]> =>
-        readTopic(relevo, pipeline.topic ?? topic, signal);
+      const read = async function* (topic: string): AsyncIterable<readonly SinkRecord[]> {
+        for await (const records of readTopic(relevo, pipeline.topic ?? topic, signal))
+          yield await decodedWherePossible(relevo.admin, pipeline, records);
+      };
       await pipeline.connector.verify({ ...verification, read });
     }
     return { counts, differences };

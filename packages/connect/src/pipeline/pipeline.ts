@@ -32,6 +32,8 @@ export interface SourcePipeline extends Common {
   readonly topic: string | undefined;
   /** How many partitions the topics get that it creates. Undefined: the cluster's default. */
   readonly partitions: number | undefined;
+  /** The schemas with which it writes, as SUBJECT@VERSION#MESSAGE. Each piece may be left out. */
+  readonly encode?: Readonly<Partial<Record<'key' | 'value', string>>> | undefined;
 }
 
 export interface SinkPipeline extends Common {
@@ -39,6 +41,8 @@ export interface SinkPipeline extends Common {
   readonly connector: Sink;
   readonly topics: readonly string[];
   readonly from: 'earliest' | 'latest';
+  /** The parts that it turns into JSON if they name a schema. */
+  readonly decode?: readonly ('key' | 'value')[] | undefined;
 }
 
 export type Pipeline = SourcePipeline | SinkPipeline;
@@ -59,6 +63,18 @@ export interface PipelineLogger extends ClientLogger {
 }
 
 const CONNECTOR = z.looseObject({ kind: z.string() });
+const PART = z.enum(['key', 'value']);
+const PARTS = z.union(
+  [PART.transform((part) => [part]), z.array(PART)],
+  'use value, key or [key, value]',
+);
+const ENCODE = z.union(
+  [
+    PARTS.transform((parts) => Object.fromEntries(parts.map((part) => [part, '']))),
+    z.partialRecord(PART, z.string()),
+  ],
+  'use value, key, [key, value] or { value: SUBJECT }',
+);
 const COMMON = {
   name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
   transform: z.string().optional(),
@@ -74,12 +90,14 @@ const WITH_SOURCE = z.strictObject({
   source: CONNECTOR,
   topic: topicName.optional(),
   partitions: count.optional(),
+  encode: ENCODE.optional(),
 });
 const WITH_SINK = z.strictObject({
   ...COMMON,
   sink: CONNECTOR,
   topics: oneOrMore(topicName),
   from: z.enum(['earliest', 'latest']).default('earliest'),
+  decode: PARTS.optional(),
 });
 
 /** Implements `createPipeline`. The user's files get `api` if they import this package. */
@@ -113,7 +131,7 @@ export async function buildPipeline(
         : undefined,
     };
     if ('source' in settings) {
-      const { source, topic, partitions } = settings;
+      const { source, topic, partitions, encode } = settings;
       if ((topic ?? name) === common.deadLetterTopic)
         throw new FatalError(
           'dead letters would mix with its records; choose another deadLetterTopic',
@@ -128,13 +146,23 @@ export async function buildPipeline(
         connector,
         topic,
         partitions,
+        encode,
       };
     }
-    const { sink, topics, from } = settings;
+    const { sink, topics, from, decode } = settings;
     if (topics.includes(common.deadLetterTopic ?? ''))
       throw new FatalError('it would read its own dead letters; choose another deadLetterTopic');
     const connector = await connectorOf(SINKS, sink, context, ['convert', 'open'], api);
-    return { ...common, direction: 'sink', kind: sink.kind, id: name, connector, topics, from };
+    return {
+      ...common,
+      direction: 'sink',
+      kind: sink.kind,
+      id: name,
+      connector,
+      topics,
+      from,
+      decode,
+    };
   } catch (error) {
     throw new FatalError(secrets.redact(messageOf(error)));
   }

@@ -3,12 +3,14 @@ import { POSITIONS_SUFFIX } from '@relevo/base/pipeline-status';
 import type { Relevo } from '@relevo/client';
 import type { Change } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
+import { RefusedError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
 import { transformed } from '../pipeline/user-code.ts';
 import type { Transform } from '../pipeline/user-code.ts';
 import { rangesOf, readRange } from '../read-topic.ts';
 import { isTableSink } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
+import { decodedWherePossible, decoderFor } from './schemas.ts';
 
 /** The file source's key is HOST:PATH. */
 const FILE_KEY = /^([\w.-]+):(?:\/(?!\/)|[A-Za-z]:\\)/;
@@ -46,11 +48,16 @@ export class Converter {
     onRefused: (record: SinkRecord, error: unknown) => void,
   ): Promise<Converted[]> {
     const { connector, transform } = this.#pipeline;
-    const fileKeys = this.#isTable ? await this.#fileKeys(records) : new Set();
+    const decode = await decoderFor(this.#relevo.admin, this.#pipeline, records);
+    const inputs = records.map(decode);
+    const valid = inputs.filter((each): each is SinkRecord => !(each instanceof RefusedError));
+    const fileKeys = this.#isTable ? await this.#fileKeys(valid) : new Set();
     const converted: Converted[] = [];
-    for (const record of records) {
+    for (const [at, record] of records.entries()) {
       try {
-        let input = transform === undefined ? record : await inputOf(transform, record);
+        const decoded = inputs[at] ?? record;
+        if (decoded instanceof RefusedError) throw decoded;
+        let input = transform === undefined ? decoded : await inputOf(transform, decoded);
         if (input === undefined) continue;
         // With this key, all lines of a file would become one row.
         if (fileKeys.size > 0 && fileKeys.has(keyText(input))) input = { ...input, key: null };
@@ -61,6 +68,11 @@ export class Converter {
       }
     }
     return converted;
+  }
+
+  /** The records as the transform would get them. */
+  decoded(records: readonly SinkRecord[]): Promise<SinkRecord[]> {
+    return decodedWherePossible(this.#relevo.admin, this.#pipeline, records);
   }
 
   /** Whether the record gets past the transform, and is not refused. */

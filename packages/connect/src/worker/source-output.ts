@@ -5,12 +5,13 @@ import type { Admin } from '@relevo/client';
 import { RecordPreparer, checkedRecord, keyedPartition } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { SourceRecord } from '../connector.ts';
-import { FatalError } from '../errors.ts';
+import { FatalError, RefusedError } from '../errors.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { transformed } from '../pipeline/user-code.ts';
 import type { PipelineRecord } from '../pipeline/user-code.ts';
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
+import { SourceEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
 import type { TopicRules } from './topics.ts';
 
@@ -32,11 +33,13 @@ export function completed(
 export class SourceOutput {
   readonly #pipeline: SourcePipeline;
   readonly #admin: Admin;
+  readonly #encoder: SourceEncoder;
   readonly #topics = new Map<string, TopicRules>();
 
   constructor(pipeline: SourcePipeline, admin: Admin) {
     this.#pipeline = pipeline;
     this.#admin = admin;
+    this.#encoder = new SourceEncoder(pipeline, admin);
   }
 
   async prepare(records: readonly SourceRecord[]): Promise<PreparedRecord[]> {
@@ -55,6 +58,14 @@ export class SourceOutput {
         continue;
       }
       const rules = this.#topics.get(prepared.topic) ?? (await this.#create(prepared.topic));
+      const encoded =
+        rules &&
+        (this.#encoder.cached(prepared, output) ?? (await this.#encoder.load(prepared, output)));
+      if (encoded instanceof RefusedError) {
+        output.push(this.#deadLetter(record, encoded));
+        continue;
+      }
+      prepared = encoded ?? prepared;
       if (rules?.needsKey && prepared.key === null)
         prepared = { ...prepared, key: record.compactionKey ?? null };
       const problem = rules

@@ -5,6 +5,7 @@ import type { SourceTopics } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { readTopic } from '../read-topic.ts';
 import { unlessMissing } from '../status.ts';
+import { decodedWherePossible } from './schemas.ts';
 
 const UNCERTAIN =
   'cannot tell whether a topic has an earlier copy; if it has, its targets keep the rows that went meanwhile, until you empty them and reset again';
@@ -36,7 +37,8 @@ export function sourceTopics(
       let hasOthers = false;
       try {
         for await (const records of readTopic(relevo, topic, signal)) {
-          if (records.some(isOwn)) return true;
+          if ((await decodedWherePossible(relevo.admin, pipeline, records)).some(isOwn))
+            return true;
           hasOthers ||= records.some(({ value }) => value !== null);
         }
       } catch (error) {

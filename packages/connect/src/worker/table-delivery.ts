@@ -153,8 +153,9 @@ export class TableDelivery {
   }
 
   /** A source that is copying, is interrupted, or has not reached the time of the record may still send the missing change. */
-  async #isSourceBehind({ value, timestamp }: SinkRecord): Promise<boolean> {
-    const { relevo, pipeline } = this.#deps;
+  async #isSourceBehind(record: SinkRecord): Promise<boolean> {
+    const { relevo, pipeline, converter } = this.#deps;
+    const [{ value, timestamp } = record] = await converter.decoded([record]);
     const name = envelopeOf(decode(value))?.source['name'];
     if (typeof name !== 'string' || !/^[\w.-]{1,200}$/.test(name)) return false;
     const status = await describePipeline(relevo, name).catch((error: unknown) => {

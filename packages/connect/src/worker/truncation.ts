@@ -36,7 +36,7 @@ export const sharedTargetError = (topic: string): FatalError =>
 export async function offsetsAfter(truncation: SinkRecord, deps: Deps): Promise<PartitionOffsets> {
   const { relevo, signal } = deps;
   const { topic, partition, offset, timestamp } = truncation;
-  const origin = originOf(truncation);
+  const [origin] = (await deps.converter.decoded([truncation])).map(originOf);
   const guesses = await relevo.admin.listOffsets({ topic, at: Math.max(0, timestamp), signal });
   const offsets = new Map<number, number>();
   for (const range of await rangesOf(relevo, topic)) {
@@ -65,7 +65,7 @@ async function lastBefore(
 ): Promise<number | undefined> {
   let last: number | undefined;
   for await (const records of readRange(relevo, range, signal)) {
-    for (const record of records) {
+    for (const record of await converter.decoded(records)) {
       const origin = originOf(record);
       if (record.value === null && last === record.offset - 1) last++;
       if (origin === undefined) continue;
