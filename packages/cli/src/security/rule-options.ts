@@ -36,6 +36,13 @@ export const withRuleOptions = (command: Command): Command =>
     )
     .option('--manage <topics>', 'create, configure and delete these topics', topics)
     .option('--manage-group <name>', 'configure and delete this group or queue', repeated)
+    .option('--read-schema <subject>', 'read the schemas of this subject', repeated)
+    .option('--register-schema <subject>', 'add versions to this subject', repeated)
+    .option(
+      '--manage-schema <subject>',
+      'configure this subject, and delete its versions',
+      repeated,
+    )
     .option(
       '--mqtt-publish <filter>',
       "publish to these MQTT names, such as 'devices/{user}/#'",
@@ -92,6 +99,9 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
     transact = [],
     manage = [],
     manageGroup = [],
+    readSchema = [],
+    registerSchema = [],
+    manageSchema = [],
     mqttPublish = [],
     mqttSubscribe = [],
   } = options;
@@ -103,6 +113,9 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
     transact,
     manage,
     manageGroup,
+    readSchema,
+    registerSchema,
+    manageSchema,
     mqttPublish,
     mqttSubscribe,
     rights: [...right, ...rightPrefix],
@@ -137,6 +150,8 @@ const TASKS: Readonly<Record<string, string>> = {
   'read:topic': 'consume',
   'read:group': 'group',
   'write:transactionalId': 'transact',
+  'read:subject': 'read-schema',
+  'write:subject': 'register-schema',
   'write:mqttTopic': 'mqtt-publish',
   'read:mqttTopic': 'mqtt-subscribe',
 };

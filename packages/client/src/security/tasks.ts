@@ -28,6 +28,12 @@ export interface Tasks {
   readonly manage?: Names;
   /** Configures and deletes these groups or queues. Resetting their offsets needs `group` and `consume` instead. Changing offsets also needs `consume`. */
   readonly manageGroup?: Names;
+  /** Reads the schemas of these subjects. `produce` and `consume` include that for TOPIC-key and TOPIC-value, but not for their references. */
+  readonly readSchema?: Names;
+  /** Adds versions to these subjects. */
+  readonly registerSchema?: Names;
+  /** Configures these subjects, and deletes their versions. */
+  readonly manageSchema?: Names;
   /** Publishes over MQTT to the names that match these filters. A level may be `{user}` or `{clientId}`. */
   readonly mqttPublish?: Names;
   /** Receives over MQTT what matches these filters. A shared subscription also needs `group`. */
@@ -53,6 +59,9 @@ const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[
   transact: [['transactionalId', 'write']],
   manage: [['topic', 'create', 'delete', 'alter', 'alterConfigs']],
   manageGroup: [['group', 'delete', 'alterConfigs']],
+  readSchema: [['subject', 'read']],
+  registerSchema: [['subject', 'write']],
+  manageSchema: [['subject', 'delete', 'alterConfigs']],
   mqttPublish: [['mqttTopic', 'write']],
   mqttSubscribe: [['mqttTopic', 'read']],
   monitor: [
