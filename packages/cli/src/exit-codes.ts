@@ -12,6 +12,8 @@ export const EXIT = {
   usage: 2,
   /** `verify receipt`: a record is lost, removed or aborted. Trying again does not help. */
   recordGone: 3,
+  /** `schema`: the check has run, and its answer is no. */
+  checkFailed: 3,
   /** Invalid configuration file or environment. */
   configuration: 78,
 } as const;

@@ -160,7 +160,9 @@ export const withoutSecrets = (settings: Profile): Profile =>
 
 /** A `group` or `from` that was meant for `consume` must not grant a right, or hide events. */
 const isSpared = (command: Command, setting: string): boolean =>
-  /^(acl|audit|quota|user)\b/.test(pathOf(command)) && setting !== 'json' && !setting.includes('.');
+  /^(acl|audit|quota|schema|user)\b/.test(pathOf(command)) &&
+  setting !== 'json' &&
+  !setting.includes('.');
 
 /**
  * Sets the options of `command` that the command line does not give. Commander has already checked the command

@@ -41,6 +41,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'read records from a topic',
     load: async () => (await import('./commands/consume.ts')).consumeCommand,
   },
+  schema: {
+    summary: 'register, check and import schemas; generate types',
+    load: async () => (await import('./commands/schema.ts')).schemaCommand,
+  },
   group: {
     summary: 'show groups of consumers and their lag, move their offsets',
     load: async () => (await import('./commands/group.ts')).groupCommand,

@@ -12,7 +12,7 @@ import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { printable } from '@relevo/base/printable';
 import { unescapeBytes } from './escapes.ts';
 import { usageError } from './exit-codes.ts';
-import { recordJson, type ShownHeader, type ShownRecord } from './record-json.ts';
+import { recordLine, type ShownHeader, type ShownRecord } from './record-json.ts';
 import { isoTime } from './time.ts';
 
 type Field = (record: ShownRecord) => Uint8Array;
@@ -43,7 +43,7 @@ export function compileFormat(
   const shown = (field: Field, kept: string): Field =>
     terminal ? (record) => utf8Encode(printable(utf8Decode(field(record)), kept)) : field;
   if (text === 'json') {
-    return shown((record) => utf8Encode(`${JSON.stringify(recordJson(record))}\n`), '\n');
+    return shown((record) => utf8Encode(`${recordLine(record)}\n`), '\n');
   }
   const fields: Field[] = [];
   for (const part of text.split(/(%.?)/su).filter((piece) => piece !== '')) {

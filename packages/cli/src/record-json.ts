@@ -5,12 +5,14 @@
  *      "key":"k1","value":"/w==","valueEncoding":"base64","headers":[{"key":"source","value":"web"}]}
  *
  * Bytes that are not UTF-8 are base64, and a field `…Encoding` says so. null is null: as a value it is a
- * tombstone.
+ * tombstone. A decoded key or value is the JSON itself, with a field `…SchemaId`.
  */
 import { isUtf8 } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
+import { RawJson, jsonWithRaw } from '@relevo/http-api/json-text';
 import { recordIn, type JsonRecord } from '@relevo/http-api/record-json';
+import type { RecordPart } from '@relevo/schema/framing';
 import { CommandError } from './exit-codes.ts';
 
 export type ShownHeader = readonly [name: string, value: Uint8Array | null];
@@ -23,18 +25,31 @@ export interface ShownRecord {
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
   readonly headers: readonly ShownHeader[];
+  /** The parts that were decoded, and are JSON now. Plain JSON has the id null. */
+  readonly schemaIds?: Readonly<Partial<Record<RecordPart, number | null>>>;
 }
 
+export const recordLine = (record: ShownRecord): string =>
+  (record.schemaIds === undefined ? JSON.stringify : jsonWithRaw)(recordJson(record));
+
+/** The result for a decoded record must be written with `jsonWithRaw`. */
 export function recordJson(record: ShownRecord): Readonly<Record<string, unknown>> {
   return {
     topic: record.topic,
     partition: record.partition,
     offset: record.offset,
     timestamp: record.timestamp,
-    ...bytesJson('key', record.key),
-    ...bytesJson('value', record.value),
+    ...partJson('key', record),
+    ...partJson('value', record),
     headers: record.headers.map(([key, value]) => ({ key, ...bytesJson('value', value) })),
   };
+}
+
+function partJson(part: RecordPart, record: ShownRecord): Readonly<Record<string, unknown>> {
+  const fields = bytesJson(part, record[part]);
+  const id = record.schemaIds?.[part];
+  if (id === undefined) return fields;
+  return { [part]: new RawJson(String(fields[part])), [`${part}SchemaId`]: id ?? undefined };
 }
 
 export function bytesJson(
@@ -48,8 +63,12 @@ export function bytesJson(
   return { [name]: buffer.toString('base64'), [`${name}Encoding`]: 'base64' };
 }
 
-/** Parses one line. Undefined: the line is blank. */
-export function parseRecordJson(line: Uint8Array, lineNumber: number): JsonRecord | undefined {
+/** Parses one line. Undefined: the line is blank. The parts in `toEncode` stay JSON, so their strings keep the quotes. */
+export function parseRecordJson(
+  line: Uint8Array,
+  lineNumber: number,
+  toEncode: readonly RecordPart[] = [],
+): JsonRecord | undefined {
   const fail = (why: string): CommandError =>
     new CommandError(`line ${lineNumber}: ${printable(why)}`);
   if (!isUtf8(line)) throw fail('not JSON, because it is not UTF-8 text');
@@ -69,9 +88,32 @@ export function parseRecordJson(line: Uint8Array, lineNumber: number): JsonRecor
     throw fail(`not JSON (${messageOf(thrown)}); --format json needs one object per line`);
   }
   try {
+    if (typeof parsed === 'object' && parsed !== null)
+      keepJson(parsed as Record<string, unknown>, toEncode);
     return recordIn('the line', parsed, () => text);
   } catch (thrown) {
     if (thrown instanceof TypeError) throw fail(thrown.message);
     throw thrown;
+  }
+}
+
+const PARTS = [
+  { part: 'key', idField: 'keySchemaId', option: '--encode-keys' },
+  { part: 'value', idField: 'valueSchemaId', option: '--encode' },
+] as const;
+
+function keepJson(fields: Record<string, unknown>, toEncode: readonly RecordPart[]): void {
+  for (const { part, idField, option } of PARTS) {
+    if (toEncode.includes(part)) {
+      if (fields[`${part}Encoding`])
+        throw new TypeError(`${option} needs JSON, but the ${part} is base64`);
+      // A null with a schema id is an encoded null, and no tombstone.
+      if (typeof fields[part] === 'string' || (fields[part] === null && idField in fields))
+        fields[part] = JSON.stringify(fields[part]);
+      Reflect.deleteProperty(fields, idField);
+    } else if (idField in fields)
+      throw new TypeError(
+        `the ${part} was decoded; use ${option}, or remove "${idField}" to write it as JSON`,
+      );
   }
 }

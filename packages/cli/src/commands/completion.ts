@@ -47,6 +47,10 @@ export async function printSuggestions(
       fromCluster(host, given, async (admin) =>
         (await admin.queues.list(WITHIN)).groups.map(({ group }) => group),
       ),
+    subjects: (given) =>
+      fromCluster(host, given, async (admin) =>
+        (await admin.schemas.list(WITHIN)).map(({ subject }) => subject),
+      ),
     profiles: () => orNothing(() => Object.keys(readProfiles(host.env).profiles)),
   });
   host.stdout.write(linesOf(found));

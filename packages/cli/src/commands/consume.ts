@@ -14,6 +14,7 @@ import {
   type Host,
 } from '../context.ts';
 import { parsePosition } from '../position.ts';
+import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
 import { compileFormat } from '../record-format.ts';
 import { noteMoment } from '../time.ts';
 import { durationText, plural } from '../units.ts';
@@ -23,7 +24,7 @@ const DEFAULT_FORMAT = '%v\\n';
 const LAST_MAX = 100_000;
 const FENCED = new Set<unknown>(['FENCED_MEMBER_EPOCH', 'UNKNOWN_MEMBER_ID', 'GROUP_ID_NOT_FOUND']);
 
-interface ConsumeOptions {
+interface ConsumeOptions extends DecodeOptions {
   readonly from: string;
   readonly until?: string;
   readonly last?: number;
@@ -38,7 +39,7 @@ interface ConsumeOptions {
 
 export function consumeCommand(host: Host): Command {
   return withClusterOptions(
-    new Command('consume')
+    withDecodeOptions(new Command('consume'))
       .description(
         'Read records up to the current end of the topic, or keep reading with --follow.',
       )
@@ -121,7 +122,8 @@ async function consume(
   const isMember = options.group !== undefined || options.share !== undefined;
   const isEndless = isMember && options.max === undefined;
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
-  const writer = new RecordWriter(context.out, format, options.max ?? Infinity);
+  const decoder = new RecordDecoder(context, options);
+  const writer = new RecordWriter(context.out, format, options.max ?? Infinity, decoder);
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
   let blocked: string | undefined;
   if (options.share !== undefined) {
@@ -143,6 +145,7 @@ async function consume(
   await writer.flush();
   if (blocked !== undefined && !context.signal.aborted) context.out.note(blocked);
   if (context.out.progressTerminal) context.out.note(plural(writer.records, 'record'));
+  decoder.finish();
 }
 
 type Batches = AsyncIterable<readonly RawRecord[]>;
@@ -166,8 +169,8 @@ async function writeNewest(
 ): Promise<void> {
   const last = read(await narrowToLast(ranges, count, read));
   if (ranges.length === 1) return writeAll(last, writer);
-  const newest = new NewestRecords(count, writer.format);
-  for await (const records of last) newest.add(records);
+  const newest = new NewestRecords(count);
+  for await (const records of last) newest.add(records, await writer.formatFor(records));
   // Stopped early, these are not the newest records.
   if (context.signal.aborted) return;
   await writer.writeAll(newest.texts(), (text) => text);

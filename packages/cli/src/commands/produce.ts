@@ -20,6 +20,8 @@ import { InputLines, type Expected } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
 import type { Output } from '../output.ts';
 import { pathOption } from '../path-option.ts';
+import { encoded, encodersOf, withEncodeOptions } from '../record-encoder.ts';
+import type { EncodeOptions, Encoders } from '../record-encoder.ts';
 import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { Progress } from '../progress.ts';
@@ -40,7 +42,7 @@ type Compression = (typeof COMPRESSIONS)[number];
 const ACKS = ['all', 'leader', 'none'] as const;
 type Acks = (typeof ACKS)[number];
 
-interface ProduceOptions {
+interface ProduceOptions extends EncodeOptions {
   readonly file?: string;
   readonly format: 'lines' | 'json';
   readonly input?: 'text' | 'binary';
@@ -57,7 +59,7 @@ interface ProduceOptions {
 
 export function produceCommand(host: Host): Command {
   return withClusterOptions(
-    new Command('produce')
+    withEncodeOptions(new Command('produce'))
       .description(
         'Write each line of a file or of stdin as a record. The LF at the end of a line is removed; ' +
           'all other bytes are kept, unless the input is text (see --input). With --format json, each line is a record as "consume --json" prints it.',
@@ -76,7 +78,7 @@ export function produceCommand(host: Host): Command {
         new Option(
           '--input <kind>',
           'text: UTF-8 or UTF-16; a byte order mark and the CR of CRLF are removed. binary: byte for byte ' +
-            '(default: text with a byte order mark, -K or --format json)',
+            '(default: text with a byte order mark, -K, --encode or --format json)',
         ).choices(['text', 'binary']),
       )
       .option('-K, --key-separator <text>', 'text between key and value (\\t, \\x00 … work)')
@@ -143,8 +145,13 @@ async function produce(
   topic: string,
   given: ProduceOptions,
 ): Promise<ExitCode> {
-  const options = { ...given, file: pathOption(given.file ?? '-', context.host.env) };
-  const parse = recordParser(topic, options);
+  const encoders = await encodersOf(context, topic, given);
+  const options = {
+    ...(encoders.size > 0 && { input: 'text' as const }),
+    ...given,
+    file: pathOption(given.file ?? '-', context.host.env),
+  };
+  const parse = recordParser(topic, options, encoders);
   const recordOf = delayed(context.out, parse, options.deliverAt);
   const receipts = options.receipts === true ? new ReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
@@ -185,7 +192,11 @@ async function produce(
     if (showsProgress) context.out.progress(tally.progressText(ms));
   }).start();
   const splitter = new InputLines(expectedOf(options));
-  const warn = inputWarner(context.out, splitter, options.format !== 'json');
+  const warn = inputWarner(
+    context.out,
+    splitter,
+    options.format !== 'json' && !encoders.has('value'),
+  );
   let unread: Error | null = null;
   const send = (line: Uint8Array): boolean => {
     tally.bytes += line.length;
@@ -238,23 +249,31 @@ function delayed(out: Output, parse: RecordParser, when: string | undefined): Re
 }
 
 /** Makes records of lines, as the options say. Undefined: the line has no record. */
-function recordParser(topic: string, options: ProduceOptions): RecordParser {
+function recordParser(topic: string, options: ProduceOptions, encoders: Encoders): RecordParser {
   const { partition, header: added } = options;
   const separator = separatorOf(options.keySeparator);
   if (options.format === 'lines') {
     if (options.samePartitions === true) throw usageError('--same-partitions needs --format json');
+    if (encoders.has('key') && separator === undefined)
+      throw usageError('keys to encode need --key-separator or --format json');
     const common = { topic, headers: added, ...(partition !== undefined && { partition }) };
     return (line, lineNumber) =>
-      separator !== undefined && isBlank(line) && indexOfBytes(line, separator) < 0
+      (
+        separator === undefined
+          ? encoders.size > 0 && isBlank(line)
+          : isBlank(line) && indexOfBytes(line, separator) < 0
+      )
         ? undefined
-        : { ...common, ...keyAndValue(line, separator, lineNumber) };
+        : encoded({ ...common, ...keyAndValue(line, separator, lineNumber) }, encoders, lineNumber);
   }
   if (separator !== undefined) {
     throw usageError('--key-separator cannot be used with --format json, where "key" is a field');
   }
+  const toEncode = [...encoders.keys()];
   return (line, lineNumber) => {
-    const record = parseRecordJson(line, lineNumber);
-    if (record === undefined) return undefined;
+    const given = parseRecordJson(line, lineNumber, toEncode);
+    if (given === undefined) return undefined;
+    const record = encoded(given, encoders, lineNumber);
     const to = options.samePartitions === true ? record.partition : partition;
     return {
       topic,

@@ -1,6 +1,7 @@
 /** `relevo queue`: shows queues and their jobs, and controls them. */
 import { Command } from 'commander';
 import type { Admin } from '@relevo/client';
+import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { action, integerBetween, withClusterOptions } from '../context.ts';
 import type { CommandContext, Host } from '../context.ts';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
@@ -23,6 +24,7 @@ import {
   queueText,
   settingsTable,
 } from '../queue/queue-view.ts';
+import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
 import { recordJson } from '../record-json.ts';
 import { collect, settingParser } from '../setting-options.ts';
 import type { Settings } from '../setting-options.ts';
@@ -43,7 +45,7 @@ export function queueCommand(host: Host): Command {
   withWatchOptions(
     add('lag [queue...]', 'show how many jobs are unfinished or dead; without names: all queues'),
   ).action(action(host, showLag));
-  add('peek <queue>', 'show the first unfinished jobs without taking them')
+  withDecodeOptions(add('peek <queue>', 'show the first unfinished jobs without taking them'))
     .option('--topic <topic>', 'only jobs of this topic')
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 10)
     .action(action(host, peek));
@@ -136,20 +138,22 @@ async function showLag(
 }
 
 async function peek(
-  { connect, out, signal }: CommandContext,
+  context: CommandContext,
   group: string,
-  { topic, max: limit }: { topic?: string; max: number },
+  { topic, max: limit, ...options }: { topic?: string; max: number } & DecodeOptions,
 ): Promise<void> {
+  const { connect, out, signal } = context;
   const { admin } = await connect();
-  const jobs = await admin.queues.peek(group, {
+  const stored = await admin.queues.peek(group, {
     limit,
     signal,
     ...(topic !== undefined && { topic }),
   });
-  out.result(
-    jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) })),
-    () => (jobs.length === 0 ? 'no unfinished jobs' : jobsTable(jobs, out.style)),
-  );
+  const decoder = new RecordDecoder(context, options);
+  const jobs = stored.map(await decoder.load(stored));
+  if (out.json) out.line(jsonWithRaw(jobs.map((job) => ({ ...jobJson(job), ...recordJson(job) }))));
+  else out.line(jobs.length === 0 ? 'no unfinished jobs' : jobsTable(jobs, out.style));
+  decoder.finish();
 }
 
 async function showJob(

@@ -16,6 +16,7 @@ export interface Lookups {
   /** The program, with the module of the command `name` loaded. */
   readonly program: (name: string | undefined) => Promise<Command>;
   /** `given`: the options so far, by their long names. */
+  readonly subjects: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly topics: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly groups: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly transactionalIds: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
@@ -129,7 +130,7 @@ async function valuesOf(
 async function operandsOf(
   argument: Argument,
   command: Command,
-  { topics, groups, queues, transactionalIds, profiles }: Lookups,
+  { topics, groups, queues, subjects, transactionalIds, profiles }: Lookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (argument.argChoices !== undefined) return named(argument.argChoices);
@@ -141,6 +142,8 @@ async function operandsOf(
       return named(await groups(given), 'group');
     case 'transactional-id':
       return named(await transactionalIds(given), 'transactional id');
+    case 'subject':
+      return named(await subjects(given), 'subject');
     case 'queue':
       return named(await queues(given), 'queue');
     case 'application':

@@ -18,22 +18,20 @@ interface Kept {
 
 export class NewestRecords {
   readonly #count: number;
-  readonly #format: (record: RawRecord) => Uint8Array;
   readonly #ranks = new Map<number, number>();
   #kept: Kept[] = [];
 
-  constructor(count: number, format: (record: RawRecord) => Uint8Array) {
+  constructor(count: number) {
     this.#count = count;
-    this.#format = format;
   }
 
   /** The records of each partition must come in order. */
-  add(records: readonly RawRecord[]): void {
+  add(records: readonly RawRecord[], format: (record: RawRecord) => Uint8Array): void {
     for (const record of records) {
       const { partition, offset, timestamp } = record;
       const rank = Math.max(timestamp, this.#ranks.get(partition) ?? -Infinity);
       this.#ranks.set(partition, rank);
-      this.#kept.push({ rank, partition, offset, text: this.#format(record) });
+      this.#kept.push({ rank, partition, offset, text: format(record) });
     }
     // Sorting only when there are twice as many keeps the cost per record constant.
     if (this.#kept.length > 2 * this.#count) this.#kept = this.#newest();

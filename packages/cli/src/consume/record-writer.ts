@@ -1,5 +1,6 @@
 import type { ConsumedRecord } from '@relevo/client';
 import type { Output } from '../output.ts';
+import type { RecordDecoder } from '../record-decoder.ts';
 import type { RecordFormat } from '../record-format.ts';
 
 export type RawRecord = ConsumedRecord<Buffer | null, Buffer | null>;
@@ -10,7 +11,8 @@ const WRITE_BYTES = 64 * 1024;
 /** Formats records and writes them in chunks. Pending records never wait for more to arrive. */
 export class RecordWriter {
   records = 0;
-  readonly format: RecordFormat;
+  readonly #format: RecordFormat;
+  readonly #decoder: RecordDecoder;
   readonly #out: Output;
   readonly #max: number;
   #parts: Uint8Array[] = [];
@@ -19,9 +21,10 @@ export class RecordWriter {
   /** The last scheduled write; the next call of `write` waits for it. */
   #written: Promise<void> = Promise.resolve();
 
-  constructor(out: Output, format: RecordFormat, max: number) {
+  constructor(out: Output, format: RecordFormat, max: number, decoder: RecordDecoder) {
     this.#out = out;
-    this.format = format;
+    this.#format = format;
+    this.#decoder = decoder;
     this.#max = max;
   }
 
@@ -30,8 +33,14 @@ export class RecordWriter {
     return this.records >= this.#max || !this.#out.open;
   }
 
-  write(records: readonly RawRecord[]): Promise<void> {
-    return this.writeAll(records, this.format);
+  /** Resolves to the format for these records, when their schemas are loaded. */
+  async formatFor(records: readonly RawRecord[]): Promise<(record: RawRecord) => Uint8Array> {
+    const decode = await this.#decoder.load(records);
+    return (record) => this.#format(decode(record));
+  }
+
+  async write(records: readonly RawRecord[]): Promise<void> {
+    return this.writeAll(records, await this.formatFor(records));
   }
 
   /** Writes `items` as they are formatted by `format`, one record each. */

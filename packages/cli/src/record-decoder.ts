@@ -1,0 +1,105 @@
+/** --decode and --decode-keys. A record that cannot be decoded is shown as it is stored, and the command fails at its end. */
+import { isUtf8 } from 'node:buffer';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from 'commander';
+import type { RecordPart } from '@relevo/schema/framing';
+import { WriterSchemas, withoutIdHeader, type Unframe } from '@relevo/schema/json-records';
+import { PayloadError } from '@relevo/schema/schema';
+import type { CommandContext } from './context.ts';
+import { CommandError } from './exit-codes.ts';
+import type { ShownRecord } from './record-json.ts';
+import { plural } from './units.ts';
+
+const NOTES_MAX = 10;
+const RETRY_MS = 1_000;
+
+export interface DecodeOptions {
+  readonly decode?: boolean;
+  readonly decodeKeys?: boolean;
+}
+
+export const withDecodeOptions = (command: Command): Command =>
+  command
+    .option('--decode', 'show values with a schema id (Avro, Protobuf, JSON Schema) as JSON')
+    .option('--decode-keys', 'the same for keys');
+
+export class RecordDecoder {
+  readonly #context: CommandContext;
+  readonly #parts: RecordPart[] = [];
+  readonly #writers: WriterSchemas;
+  #failures = 0;
+
+  constructor(context: CommandContext, { decode, decodeKeys }: DecodeOptions) {
+    this.#context = context;
+    if (decodeKeys === true) this.#parts.push('key');
+    if (decode === true) this.#parts.push('value');
+    const { connect, out, signal } = context;
+    // It waits for the registry as a consumer waits for a partition.
+    this.#writers = new WriterSchemas(async (query) => {
+      for (; ; await sleep(RETRY_MS, undefined, { signal })) {
+        try {
+          return await (await connect()).admin.schemas.get({ ...query, signal });
+        } catch (thrown) {
+          if (
+            !(thrown instanceof Error && 'retriable' in thrown && thrown.retriable === true) ||
+            !out.open
+          )
+            throw thrown;
+          out.note(`${thrown.message}; still retrying`);
+        }
+      }
+    });
+  }
+
+  /** Resolves to a function that decodes one of these records. */
+  async load<Shown extends ShownRecord>(
+    records: readonly Shown[],
+  ): Promise<(record: Shown) => Shown> {
+    if (this.#parts.length === 0) return (record) => record;
+    const unframe = await this.#writers.load(records, this.#parts);
+    return (record) =>
+      this.#parts.reduce((each, part) => this.#decoded(each, part, unframe), record);
+  }
+
+  /** Throws if a record could not be decoded. */
+  finish(): void {
+    if (this.#failures > 0)
+      throw new CommandError(
+        `${plural(this.#failures, 'key or value', 'keys or values')} could not be decoded; the output has the stored bytes`,
+      );
+  }
+
+  #decoded<Shown extends ShownRecord>(record: Shown, part: RecordPart, unframe: Unframe): Shown {
+    const { topic, partition, offset, timestamp, key, value, headers, schemaIds } = record;
+    try {
+      const found = unframe(record, part);
+      const json = found?.schema.toJson(found.payload) ?? plainJson(record[part]);
+      if (json === undefined) return record;
+      return {
+        // The fields of a job are getters, which a spread leaves out.
+        ...{ ...record, topic, partition, offset, timestamp, key, value },
+        [part]: Buffer.from(json.replace(/[\r\n]/g, ' ')),
+        headers: withoutIdHeader(headers, part),
+        schemaIds: { ...schemaIds, [part]: found?.id ?? null },
+      };
+    } catch (thrown) {
+      if (!(thrown instanceof PayloadError)) throw thrown;
+      if (this.#failures++ < NOTES_MAX)
+        this.#context.out.note(
+          `cannot decode the ${part} at offset ${offset} of ${topic}-${partition}: ${thrown.message}`,
+        );
+      return record;
+    }
+  }
+}
+
+/** HTTP and MQTT clients write JSON without an id. It is shown like the other records of its topic. */
+function plainJson(bytes: Uint8Array | null): string | undefined {
+  const text = bytes !== null && isUtf8(bytes) ? Buffer.from(bytes).toString() : '';
+  try {
+    return /^\s*[[{]/.test(text) && JSON.parse(text) ? text : undefined;
+  } catch {
+    // It is other text, and is shown as such.
+    return undefined;
+  }
+}

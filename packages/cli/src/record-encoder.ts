@@ -1,0 +1,74 @@
+/** --encode and --encode-keys. */
+import type { Command } from 'commander';
+import { printable } from '@relevo/base/printable';
+import type { RecordPart } from '@relevo/schema/framing';
+import { encoderOf, withoutIdHeader, type Encode } from '@relevo/schema/json-records';
+import { PayloadError } from '@relevo/schema/schema';
+import type { CommandContext } from './context.ts';
+import { CommandError } from './exit-codes.ts';
+
+export interface EncodeOptions {
+  readonly encode?: boolean;
+  readonly encodeKeys?: boolean;
+  readonly valueSchema?: string;
+  readonly keySchema?: string;
+}
+
+export const withEncodeOptions = (command: Command): Command =>
+  command
+    .option('--encode', 'values are JSON: write them with the latest schema of TOPIC-value')
+    .option('--encode-keys', 'the same for keys, with TOPIC-key')
+    .option(
+      '--value-schema <schema>',
+      'encode values with SUBJECT@VERSION#MESSAGE; each piece is optional',
+    )
+    .option('--key-schema <schema>', 'the same for keys');
+
+export type Encoders = ReadonlyMap<RecordPart, Encode>;
+
+/** Connects only if something is to be encoded. */
+export async function encodersOf(
+  { connect }: CommandContext,
+  topic: string,
+  options: EncodeOptions,
+): Promise<Encoders> {
+  const encoders = new Map<RecordPart, Encode>();
+  for (const part of ['key', 'value'] as const) {
+    const choice = options[`${part}Schema`];
+    if (choice === undefined && options[part === 'key' ? 'encodeKeys' : 'encode'] !== true)
+      continue;
+    const { schemas } = (await connect()).admin;
+    encoders.set(part, await encoderOf((query) => schemas.get(query), topic, part, choice ?? ''));
+  }
+  return encoders;
+}
+
+interface Line extends Partial<Record<RecordPart, Uint8Array | null>> {
+  readonly headers: readonly (readonly [string, unknown])[];
+}
+
+export function encoded<Given extends Line>(
+  given: Given,
+  encoders: Encoders,
+  lineNumber: number,
+): Given {
+  let record = given;
+  if (encoders.size === 0) return record;
+  for (const [part, encode] of encoders) {
+    const data = record[part];
+    try {
+      if (data)
+        record = {
+          ...record,
+          [part]: encode(data),
+          headers: withoutIdHeader(record.headers, part),
+        };
+    } catch (thrown) {
+      if (!(thrown instanceof PayloadError)) throw thrown;
+      throw new CommandError(
+        `line ${lineNumber}: the ${part} does not fit its schema: ${printable(thrown.message)}`,
+      );
+    }
+  }
+  return record;
+}

@@ -1,0 +1,163 @@
+/** The schemas in a user's files: schema files, and modules that export typed topics. */
+import { readFile } from 'node:fs/promises';
+import { parse, resolve } from 'node:path';
+import { messageOf } from '@relevo/base/errors';
+import { savedText } from '@relevo/base/saved-text';
+import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
+import type { RecordPart } from '@relevo/schema/framing';
+import { parseSchemaChoice } from '@relevo/schema/json-records';
+import type { SchemaType } from '@relevo/schema/schema';
+import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
+import { CommandError, usageError } from '../exit-codes.ts';
+
+const MODULE = /\.[cm]?[jt]sx?$/i;
+const TYPES: Readonly<Record<string, SchemaType>> = {
+  '.avsc': 'AVRO',
+  '.proto': 'PROTOBUF',
+  '.json': 'JSON',
+};
+
+export interface FileOptions {
+  readonly subject?: string;
+  readonly topic?: string;
+  readonly type?: SchemaType;
+  readonly reference?: readonly string[];
+}
+
+export interface Candidate {
+  readonly subject: string;
+  readonly type: SchemaType;
+  readonly text: string;
+  readonly references: readonly {
+    readonly name: string;
+    readonly to: Candidate | RegisteredSchema;
+  }[];
+  /** Where its records are, as far as that is known. It is absent if other schemas only refer to this one. */
+  uses?: readonly Use[];
+}
+
+export interface Use {
+  readonly topic: string;
+  readonly part: RecordPart;
+}
+
+/** The topic and part for which `subject` is the default one. */
+export function useOf(subject: string): Use | undefined {
+  const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(subject) ?? [];
+  return topic === undefined ? undefined : { topic, part: part === 'key' ? part : 'value' };
+}
+
+/** Each one comes after those that it refers to. */
+export async function candidatesIn(
+  files: readonly string[],
+  options: FileOptions,
+  schemas: SchemasAdmin,
+): Promise<Candidate[]> {
+  const found = new Map<string, Candidate>();
+  const add = (candidate: Candidate): Candidate => {
+    const known = found.get(candidate.subject) ?? candidate;
+    if (known.text !== candidate.text)
+      throw usageError(
+        `there are two different schemas for the subject ${known.subject}; give one at a time`,
+      );
+    found.set(known.subject, known);
+    return known;
+  };
+  const addDefined = (
+    subject: string,
+    type: SchemaType,
+    { text, references }: SchemaDefinition,
+  ): Candidate =>
+    add({
+      ...{ subject, type, text },
+      references: references.map((each) => ({
+        name: each.name,
+        to: addDefined(each.subject, type, each.definition),
+      })),
+    });
+  for (const file of files) {
+    if (!MODULE.test(file)) add(await fromFile(file, options, schemas));
+    else if ((options.subject ?? options.topic ?? options.type ?? options.reference) !== undefined)
+      throw usageError(
+        '--subject, --topic, --type and --reference are for schema files, not for modules',
+      );
+    else
+      for (const { subject, schema, ...use } of await fromModule(file)) {
+        const candidate = addDefined(subject, schema.schemaType, schema.definition);
+        candidate.uses = [...(candidate.uses ?? []), use];
+      }
+  }
+  return [...found.values()];
+}
+
+async function fromFile(
+  file: string,
+  options: FileOptions,
+  schemas: SchemasAdmin,
+): Promise<Candidate> {
+  const text = await readFile(file).then(savedText).catch(unreadable(file));
+  const { name: stem, ext } = parse(file);
+  const { type = TYPES[ext.toLowerCase()] } = options;
+  if (type === undefined) throw usageError(`name the format of ${file} with --type`);
+  // A guess from any other name would be a new subject, in which every schema passes.
+  const { subject = options.topic ? `${options.topic}-value` : useOf(stem) && stem } = options;
+  if (subject === undefined)
+    throw usageError(`name the subject of ${file} with --topic or --subject`);
+  const references = [];
+  for (const given of options.reference ?? []) {
+    const [name = '', target = name] = given.split(/=(.*)/s);
+    const chosen = parseSchemaChoice(target);
+    references.push({
+      name,
+      to: await schemas.get({ subject: chosen.subject, version: chosen.version ?? 0 }),
+    });
+  }
+  const use = useOf(subject);
+  const { topic = use?.topic } = options;
+  return {
+    subject,
+    type,
+    text,
+    references,
+    uses: topic === undefined ? [] : [{ topic, part: use?.part ?? 'value' }],
+  };
+}
+
+interface TopicPart {
+  readonly subject: string;
+  readonly schema: TypedSchema<unknown>;
+}
+
+/** Topics may also be members of an exported object or array. */
+async function fromModule(file: string): Promise<(TopicPart & Use)[]> {
+  const { createJiti } = await import('jiti');
+  const exported = await createJiti(import.meta.url, { fsCache: false })
+    .import(resolve(file))
+    .catch(unreadable(file));
+  const values = new Set(membersOf(exported).flatMap((each) => [each, ...membersOf(each)]));
+  const parts = [...values].filter(isObject).flatMap((each) =>
+    (['key', 'value'] as const).flatMap((part) => {
+      const { name: topic, [part]: typed } = each;
+      return typeof topic === 'string' && isTopicPart(typed)
+        ? [{ topic, part, subject: typed.subject, schema: typed.schema }]
+        : [];
+    }),
+  );
+  if (parts.length > 0) return parts;
+  throw new CommandError(`${file} exports no topic with a schema; export what defineTopic returns`);
+}
+
+const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null;
+
+const membersOf = (value: unknown): unknown[] => (isObject(value) ? Object.values(value) : []);
+
+/** The module has its own copy of the SDK, so only the shape tells. */
+const isTopicPart = (value: unknown): value is TopicPart =>
+  isObject(value) && isObject(value['schema']) && 'schemaType' in value['schema'];
+
+const unreadable =
+  (file: string) =>
+  (error: unknown): never => {
+    throw new CommandError(`cannot load ${file}: ${messageOf(error)}`);
+  };

@@ -1,0 +1,208 @@
+/** `schema check` and `schema register`. */
+import type {
+  NewSchema,
+  SchemaCheck,
+  SchemasAdmin,
+  SubjectSummary,
+  SubjectVersion,
+} from '@relevo/client';
+import { unlessNotFound } from '@relevo/schema/json-records';
+import { SchemaError, findingText } from '@relevo/schema/schema';
+import type { Finding, Schema, SchemaSource } from '@relevo/schema/schema';
+import type { CommandContext } from '../context.ts';
+import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { pathOption } from '../path-option.ts';
+import { plural } from '../units.ts';
+import { candidatesIn, type Candidate, type FileOptions } from './candidates.ts';
+import { checkRecords } from './check-records.ts';
+
+interface CheckOptions extends FileOptions {
+  readonly records?: boolean;
+  readonly strict?: boolean;
+}
+
+interface Verdict extends Partial<Pick<SubjectVersion, 'version' | 'id'>> {
+  readonly subject: string;
+  readonly status: 'new' | 'unchanged' | 'compatible' | 'incompatible' | 'invalid' | 'registered';
+  readonly compatibility?: string;
+  readonly errors: string[];
+  readonly warnings: readonly string[];
+  /** How many records were read with the schema. */
+  records?: number;
+}
+
+type Verdicts = Map<Candidate, Verdict>;
+
+export async function checkSchemas(
+  context: CommandContext,
+  files: readonly string[],
+  options: CheckOptions,
+): Promise<ExitCode> {
+  return report(context, await verdictsOn(context, files, options), options);
+}
+
+export async function registerSchemas(
+  context: CommandContext,
+  files: readonly string[],
+  options: CheckOptions,
+): Promise<ExitCode> {
+  const verdicts = await verdictsOn(context, files, options);
+  const { schemas } = (await context.connect()).admin;
+  if (!allPass(verdicts, options)) context.out.note('nothing was registered');
+  else
+    for (const [candidate, verdict] of verdicts) {
+      if (verdict.status === 'unchanged') continue;
+      const { version, id } = await schemas.register(requestOf(candidate, verdicts));
+      verdicts.set(candidate, { ...verdict, status: 'registered', version, id });
+    }
+  return report(context, verdicts, options);
+}
+
+async function verdictsOn(
+  context: CommandContext,
+  files: readonly string[],
+  options: CheckOptions,
+): Promise<Verdicts> {
+  const { parseSchema } = await import('@relevo/schema/formats');
+  const { schemas } = (await context.connect()).admin;
+  const paths = files.map((file) => pathOption(file, context.host.env));
+  const verdicts: Verdicts = new Map();
+  for (const candidate of await candidatesIn(paths, options, schemas)) {
+    const { subject, type, uses } = candidate;
+    if (options.records === true && uses?.length === 0)
+      throw usageError(`--records needs the --topic of the subject ${subject}`);
+    try {
+      const parse = (strict: boolean): Schema => parseSchema(type, sourceOf(candidate), { strict });
+      const schema = parse(false);
+      const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), () => parse(true));
+      for (const use of (options.records === true && uses) || []) {
+        const { records, error } = await checkRecords(context, subject, schema, use);
+        verdict.records = (verdict.records ?? 0) + records;
+        if (error !== undefined) verdict.errors.push(error);
+      }
+      verdicts.set(candidate, verdict);
+    } catch (thrown) {
+      if (!(thrown instanceof SchemaError)) throw thrown;
+      verdicts.set(candidate, {
+        subject,
+        status: 'invalid',
+        errors: [thrown.message],
+        warnings: [],
+      });
+    }
+  }
+  return verdicts;
+}
+
+async function verdictOn(
+  schemas: SchemasAdmin,
+  request: NewSchema,
+  parseStrictly: () => Schema,
+): Promise<Verdict> {
+  const { subject, references = [] } = request;
+  const isResolved = references.every(({ version }) => version > 0);
+  const known = isResolved ? await schemas.lookUp(request).catch(unlessNotFound) : undefined;
+  if (known !== undefined)
+    return {
+      subject,
+      status: 'unchanged',
+      version: known.version,
+      id: known.id,
+      errors: [],
+      warnings: [],
+    };
+  const schema = parseStrictly();
+  // This fails for a subject that the user may not read, which the list would only leave out.
+  const { compatibility } = await schemas.settings(subject);
+  const summary = (await schemas.list({ prefix: subject })).find(
+    (each) => each.subject === subject,
+  );
+  if (summary === undefined) return { subject, status: 'new', errors: [], warnings: [] };
+  const { incompatibilities, warnings } = isResolved
+    ? await schemas.check(request)
+    : await compareHere(schemas, schema, summary, compatibility);
+  const status = incompatibilities.length > 0 ? 'incompatible' : 'compatible';
+  return { subject, status, compatibility, errors: [...incompatibilities], warnings };
+}
+
+/** A broker cannot compare a schema whose references are not registered yet. */
+async function compareHere(
+  schemas: SchemasAdmin,
+  schema: Schema,
+  { subject, versions }: SubjectSummary,
+  compatibility: string,
+): Promise<SchemaCheck> {
+  const { parseSchema } = await import('@relevo/schema/formats');
+  const incompatibilities: string[] = [];
+  const warnings: string[] = [];
+  for (const [age, { version }] of versions.toReversed().entries()) {
+    const stored = await schemas.get({ subject, version });
+    const old = parseSchema(stored.type, stored);
+    const textOf = (finding: Finding): string => `version ${version}: ${findingText(finding)}`;
+    const level = age === 0 || compatibility.endsWith('TRANSITIVE') ? compatibility : 'NONE';
+    if (old.type === schema.type) {
+      if (/^(BACKWARD|FULL)/.test(level))
+        incompatibilities.push(...schema.incompatibilities(old).map(textOf));
+      if (/^(FORWARD|FULL)/.test(level))
+        incompatibilities.push(...old.incompatibilities(schema).map(textOf));
+      warnings.push(...schema.warnings(old).map(textOf));
+    } else if (level !== 'NONE') incompatibilities.push(`version ${version} is ${old.type}`);
+  }
+  return { compatibility, incompatibilities, warnings };
+}
+
+/** A reference that is not registered yet has the version 0. */
+const requestOf = (
+  { subject, type, text, references }: Candidate,
+  verdicts: Verdicts,
+): NewSchema => ({
+  ...{ subject, type, text },
+  references: references.map(({ name, to }) => ({
+    name,
+    subject: to.subject,
+    version: ('id' in to ? to : verdicts.get(to))?.version ?? 0,
+  })),
+});
+
+function sourceOf(candidate: Candidate): SchemaSource {
+  const texts = new Map<string, string>();
+  const visit = ({ references }: Candidate): void => {
+    for (const { name, to } of references.filter((each) => !texts.has(each.name))) {
+      if ('id' in to) for (const each of to.imports) texts.set(each.name, each.text);
+      else visit(to);
+      texts.set(name, to.text);
+    }
+  };
+  visit(candidate);
+  return { text: candidate.text, imports: [...texts].map(([name, text]) => ({ name, text })) };
+}
+
+const allPass = (verdicts: Verdicts, { strict = false }: CheckOptions): boolean =>
+  [...verdicts.values()].every(
+    ({ errors, warnings }) => errors.length === 0 && !(strict && warnings.length > 0),
+  );
+
+function report({ out }: CommandContext, verdicts: Verdicts, options: CheckOptions): ExitCode {
+  const ok = allPass(verdicts, options);
+  const linesOf = ({
+    subject,
+    status,
+    compatibility,
+    version,
+    id,
+    records,
+    errors,
+    warnings,
+  }: Verdict): string[] => [
+    `${subject}: ${status === 'new' ? 'new subject' : status}` +
+      (compatibility === undefined ? '' : ` (${compatibility})`) +
+      (version === undefined ? '' : `, version ${version}, id ${id}`) +
+      (records === undefined ? '' : `, ${plural(records, 'record')} read`),
+    ...errors.map((text) => `  ${out.style.red('error:')} ${text}`),
+    ...warnings.map((text) => `  ${out.style.yellow('warning:')} ${text}`),
+  ];
+  out.result({ ok, schemas: [...verdicts.values()] }, (shown) =>
+    shown.schemas.flatMap(linesOf).join('\n'),
+  );
+  return ok ? EXIT.ok : EXIT.checkFailed;
+}

@@ -1,0 +1,132 @@
+/** Compares another registry with this one, and finds what an import must do, and what would make it fail. */
+import { messageOf } from '@relevo/base/errors';
+import type { RegisteredSchema, SchemaQuery, SchemasAdmin, SubjectSummary } from '@relevo/client';
+import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
+import { parseSchema } from '@relevo/schema/formats';
+import { unlessNotFound } from '@relevo/schema/json-records';
+import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
+import { versionText, type RemoteVersion } from '@relevo/schema/remote-registry';
+import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
+import type { SchemaSource, SchemaType } from '@relevo/schema/schema';
+
+const NUMBER_MAX = 2 ** 31 - 1;
+
+export interface ImportPlan {
+  /** Both lists are in the order in which they can be carried out. */
+  readonly additions: readonly NewVersion[];
+  readonly deletions: readonly RemoteVersion[];
+  readonly problems: readonly string[];
+}
+
+type NewVersion = RemoteVersion & { readonly type: SchemaType };
+type Content = Pick<RemoteVersion, 'type' | 'text' | 'references' | 'metadata' | 'ruleSet'>;
+
+export async function planImport(
+  schemas: SchemasAdmin,
+  versions: readonly RemoteVersion[],
+  subjects: readonly SubjectSummary[],
+): Promise<ImportPlan> {
+  const here = new Map(
+    subjects.flatMap(({ subject, versions: all }) =>
+      all.map((each) => [versionText({ subject, ...each }), each] as const),
+    ),
+  );
+  const sources = new Map<string, SchemaSource>();
+  const identities = new Map<number, string>();
+  const deleted = new Set<string>();
+  const additions: NewVersion[] = [];
+  const deletions: RemoteVersion[] = [];
+  const problems: string[] = [];
+  for (const remote of versions) {
+    const [name, { id }] = [versionText(remote), remote];
+    const existing = here.get(name);
+    try {
+      const source = sourceOf(remote, sources);
+      sources.set(name, source);
+      const type = SCHEMA_TYPES.find((each) => each === remote.type);
+      if (type === undefined) throw new SchemaError(`the type ${remote.type} is not supported`);
+      const identity = identityOf({ ...remote, text: parseSchema(type, source).canonical });
+      checkLimits(remote);
+      if (!identities.has(id)) await checkId(schemas, remote, identity);
+      else if (identities.get(id) !== identity)
+        throw new SchemaError(`another schema there has its id ${id}`);
+      identities.set(id, identity);
+      if (remote.deleted) deleted.add(name);
+      else if (remote.references.some((each) => deleted.has(versionText(each))))
+        throw new SchemaError('it refers to a deleted version');
+      if (existing === undefined) additions.push({ ...remote, type });
+      else if (existing.id !== id)
+        throw new SchemaError(`it has the id ${id} there, but ${existing.id} here`);
+      else if (existing.deleted && !remote.deleted)
+        throw new SchemaError('it was deleted here, but not there');
+      if (remote.deleted && existing?.deleted !== true) deletions.unshift(remote);
+    } catch (thrown) {
+      if (!(thrown instanceof SchemaError)) throw thrown;
+      problems.push(`${name}: ${thrown.message}`);
+    }
+  }
+  const changed = new Set([...additions, ...deletions].map(({ subject }) => subject));
+  // The broker also refuses an invalid name here.
+  for (const subject of changed) await schemas.settings(subject);
+  if (changed.size > 0 && (await schemas.settings()).mode === 'READONLY_OVERRIDE')
+    problems.push('this registry is in the mode READONLY_OVERRIDE; see "relevo schema settings"');
+  return { additions, deletions, problems };
+}
+
+function checkLimits({ id, version, text, metadata, ruleSet }: RemoteVersion): void {
+  if (Math.min(id, version) < 1 || Math.max(id, version) > NUMBER_MAX)
+    throw new SchemaError(`its id and version must be from 1 to ${NUMBER_MAX}`);
+  if (Buffer.byteLength(text + metadata + ruleSet) > SCHEMA_BYTES_MAX)
+    throw new SchemaError(`with its metadata and rules it has more than ${SCHEMA_BYTES_MAX} bytes`);
+}
+
+/** Throws a `SchemaError` if the id or the GUID has another meaning here. */
+async function checkId(
+  schemas: SchemasAdmin,
+  { id, guid }: RemoteVersion,
+  identity: string,
+): Promise<void> {
+  const find = (query: SchemaQuery): Promise<RegisteredSchema | 'erased' | undefined> =>
+    schemas
+      .get(query)
+      .catch((error: unknown) =>
+        messageOf(error).includes('deleted permanently') ? 'erased' : unlessNotFound(error),
+      );
+  const [byId, byGuid] = await Promise.all([
+    find({ id }),
+    guid === '' ? undefined : find({ guid }),
+  ]);
+  for (const [name, found] of [
+    [`id ${id}`, byId],
+    ['GUID', byGuid],
+  ] as const)
+    if (typeof found === 'object' && identityOf(found) !== identity)
+      throw new SchemaError(`its ${name} belongs to another schema here, ${versionText(found)}`);
+  if (byId === 'erased' && byGuid !== 'erased')
+    throw new SchemaError(`its id ${id} belongs to a schema that was deleted permanently here`);
+  if (typeof byId === 'object' && guid !== '' && byId.guid !== guid)
+    throw new SchemaError(`its id ${id} has another GUID here`);
+}
+
+function sourceOf(
+  { text, references }: RemoteVersion,
+  earlier: ReadonlyMap<string, SchemaSource>,
+): SchemaSource {
+  const imports = references.flatMap((reference) => {
+    const found = earlier.get(versionText(reference));
+    if (found === undefined)
+      throw new SchemaError(
+        `it refers to ${versionText(reference)}, which is not part of the import`,
+      );
+    return [...found.imports, { name: reference.name, text: found.text }];
+  });
+  return { text, imports: [...new Map(imports.map((each) => [each.name, each])).values()] };
+}
+
+const identityOf = ({ type, text, references, metadata, ruleSet }: Content): string =>
+  JSON.stringify([
+    ...[type, text, references.map((each) => [each.name, versionText(each)].join()).sort()],
+    ...[metadata, ruleSet].map(
+      (json) => json && exactJsonText(parseExactJson(json), { sorted: true }),
+    ),
+  ]);
