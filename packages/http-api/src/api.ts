@@ -8,6 +8,7 @@ import { GROUP_ROUTES } from './routes/groups.ts';
 import { MQTT_ROUTES } from './routes/mqtt.ts';
 import { QUEUE_ROUTES } from './routes/queues.ts';
 import { RECORD_ROUTES } from './routes/records.ts';
+import { SCHEMA_ROUTES } from './routes/schemas.ts';
 import { SECURITY_ROUTES } from './routes/security.ts';
 import { TOPIC_ROUTES } from './routes/topics.ts';
 import { TRANSACTION_ROUTES } from './routes/transactions.ts';
@@ -15,6 +16,7 @@ import { TRANSACTION_ROUTES } from './routes/transactions.ts';
 export type Routes = typeof RECORD_ROUTES &
   typeof DEAD_LETTER_ROUTES &
   typeof TOPIC_ROUTES &
+  typeof SCHEMA_ROUTES &
   typeof GROUP_ROUTES &
   typeof QUEUE_ROUTES &
   typeof TRANSACTION_ROUTES &
@@ -27,6 +29,7 @@ export const ROUTES: Routes = {
   ...RECORD_ROUTES,
   ...DEAD_LETTER_ROUTES,
   ...TOPIC_ROUTES,
+  ...SCHEMA_ROUTES,
   ...GROUP_ROUTES,
   ...QUEUE_ROUTES,
   ...TRANSACTION_ROUTES,

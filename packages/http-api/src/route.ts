@@ -74,6 +74,29 @@ export const values = z
   .default('json')
   .describe('How values are shown. Bytes that are not JSON fall back to text, and then to base64.');
 
+export const decode = flag.describe('Turn keys and values that have a schema id into JSON.');
+
+const decodedWith = z
+  .object({
+    id: number,
+    type: string,
+    subject: string,
+    version: number,
+    name: string.optional().describe('The name of the Avro record or Protobuf message.'),
+  })
+  .meta({ title: 'RecordSchema' })
+  .optional();
+const decodeError = string
+  .optional()
+  .describe('Why it could not be decoded, and is shown as it is stored.');
+/** These fields appear only with `decode`. */
+export const decoding = {
+  keySchema: decodedWith,
+  keyError: decodeError,
+  valueSchema: decodedWith,
+  valueError: decodeError,
+};
+
 const encoding = z.literal('base64').optional();
 const header = z
   .object({ key: string, value: string.nullable(), valueEncoding: encoding })
@@ -94,6 +117,7 @@ export const record = z
       ),
     valueEncoding: encoding,
     headers: z.array(header),
+    ...decoding,
   })
   .meta({ title: 'StoredRecord' });
 

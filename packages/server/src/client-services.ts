@@ -180,6 +180,7 @@ export function clientServices(
   // HTTP, MQTT and the console.
   const { component: statelessComponent, ...stateless } = createStateless(config, {
     ...{ ...coordinatorDeps, ...workerDeps, offsets, admin, sharesOfLeaders, relay, producerIds },
+    ...registry,
     localOffsets: records.offsets,
   });
   const {
@@ -194,6 +195,7 @@ export function clientServices(
   const inspection = createInspection({
     ...{ ...env, nodeId, access, brokerCalls, publisher, standing, brokerSettings, logs },
     ...{ produces, offsets, relay, leaders, pages: stateless.pages },
+    recordCodec: stateless.recordCodec,
     ...{ groups, groupService, groupAdmin, lagHistory, shares, queues },
     ...{ transactions, transactionAdmin },
   });

@@ -20,6 +20,7 @@ const LISTINGS = [
   'listDeletedTopics',
   'listPartitions',
   'listGroups',
+  'listSubjects',
   'listQueues',
   'listTransactions',
 ];
@@ -46,6 +47,11 @@ beforeAll(async () => {
   );
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, ...files.admin });
   await createSecrets(relevo);
+  for (const [subject, text] of [
+    ['orders-value', '"int"'],
+    ['secret-value', '"long"'],
+  ])
+    await relevo.admin.schemas.register({ subject, type: 'AVRO', text });
   admin = as(basicLogin(ADMIN.username, ADMIN.password));
   for (const user of ['nobody', 'reader'])
     await admin.ok(`PUT /v1/security/users/${user}`, { password: 'pä:ss' });
@@ -83,6 +89,7 @@ function sample(
     ...{
       topic: 'orders',
       name: 'new',
+      subject: 'orders-value',
       point: 'latest',
       group: 'billing',
       queue: 'mailer',
@@ -173,6 +180,9 @@ test('a reader can only read, and its stream ends with its right', async () => {
     'readDeadLetters',
     'describeTopic',
     'listConsumers',
+    'describeSubject',
+    'describeTopicSchemas',
+    'listViolations',
   ];
   expect(await others(reader, 403, { reads: true })).toEqual(
     [...OWN, ...LISTINGS, ...reading].sort(),
@@ -182,6 +192,25 @@ test('a reader can only read, and its stream ends with its right', async () => {
   await admin.ok('PATCH /v1/security', { removeRules: rules });
   expect((await events.next()).value).toMatchObject({ event: 'problem', data: { status: 403 } });
   expect((await events.next()).done).toBe(true);
+});
+
+test('decoding and filtering need the right to read the subject', async () => {
+  const { id } = await relevo.admin.schemas.get({ subject: 'secret-value' });
+  await admin.ok('POST /v1/topics', { name: 'copies', partitions: 4 });
+  const records = [0, 1, 2, 3].map((partition) => ({ partition, value: 12345 }));
+  await admin.ok(`POST /v1/topics/copies/records?encode&valueSchemaId=${id}`, { records });
+  const allow = (type: string, name: string) =>
+    admin.ok('PATCH /v1/security', {
+      addRules: [{ principal: 'User:nobody', action: 'read', type, name }],
+    });
+  const search = () =>
+    as(basicLogin('nobody', 'pä:ss')).ok(
+      'POST /v1/topics/copies/search?decode&text=12345&budgetMs=10000',
+    );
+  await allow('topic', 'copies');
+  expect(await search()).toMatchObject({ records: [], decodeErrors: 4 });
+  await allow('subject', 'secret-value');
+  expect((await search()).records).toHaveLength(4);
 });
 
 test('a token works on another broker until the password changes, and cannot be altered or renewed', async () => {

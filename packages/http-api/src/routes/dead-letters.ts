@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import {
   boolean,
+  decode,
   execute,
   index,
   name,
@@ -100,6 +101,7 @@ export const DEAD_LETTER_ROUTES = {
       cursor: string.optional().describe('From an earlier answer.'),
       limit: z.int().min(1).max(1_000).default(100),
       values,
+      decode,
     }),
     output: z.object({
       letters: z.array(

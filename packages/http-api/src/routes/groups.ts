@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { RECORDS_MAX } from '../limits.ts';
 import {
   boolean,
+  decode,
   execute,
   ids,
   index,
@@ -63,6 +64,7 @@ export const GROUP_ROUTES = {
       leaseMs: z.int().min(100).max(3_600_000).default(30_000),
       waitMs,
       values,
+      decode,
     }),
     output: z.object({
       records: z.array(record),

@@ -2,6 +2,8 @@ import { DELAY_MAX_MS, JOB_RESULT_BYTES_MAX } from '@relevo/base/queue-headers';
 import { z } from 'zod';
 import {
   boolean,
+  decode,
+  decoding,
   flag,
   index,
   job,
@@ -33,7 +35,7 @@ const deadLetters = z
   .describe('Missing: the queue has no dead-letter topic.');
 const preview = record
   .pick({ key: true, keyEncoding: true, valueEncoding: true })
-  .extend({ value: string.nullable(), isCut: boolean })
+  .extend({ value: string.nullable(), isCut: boolean, ...decoding })
   .optional()
   .describe('Missing: the record is deleted, or was not reached in time.');
 
@@ -48,6 +50,7 @@ export const QUEUE_ROUTES = {
       limit: z.int().min(1).max(1_000).default(1),
       waitMs,
       values,
+      decode,
     }),
     output: z.object({ jobs: z.array(record.extend({ token: string, attempt: number, lockMs })) }),
   },
@@ -129,6 +132,7 @@ export const QUEUE_ROUTES = {
       partition: index,
       limit: z.int().min(1).max(1_000).default(100),
       preview: flag.describe('Add the first 256 characters of each key and value.'),
+      decode,
     }),
     output: z.object({ jobs: z.array(job.extend({ preview })) }),
   },

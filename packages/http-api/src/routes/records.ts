@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { RECORDS_MAX, SCAN_MAX_MS } from '../limits.ts';
 import {
   boolean,
+  decode,
   flag,
   ids,
   index,
@@ -33,7 +34,9 @@ const until = string
     'A time with its zone. Only records with an earlier timestamp are returned. Repeat it with a cursor.',
   );
 const isolation = z.enum(['read_committed', 'read_uncommitted']).default('read_committed');
-const reading = { topic: name, partitions, cursor, isolation, values };
+const reading = { topic: name, partitions, cursor, isolation, values, decode };
+const schemaId = index.min(1).optional().describe('For `encode`: use this schema instead.');
+const message = name.optional().describe('For `encode`: a Protobuf message. Default: the first.');
 
 export const RECORD_ROUTES = {
   writeRecords: {
@@ -52,6 +55,13 @@ export const RECORD_ROUTES = {
       key: short.optional().describe('For a raw body.'),
       partition: index.optional().describe('For records that name none.'),
       tokens: flag.describe('Add a token for `relevo verify receipt` to each receipt.'),
+      encode: flag.describe(
+        'Encode JSON with the latest schemas of the subjects TOPIC-key and TOPIC-value.',
+      ),
+      keySchemaId: schemaId,
+      valueSchemaId: schemaId,
+      keyMessage: message,
+      valueMessage: message,
     }),
     content: {
       'application/json': z.strictObject({ records: z.array(newRecord).min(1).max(RECORDS_MAX) }),
@@ -102,6 +112,7 @@ export const RECORD_ROUTES = {
       cursor,
       limit: z.int().min(1).max(1_000).default(100),
       values,
+      decode,
     }),
     output: z.object({
       records: z.array(record),
@@ -142,6 +153,12 @@ export const RECORD_ROUTES = {
         .describe('The whole key. An integer or a UUID also finds its binary form.'),
       header: z.strictObject({ key: text, value: text.optional() }).optional(),
       text: name.optional().describe('A part of the key, the value or the value of a header.'),
+      field: z
+        .strictObject({ path: name, value: short })
+        .optional()
+        .describe(
+          'A field of a JSON or decoded value, such as `items.sku`, and what it must equal.',
+        ),
       ignoreCase: flag.describe('For `text`.'),
       cel: text
         .min(1)
@@ -157,6 +174,7 @@ export const RECORD_ROUTES = {
       limit: z.int().min(1).max(1_000).default(100),
       budgetMs: z.int().min(1).max(SCAN_MAX_MS).default(1_000),
       values,
+      decode,
     }),
     output: z.object({
       records: z.array(record),
@@ -177,9 +195,13 @@ export const RECORD_ROUTES = {
       scannedRecords: number.describe('In this request, like the next two.'),
       scannedBytes: number,
       celErrors: number.describe(
-        'Records for which the expression failed, for example for lack of a field. They do not match.',
+        'Records for which the expression or `field` failed, for example for lack of a field. They do not match.',
       ),
       celError: string.optional(),
+      decodeErrors: number
+        .optional()
+        .describe('Records that could not be decoded. The filters saw their stored bytes.'),
+      decodeError: string.optional(),
       cursor: string.optional().describe('Missing: the search is complete.'),
     }),
   },
@@ -195,6 +217,7 @@ export const RECORD_ROUTES = {
         .optional()
         .describe('Also look here. Brokers know only the dead-letter topics of queues.'),
       values,
+      decode,
     }),
     output: z.object({
       record,

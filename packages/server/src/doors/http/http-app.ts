@@ -18,6 +18,7 @@ import { groupHandlers } from './handlers/groups.ts';
 import { mqttHandlers } from './handlers/mqtt.ts';
 import { queueHandlers } from './handlers/queues.ts';
 import { recordHandlers } from './handlers/records.ts';
+import { schemaHandlers } from './handlers/schemas.ts';
 import { securityHandlers } from './handlers/security.ts';
 import { topicHandlers } from './handlers/topics.ts';
 import { transactionHandlers } from './handlers/transactions.ts';
@@ -82,6 +83,7 @@ export async function createApp(
     ...recordHandlers(deps),
     ...deadLetterHandlers(deps),
     ...topicHandlers(deps),
+    ...schemaHandlers(deps),
     ...groupHandlers(deps),
     ...queueHandlers(deps),
     ...transactionHandlers(deps),

@@ -7,9 +7,9 @@ import { RawJson, excessIn, lazyMembers, losesDigits } from '@relevo/http-api/js
 import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
 import { recordIn } from '@relevo/http-api/record-json';
 import type { JsonRecord } from '@relevo/http-api/record-json';
-import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import { pause } from '../../services/core/patience.ts';
-import type { PlainRecord } from '../../services/relay/records.ts';
+import { plainText } from '../../services/stateless/record-codec.ts';
+import type { DecodedRecord, UnencodedRecord } from '../../services/stateless/record-codec.ts';
 import { jsonObject, jsonText } from './bodies.ts';
 import { invalid } from './problems.ts';
 
@@ -20,7 +20,7 @@ const ADVICE =
 
 export type BodyFormat = 'json' | 'lines' | 'raw';
 
-export interface SentRecord extends PlainRecord {
+export interface SentRecord extends UnencodedRecord {
   /** Its field `topic`, unless an `offset` shows that it was read from there. */
   readonly wantedTopic?: unknown;
 }
@@ -55,17 +55,24 @@ interface Item {
 export async function recordsIn(
   body: Uint8Array,
   format: BodyFormat,
-  { key, partition }: CheckedInput<'writeRecords'>,
+  { key, partition, encode }: CheckedInput<'writeRecords'>,
   timers: Timers,
 ): Promise<SentRecord[]> {
   if (format === 'raw')
-    return [{ key: key === undefined ? undefined : utf8Encode(key), value: body, partition }];
+    return [
+      {
+        key: key === undefined ? undefined : utf8Encode(key),
+        value: body,
+        partition,
+        forms: { key: 'string' },
+      },
+    ];
   if (key !== undefined)
     throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
   const records: SentRecord[] = [];
   let [headers, turnEnd] = [0, PARTS_PER_TURN];
   for (const item of (format === 'json' ? listed : lines)(jsonText(body))) {
-    const [record, wantedTopic] = converted(item, HEADERS_MAX - headers);
+    const [record, wantedTopic, forms] = converted(item, HEADERS_MAX - headers, encode);
     headers += record.headers.length;
     records.push({
       key: record.key ?? undefined,
@@ -74,6 +81,7 @@ export async function recordsIn(
       timestampMs: record.timestamp,
       partition: record.partition ?? partition,
       wantedTopic,
+      forms,
     });
     if (records.length + headers < turnEnd) continue;
     turnEnd += PARTS_PER_TURN;
@@ -111,10 +119,19 @@ function lines(text: string): Item[] {
 function converted(
   { place, text, parsed }: Item,
   headersLeft: number,
-): [record: JsonRecord, wantedTopic: unknown] {
+  encode: boolean,
+): [record: JsonRecord, wantedTopic: unknown, forms: SentRecord['forms']] {
   try {
     const record = parsed();
-    const { headers, topic, offset }: Record<string, unknown> = Object(record);
+    const fields: Record<string, unknown> = Object(record);
+    const { headers, topic, offset } = fields;
+    const forms = encode
+      ? { key: takeForm(fields, 'key'), value: takeForm(fields, 'value') }
+      : undefined;
+    if ('keySchema' in fields || 'valueSchema' in fields)
+      throw new TypeError(
+        'it was decoded: add ?encode=true, or remove "keySchema" and "valueSchema" to store JSON',
+      );
     if (
       headers instanceof Object &&
       Object.keys(headers).length > Math.min(RECORD_HEADERS_MAX, headersLeft)
@@ -126,11 +143,19 @@ function converted(
     return [
       recordIn('a record', record, text),
       offset === undefined ? (topic ?? undefined) : undefined,
+      forms,
     ];
   } catch (error) {
     if (!(error instanceof TypeError || error instanceof SyntaxError)) throw error;
     throw invalid(`nothing was written: ${place()}: ${error.message}`);
   }
+}
+
+/** Also removes the fields that decoding has added, so that a page can be written back. */
+function takeForm(fields: Record<string, unknown>, part: string): 'string' | 'bytes' | undefined {
+  const isBytes = fields[`${part}Encoding`] === 'base64' || `${part}Error` in fields;
+  for (const added of ['Schema', 'Error']) Reflect.deleteProperty(fields, part + added);
+  return isBytes ? 'bytes' : typeof fields[part] === 'string' ? 'string' : undefined;
 }
 
 function checkCount(count: number): void {
@@ -139,7 +164,7 @@ function checkCount(count: number): void {
 }
 
 export function shown(
-  record: Omit<ConsumedRecord, 'leaderEpoch'>,
+  record: Omit<DecodedRecord, 'leaderEpoch'>,
   { topic, values }: Pick<CheckedInput<'readRecords'>, 'topic' | 'values'>,
 ): ApiRecord {
   const { partition, offset, timestampMs: timestamp } = record;
@@ -154,7 +179,37 @@ export function shown(
       ? new RawJson(text)
       : text;
   const headers = record.headers.map((header) => ({ key: header.key, ...asText(header.value) }));
-  return { topic, partition, offset, timestamp, key, keyEncoding, value, valueEncoding, headers };
+  const stored = {
+    topic,
+    partition,
+    offset,
+    timestamp,
+    key,
+    keyEncoding,
+    value,
+    valueEncoding,
+    headers,
+  };
+  return record.decoded ? { ...stored, ...decodedFields(record, values) } : stored;
+}
+
+function decodedFields(
+  { decoded }: Pick<DecodedRecord, 'decoded'>,
+  values: string,
+): Partial<ApiRecord> {
+  const [key, value] = [decoded?.key, values === 'base64' ? undefined : decoded?.value];
+  const valueOf = (json: string): unknown =>
+    values === 'json' && json !== 'null' && !losesDigits(json)
+      ? new RawJson(json)
+      : plainText(json);
+  return {
+    ...(key?.json && { key: plainText(key.json), keyEncoding: undefined }),
+    ...(value?.json && { value: valueOf(value.json), valueEncoding: undefined }),
+    keySchema: key?.schema,
+    keyError: key?.error,
+    valueSchema: value?.schema,
+    valueError: value?.error,
+  };
 }
 
 function asText(

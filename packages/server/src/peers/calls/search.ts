@@ -1,4 +1,6 @@
 /** A search of records, at the leader of their partitions. */
+import { CALLER } from './common.ts';
+import type { Caller } from './common.ts';
 import type { ConsumedRecord } from './records.ts';
 import { RECORD } from './records.ts';
 import { array, boolean, number, object, oneOf, optional, string } from './schema.ts';
@@ -9,6 +11,7 @@ export interface Filter {
   readonly key?: string | undefined;
   readonly header?: { readonly key: string; readonly value?: string | undefined } | undefined;
   readonly text?: string | undefined;
+  readonly field?: { readonly path: string; readonly value: string } | undefined;
   readonly ignoreCase: boolean;
   readonly cel?: string | undefined;
   /** The timestamp is at least `sinceMs`, and less than `beforeMs`. */
@@ -41,6 +44,8 @@ export interface SearchRequest {
   readonly covered: readonly Covered[];
   readonly limit: number;
   readonly budgetMs: number;
+  /** The filter sees the records as this caller may decode them. They are returned as they are stored. */
+  readonly decodeAs?: Caller | undefined;
 }
 
 export interface Found {
@@ -52,6 +57,9 @@ export interface Found {
   scannedBytes: number;
   celErrors: number;
   celError?: string | undefined;
+  /** Missing: an older broker has answered, which ignores `decodeAs` and `filter.field`. */
+  decodeErrors?: number | undefined;
+  decodeError?: string | undefined;
 }
 
 export interface OffsetRange {
@@ -64,6 +72,7 @@ const filter = object({
   key: optional(string),
   header: optional(object({ key: string, value: optional(string) })),
   text: optional(string),
+  field: optional(object({ path: string, value: string })),
   ignoreCase: boolean,
   cel: optional(string),
   sinceMs: optional(number),
@@ -89,6 +98,7 @@ export const SEARCH: Call<LeaderSearch, Found> = {
     covered,
     limit: number,
     budgetMs: number,
+    decodeAs: optional(CALLER),
   }),
   response: object({
     records: array(RECORD),
@@ -98,6 +108,8 @@ export const SEARCH: Call<LeaderSearch, Found> = {
     scannedBytes: number,
     celErrors: number,
     celError: optional(string),
+    decodeErrors: optional(number),
+    decodeError: optional(string),
   }),
 };
 

@@ -10,7 +10,8 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { typedKeyOf } from '@relevo/base/typed-key';
 import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
-import type { ConsumedRecord } from '../../peers/calls/records.ts';
+import { plainText } from '../stateless/record-codec.ts';
+import type { DecodedRecord } from '../stateless/record-codec.ts';
 import { ARITHMETIC, celMapOf, celValueOf, markJsonDivisions } from './cel-json.ts';
 import { Interrupted } from './scanner.ts';
 
@@ -19,14 +20,15 @@ const WATCHDOG_MS = 250;
 const MACRO_DEPTH_MAX = 2;
 const ADDITIONS_MAX = 8;
 
-const textOf = (bytes: Uint8Array | undefined): string | null =>
-  bytes === undefined ? null : utf8Decode(bytes);
+const textOf = (bytes: Uint8Array | undefined, json?: string): string | null =>
+  json !== undefined ? plainText(json) : bytes === undefined ? null : utf8Decode(bytes);
 
-const VARIABLES: Readonly<Record<string, (record: ConsumedRecord) => CelInput>> = {
-  key: ({ key }) => textOf(key),
+const VARIABLES: Readonly<Record<string, (record: DecodedRecord) => CelInput>> = {
+  key: ({ key, decoded }) => textOf(key, decoded?.key?.json),
   typedKey,
-  value: ({ value }) => celValueOf(textOf(value)),
-  text: ({ value }) => textOf(value) ?? '',
+  value: ({ value, decoded }) =>
+    decoded?.value?.json === 'null' ? null : celValueOf(decoded?.value?.json ?? textOf(value)),
+  text: ({ value, decoded }) => textOf(value, decoded?.value?.json) ?? '',
   headers: ({ headers }) => celMapOf(headers.map(({ key, value }) => [key, textOf(value)])),
   partition: ({ partition }) => BigInt(partition),
   offset: ({ offset }) => BigInt(offset),
@@ -39,7 +41,7 @@ const CALL = new Script('work()');
 const CONTEXT = createContext();
 
 export interface CelFilter {
-  readonly matches: (record: ConsumedRecord) => boolean | string;
+  readonly matches: (record: DecodedRecord) => boolean | string;
   readonly guard: (work: () => void) => void;
 }
 
@@ -87,7 +89,8 @@ function additionsIn(node: unknown, depth: number): number {
   return Object.values(node).reduce((sum: number, child) => sum + additionsIn(child, inner), 0);
 }
 
-function typedKey({ key }: ConsumedRecord): CelInput {
+function typedKey({ key, decoded }: DecodedRecord): CelInput {
+  if (decoded?.key?.json !== undefined) return celValueOf(decoded.key.json);
   const typed = key && typedKeyOf(key);
   if (typed === undefined) return null;
   return typed.type === 'uuid' ? typed.text : BigInt(typed.text);

@@ -11,6 +11,7 @@ import type { Claim } from '../core/memory-pool.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
 import { PAGE_BYTES } from '../stateless/pages.ts';
+import type { DecodedRecord, RecordCodec } from '../stateless/record-codec.ts';
 import type { PartitionAddress } from '../core/topics.ts';
 import type { Overview } from './overview.ts';
 import { backlogsOf, positionGroup, whatIsHidden } from './redrive-positions.ts';
@@ -61,11 +62,12 @@ interface LettersRequest extends Omit<Selection, 'letters'> {
   readonly topic: string;
   readonly from: LetterCursor | undefined;
   readonly limit: number;
-  readonly claim: Pick<Claim, 'set'>;
+  readonly claim: Claim;
+  readonly decode?: boolean;
 }
 
 interface LetterPage {
-  readonly letters: { readonly letter: DeadLetter; readonly record: ConsumedRecord }[];
+  readonly letters: { readonly letter: DeadLetter; readonly record: DecodedRecord }[];
   readonly next: LetterCursor | undefined;
 }
 
@@ -77,6 +79,7 @@ interface Waiting {
 
 export interface DeadLettersDeps extends PositionsDeps {
   readonly clock: Clock;
+  readonly recordCodec: RecordCodec;
   readonly scanner: Scanner;
   readonly overview: Overview;
 }
@@ -160,7 +163,15 @@ export class DeadLetters {
       claim.set(bytes);
       return letters.length < limit && bytes < PAGE_BYTES;
     });
-    return { letters, next: rest && { ...rest, offset: rest.to } };
+    const stored = letters.map(({ record }) => record);
+    const decoded = await this.#deps.recordCodec.decode(caller, stored, request);
+    const next = stored[decoded.length] ?? (rest && { ...rest, offset: rest.to });
+    return {
+      letters: letters.flatMap(({ letter }, at) =>
+        decoded[at] ? { letter, record: decoded[at] } : [],
+      ),
+      next: next && { topicId: topic.id, partition: next.partition, offset: next.offset },
+    };
   }
 
   async find(

@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { PartitionAddress } from '../core/topics.ts';
+import type { DecodedRecord } from '../stateless/record-codec.ts';
 import type { Scanner } from './scanner.ts';
 
 const READ_BYTES = 256 * 1024;
@@ -13,7 +14,8 @@ export async function* jobRecords(
   { scanner, clock }: { readonly scanner: Scanner; readonly clock: Clock },
   at: PartitionAddress,
   offsets: readonly number[],
-): AsyncGenerator<ConsumedRecord> {
+  decode: (records: readonly ConsumedRecord[]) => Promise<readonly DecodedRecord[]>,
+): AsyncGenerator<DecodedRecord> {
   const untilMs = clock.monotonicMs() + READ_MS;
   const wanted = new Set(offsets);
   let readTo = 0;
@@ -23,8 +25,10 @@ export async function* jobRecords(
       const { records, next } = await scanner.inTurn(async () =>
         scanner.decode(await scanner.read(at, offset, 'committed', READ_BYTES), offset),
       );
-      readTo = next;
-      yield* records.filter((record) => wanted.has(record.offset));
+      const jobs = records.filter((record) => wanted.has(record.offset));
+      const decoded = await decode(jobs);
+      readTo = jobs[decoded.length]?.offset ?? next;
+      yield* decoded;
     } catch (error) {
       if (!(error instanceof ApiError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
     }

@@ -2,8 +2,10 @@
 import { Buffer } from 'node:buffer';
 import { bytesEqual, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { guessTypedKey, typedKeyOf } from '@relevo/base/typed-key';
-import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Filter } from '../../peers/calls/search.ts';
+import { plainText } from '../stateless/record-codec.ts';
+import type { DecodedPart, DecodedRecord } from '../stateless/record-codec.ts';
+import { hasField } from './field-filter.ts';
 import type { Visitor } from './scanner.ts';
 
 const BACKSLASH = 0x5c;
@@ -12,7 +14,7 @@ const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
 export interface Matcher extends Pick<Visitor, 'guard'> {
   /** A text says why the expression has failed. */
-  readonly matches: (record: ConsumedRecord) => boolean | string;
+  readonly matches: (record: DecodedRecord) => boolean | string;
 }
 
 type Test = (bytes: Uint8Array | undefined) => boolean;
@@ -26,21 +28,29 @@ export async function matcherOf(filter: Filter): Promise<Matcher> {
   const isHeaderValue = equalTo(header?.value);
   const hasText = containing(text, ignoreCase);
   const hasTypedKey = typedKeyContaining(text);
+  const matchesParsed: Matcher['matches'] = (record) => {
+    const verdict = filter.field === undefined || hasField(record, filter.field);
+    return verdict === true ? (expression?.matches(record) ?? true) : verdict;
+  };
   return {
     guard: expression?.guard,
     matches: (record) =>
       record.timestampMs >= sinceMs &&
       record.timestampMs < beforeMs &&
-      isKey(record.key) &&
+      (isKey(record.key) || isKey(textBytes(record.decoded?.key))) &&
       (header === undefined ||
         record.headers.some((one) => one.key === header.key && isHeaderValue(one.value))) &&
-      (hasText(record.value) ||
-        hasText(record.key) ||
+      (text === undefined ||
+        hasText(textBytes(record.decoded?.value) ?? record.value) ||
+        hasText(textBytes(record.decoded?.key) ?? record.key) ||
         hasTypedKey(record.key) ||
         record.headers.some(({ value }) => hasText(value))) &&
-      (expression?.matches(record) ?? true),
+      matchesParsed(record),
   };
 }
+
+const textBytes = (part: DecodedPart | undefined): Uint8Array | undefined =>
+  part?.json === undefined ? undefined : Buffer.from(plainText(part.json));
 
 function equalTo(text: string | undefined): Test {
   if (text === undefined) return () => true;

@@ -36,6 +36,10 @@ export interface Visitor {
   /** False: stop after this record. */
   readonly visit: (record: ConsumedRecord) => boolean;
   readonly onSkipped?: (parts: readonly Skipped[]) => void;
+  /** Converts the first of these records, at least one, for `visit`. It runs outside the guard. */
+  readonly prepare?:
+    | ((records: readonly ConsumedRecord[], budgetMs: number) => Promise<readonly ConsumedRecord[]>)
+    | undefined;
   /** Runs each slice. */
   readonly guard?: ((slice: () => void) => void) | undefined;
 }
@@ -152,22 +156,30 @@ export class Scanner {
 
   async #step(
     scan: Scan,
-    { untilMs, visit, onSkipped, guard = (slice) => slice() }: Visitor,
+    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: Visitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;
     const { records, next, skipped } = await this.inTurn(() => this.next(scan));
     onSkipped?.(skipped);
     let at = 0;
     let goesOn = true;
+    // `ready` has the prepared records from the index `first` on.
+    let [ready, first] = [prepare ? [] : records, 0];
     const slice = (): void => {
       const endMs = clock.monotonicMs() + SLICE_MS;
-      for (let record = records[at]; record !== undefined && goesOn; record = records[at]) {
+      for (
+        let record = ready[at - first];
+        record !== undefined && goesOn;
+        record = ready[at - first]
+      ) {
         if (record.offset < scan.end) goesOn = visit(record);
         at++;
         if (clock.monotonicMs() >= endMs) break;
       }
     };
     do {
+      if (prepare && at === first + ready.length)
+        [ready, first] = [await this.inTurn(() => prepare(records.slice(at), SLICE_MS)), at];
       await this.inTurn(async () => guard(slice));
       scan.to = Math.min(scan.end, records[at]?.offset ?? next);
       goesOn &&= clock.monotonicMs() < untilMs;

@@ -4,10 +4,10 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
+import { guessTypedKey } from '@relevo/base/typed-key';
 import type { TopicImage } from '@relevo/controller/image';
 import { partitionForKey } from '@relevo/record/murmur2';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
-import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type {
   Covered,
   Found,
@@ -18,15 +18,18 @@ import type {
 import { OLD_SEARCH, SEARCH } from '../../peers/calls/search.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
+import type { Claim } from '../core/memory-pool.ts';
 import { EARLIEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
+import { jsonBytesOf } from '../stateless/record-codec.ts';
+import type { DecodedRecord, RecordCodec } from '../stateless/record-codec.ts';
 import { merged, skip } from '../stateless/skipped.ts';
 import { matcherOf } from './record-filter.ts';
 import { Interrupted } from './scanner.ts';
-import type { Scanner } from './scanner.ts';
+import type { Scanner, Visitor } from './scanner.ts';
 
 /** How long a leader may take beyond the budget. */
 const ANSWER_MS = 10_000;
@@ -36,6 +39,7 @@ export interface SearchDeps {
   readonly nodeId: BrokerId;
   readonly clock: Clock;
   readonly access: Access;
+  readonly recordCodec: RecordCodec;
   readonly scanner: Scanner;
   readonly offsets: LogOffsets;
   readonly brokerCalls: BrokerCalls;
@@ -52,13 +56,25 @@ export class Search {
     deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
     const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>
-      there(leader, request, deadlineMs).catch((error: unknown) => {
-        if (error instanceof ApiError && error.code === 'UNSUPPORTED_VERSION') return here(request);
-        throw error;
-      });
+      there(leader, request, deadlineMs).then(
+        (found) =>
+          found.decodeErrors === undefined && (request.decodeAs || request.filter.field)
+            ? here(request)
+            : found,
+        (error: unknown) => {
+          if (error instanceof ApiError && error.code === 'UNSUPPORTED_VERSION')
+            return here(request);
+          throw error;
+        },
+      );
   }
 
-  async run(caller: Caller, topic: TopicImage, request: SearchRequest): Promise<Found> {
+  async run(
+    caller: Caller,
+    topic: TopicImage,
+    request: SearchRequest,
+    claim: Claim,
+  ): Promise<Omit<Found, 'records'> & { readonly records: readonly DecodedRecord[] }> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
     const parts = await Promise.all(
       [...this.#byLeader(topic, request)].map(([leader, covered]) =>
@@ -72,7 +88,13 @@ export class Search {
         }),
       ),
     );
-    const records = parts.flatMap((part) => part.records);
+    const matches = parts.flatMap((part) => part.records);
+    const decode = request.decodeAs !== undefined;
+    const records = await this.#deps.recordCodec.decode(caller, matches.slice(0, request.limit), {
+      topic: topic.name,
+      decode,
+      claim,
+    });
     const reached = new Map(
       [request, ...parts].flatMap(({ covered }) =>
         covered.map((range) => [range.partition, range] as const),
@@ -80,8 +102,8 @@ export class Search {
     );
     // Each leader may have used the whole limit. The next request finds the rest again.
     const firstLeft = new Map(
-      records
-        .splice(request.limit)
+      matches
+        .slice(records.length)
         .reverse()
         .map(({ partition, offset }) => [partition, offset]),
     );
@@ -98,6 +120,8 @@ export class Search {
       scannedBytes: sum((part) => part.scannedBytes),
       celErrors: sum((part) => part.celErrors),
       celError: parts.find(({ celError }) => celError !== undefined)?.celError,
+      decodeErrors: decode ? sum((part) => part.decodeErrors ?? 0) : undefined,
+      decodeError: parts.find(({ decodeError }) => decodeError !== undefined)?.decodeError,
     };
   }
 
@@ -129,19 +153,28 @@ export class Search {
     });
   }
 
-  async #here({ topic, topicId, filter, covered, limit, budgetMs }: LeaderSearch): Promise<Found> {
-    const { clock, scanner, offsets } = this.#deps;
+  async #here(request: LeaderSearch): Promise<Found> {
+    const { topic, topicId, filter, covered, limit, budgetMs, decodeAs } = request;
+    const { clock, scanner, offsets, recordCodec } = this.#deps;
+    const prepare: Visitor['prepare'] =
+      decodeAs &&
+      ((records, ms) =>
+        recordCodec.decode(decodeAs, records, { topic, decode: true, budgetMs: ms }));
     const { matches, guard } = await scanner.inTurn(() => matcherOf(filter));
     const untilMs = clock.monotonicMs() + budgetMs;
-    const found = nothingIn([]);
+    const found = { ...nothingIn([]), decodeErrors: 0 };
     let bytes = 0;
-    const visit = (record: ConsumedRecord): boolean => {
+    const visit = (record: DecodedRecord): boolean => {
       const verdict = matches(record);
       found.scannedRecords++;
+      const error = decodeErrorOf(record);
+      if (error !== undefined && found.decodeErrors++ === 0)
+        found.decodeError = `partition ${record.partition}, offset ${record.offset}: ${error}`;
       if (verdict === true) {
+        const { decoded: _, ...stored } = record;
         // A view would keep the whole read alive.
-        found.records.push(copyOf(record));
-        bytes += sizeOf(record);
+        found.records.push(copyOf(stored));
+        bytes += sizeOf(record) + jsonBytesOf(record);
       } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
       return found.records.length < limit && bytes < PAGE_BYTES;
     };
@@ -149,7 +182,7 @@ export class Search {
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
       const goesOn = await scanner
-        .scan(scan, { untilMs, visit, guard, onSkipped })
+        .scan(scan, { untilMs, visit, prepare, guard, onSkipped })
         .catch(async (error: unknown) => {
           if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
           scan.error = messageOf(error);
@@ -168,6 +201,11 @@ export class Search {
     return found;
   }
 }
+
+/** A binary integer or UUID may begin like a schema id, and the filters understand it anyway. */
+const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
+  decoded?.value?.error ??
+  (key && decoded?.key?.error && !guessTypedKey(key) ? decoded.key.error : undefined);
 
 const nothingIn = (covered: Covered[]): Found => ({
   records: [],

@@ -147,7 +147,7 @@ export class PayloadChecks {
 }
 
 /** A rule that refuses comes before one that counts, because a record has only one mismatch. */
-function rulesOf({ name: topic, config }: TopicImage): PartRule[] {
+export function rulesOf({ name: topic, config }: TopicImage): PartRule[] {
   const settings = topicSettings(config);
   const rules = (['key', 'value'] as const).flatMap((part) => {
     const confluent = part === 'key' ? 'confluentKey' : 'confluentValue';

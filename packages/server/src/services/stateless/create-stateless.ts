@@ -20,8 +20,11 @@ import { Pages } from './pages.ts';
 import type { PagesDeps } from './pages.ts';
 import { Purges } from './purges.ts';
 import type { PurgesDeps } from './purges.ts';
+import { RecordCodec } from './record-codec.ts';
+import type { RecordCodecDeps } from './record-codec.ts';
 
 export interface StatelessServices {
+  readonly recordCodec: RecordCodec;
   readonly pages: Pages;
   readonly purges: Purges;
   readonly keyedSends: KeyedSends;
@@ -35,22 +38,25 @@ type Deps = CoordinatorsDeps &
   JobTakesDeps &
   KeyedSendsDeps &
   PagesDeps &
-  PurgesDeps;
+  PurgesDeps &
+  RecordCodecDeps;
 
 export function createStateless(
   config: NodeConfig,
-  deps: Omit<Deps, 'keys' | 'pages' | 'leases'>,
+  deps: Omit<Deps, 'keys' | 'pages' | 'leases' | 'recordCodec'>,
 ): StatelessServices & { readonly component: Component } {
   const keys = keyCoordinators(config, deps);
-  const pages = new Pages(deps);
+  const recordCodec = new RecordCodec(deps);
+  const pages = new Pages({ ...deps, recordCodec });
   const leases = new GroupLeases(deps);
-  const jobTakes = new JobTakes(deps);
+  const jobTakes = new JobTakes({ ...deps, recordCodec });
   const stop = (): void => {
     jobTakes.stop();
     leases.stop();
     keys.stop();
   };
   return {
+    recordCodec,
     pages,
     purges: new Purges({ ...deps, pages }),
     jobTakes,

@@ -9,7 +9,6 @@ import type { TopicImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
-import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Call } from '../../peers/calls/schema.ts';
 import type { Committed, GroupProgress, InGroup, Taken } from '../../peers/calls/stateless.ts';
 import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '../../peers/calls/stateless.ts';
@@ -21,7 +20,7 @@ import { uncommitted } from './group-leases.ts';
 import type { GroupLeases } from './group-leases.ts';
 import { OpenTakes } from './open-takes.ts';
 import type { OpenTake, OpenTakesDeps } from './open-takes.ts';
-import type { PageRequest, Pages } from './pages.ts';
+import type { Page, PageRequest, Pages } from './pages.ts';
 
 /** A waiting take looks for partitions that have become free this often. */
 const LOOK_MS = 250;
@@ -29,13 +28,13 @@ const LOOK_MS = 250;
 const ROUNDS_MIN = 10;
 
 export interface GroupTake
-  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim'> {
+  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim' | 'decode'> {
   readonly start: 'earliest' | 'latest';
   readonly leaseMs: number;
 }
 
 export interface TakenRecords {
-  readonly records: readonly ConsumedRecord[];
+  readonly records: Page['records'];
   readonly taken: Taken;
 }
 

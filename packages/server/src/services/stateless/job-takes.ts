@@ -7,7 +7,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { TimerHandle } from '@relevo/base/ports';
-import type { JobAction, JobRecord } from '@relevo/client-core/work/leader-messages';
+import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type {
   AcquireOutcome,
@@ -34,6 +34,7 @@ import { OpenTakes } from './open-takes.ts';
 import type { OpenTake } from './open-takes.ts';
 import { PAGE_BYTES } from './pages.ts';
 import type { PageRequest } from './pages.ts';
+import type { DecodedRecord, RecordCodec } from './record-codec.ts';
 
 /** A broker leaves a queue this long after its last take. */
 const IDLE_MS = 5_000;
@@ -41,7 +42,8 @@ const IDLE_MS = 5_000;
 const WAIT_MS = 2_000;
 const RETRY_MS = 50;
 
-export type JobTake = InGroup & Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim'>;
+export type JobTake = InGroup &
+  Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim' | 'decode'>;
 
 export interface JobLock extends PartitionAddress {
   readonly member: string;
@@ -49,7 +51,7 @@ export interface JobLock extends PartitionAddress {
 }
 
 export interface TakenJob {
-  readonly record: JobRecord;
+  readonly record: DecodedRecord;
   readonly lock: JobLock;
   readonly attempt: number;
   readonly lockMs: number;
@@ -57,6 +59,7 @@ export interface TakenJob {
 
 export interface JobTakesDeps extends WorkerDeps {
   readonly admin: Pick<Admin, 'untilImage'>;
+  readonly recordCodec: RecordCodec;
   readonly brokerCalls: BrokerCalls;
   readonly sharesOfLeaders: ShareSource;
 }
@@ -107,7 +110,7 @@ export class JobTakes {
       const jobs = await this.#decode(holder, outcome);
       if (jobs.length > 0) {
         this.#holds(holder, topic);
-        return jobs;
+        return request.decode ? this.#withJson(holder, jobs, request) : jobs;
       }
       const refusal = outcome.partitions.find((part) => part.kind === 'refused');
       const error = refusal && new ApiError(refusal.code, refusal.message);
@@ -195,6 +198,41 @@ export class JobTakes {
       }
     }
     return jobs;
+  }
+
+  /** Jobs that are not returned go back to the queue without using an attempt. */
+  async #withJson(
+    holder: ShareMember & { readonly caller: Caller },
+    jobs: readonly TakenJob[],
+    request: JobTake,
+  ): Promise<TakenJob[]> {
+    const { recordCodec, sharesOfLeaders } = this.#deps;
+    let kept: TakenJob[] = [];
+    try {
+      const records = await recordCodec.decode(
+        holder.caller,
+        jobs.map(({ record }) => record),
+        request,
+      );
+      if (!request.signal.aborted)
+        kept = jobs.flatMap((job, at) => (records[at] ? { ...job, record: records[at] } : []));
+      return kept;
+    } finally {
+      const rest = jobs.slice(kept.length).map(({ lock }) => lock);
+      for (const [partition, topicId] of new Map(rest.map((at) => [at.partition, at.topicId]))) {
+        const acknowledgements = rest
+          .filter((lock) => lock.partition === partition)
+          .map(
+            ({ offset }) =>
+              ({ type: 'giveBack', firstOffset: offset, lastOffset: offset }) as const,
+          );
+        // If this fails, their locks expire.
+        sharesOfLeaders.acknowledge(
+          { ...holder, at: { topicId, partition }, acknowledgements },
+          () => undefined,
+        );
+      }
+    }
   }
 
   async #join(caller: Caller, { group, topic }: InGroup): Promise<void> {

@@ -36,6 +36,7 @@ import type { PlainRecord, Receipt, SendRequest, Trace } from '../relay/records.
 import type { Relay } from '../relay/relay.ts';
 import { fits, tracedPortions } from '../relay/traced-records.ts';
 import { base64 } from '../security/passwords.ts';
+import type { SchemaIds } from './record-codec.ts';
 
 const DIGEST_BYTES = 18;
 /** These shares of a batch are tried for the records, until the rest holds their trace context. */
@@ -47,6 +48,12 @@ export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'rece
   readonly source: readonly Uint8Array[];
   /** It may differ in a repeat. The first one counts. */
   readonly trace?: Trace | undefined;
+  /** Gives the records that are written in place of `records`. A repeat passes the schemas of the first attempt. */
+  readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
+}
+
+export interface Encoded extends Pick<SendRequest, 'records'> {
+  readonly schemaIds?: SchemaIds | undefined;
 }
 
 /** The key belongs to a request with other records. */
@@ -55,6 +62,8 @@ export class KeyReused extends ApiError {}
 /** Stored as JSON in `__relevo_idempotency`. */
 interface Plan extends Layout, NewProducer {
   readonly digest: string;
+  /** A newer schema would give other bytes, and so other batches and partitions. */
+  readonly schemaIds?: SchemaIds | undefined;
   /** It is added after the records are divided, so a broker that ignores it numbers the batches alike. */
   readonly trace?: Trace['headers'];
   /** For each batch, once all are written. */
@@ -100,31 +109,39 @@ export class KeyedSends {
     const digest = this.#digest(
       utf8Encode(request.source.map((part) => this.#digest(part)).join()),
     );
-    const refusal = await relay.payloadChecks.refusalOf(caller, topic, request.records);
+    const { records, schemaIds }: Encoded = request.encode
+      ? await request.encode((await this.#storedPlan(key, digest))?.schemaIds)
+      : request;
+    const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
     // A request that has claimed its key was valid then, and must be finished.
-    if (
-      refusal !== undefined &&
-      (await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', { key }))) === ''
-    )
-      throw refusal;
+    if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
     const own = this.#idle.pop() ?? (await patiently(this.#deps, () => producerIds.take()));
-    const wanted = withTrace(topic, request, { digest, ...own, ...relay.producer.layoutOf(topic) });
+    const wanted = withTrace(
+      topic,
+      { ...request, records },
+      { digest, schemaIds, ...own, ...relay.producer.layoutOf(topic) },
+    );
     // Invalid records must not use the key up.
-    let batches = batchesOf(topic, request.records, wanted);
+    let batches = batchesOf(topic, records, wanted);
     let plan = await this.#swap(key, wanted);
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
     if (!isOwn) this.#recycle(own);
-    if (plan.digest !== digest) {
-      throw new KeyReused(
-        'INVALID_REQUEST',
-        'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
-      );
-    }
-    if (!isOwn && !isMutated('http-keys-forgotten'))
-      batches = batchesOf(topic, request.records, plan);
+    checkDigest(plan, digest);
+    // Another attempt has claimed the key meanwhile. The next round reads its plan.
+    if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
+      return this.send(caller, request);
+    if (!isOwn && !isMutated('http-keys-forgotten')) batches = batchesOf(topic, records, plan);
     if (plan.written === undefined) plan = await this.#carryOut(key, plan, topic, batches);
     if (isOwn) this.#recycle(own);
     return this.#receipts(topic, batches, plan, request);
+  }
+
+  async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
+    const stored = await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', { key }));
+    if (stored === '') return undefined;
+    const plan = JSON.parse(stored) as Plan;
+    checkDigest(plan, digest);
+    return plan;
   }
 
   async #carryOut(
@@ -194,6 +211,14 @@ export class KeyedSends {
   #digest(bytes: Uint8Array): string {
     return base64(this.#deps.cryptography.hash('sha256', bytes).subarray(0, DIGEST_BYTES));
   }
+}
+
+function checkDigest(plan: Plan, digest: string): void {
+  if (plan.digest === digest) return;
+  throw new KeyReused(
+    'INVALID_REQUEST',
+    'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
+  );
 }
 
 function withTrace(topic: TopicImage, { records, trace }: KeyedSend, plan: Plan): Plan {

@@ -17,6 +17,7 @@ import { sizeOf } from '../relay/consumed-messages.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
 import type { ConsumeRequest, NextOffset } from '../relay/records.ts';
 import type { Relay } from '../relay/relay.ts';
+import type { DecodedRecord, RecordCodec } from './record-codec.ts';
 import { skip, unavailable } from './skipped.ts';
 
 /** An answer ends with the record that reaches this size, or earlier if memory is short. */
@@ -42,10 +43,12 @@ export interface PageRequest {
   readonly signal: AbortSignal;
   /** Counts the page, in place of the one before. The caller releases it. */
   readonly claim: Claim;
+  /** Also decode the records by their schemas. */
+  readonly decode?: boolean;
 }
 
 export interface Page {
-  readonly records: readonly ConsumedRecord[];
+  readonly records: readonly DecodedRecord[];
   readonly positions: Positions;
   readonly atEnd: boolean;
 }
@@ -54,6 +57,7 @@ export interface PagesDeps {
   readonly timers: Timers;
   readonly access: Access;
   readonly fetchBudget: FetchBudget;
+  readonly recordCodec: RecordCodec;
   readonly relay: Relay;
   readonly offsets: LogOffsets;
 }
@@ -177,7 +181,27 @@ export class Pages {
     const isRead = stopAtEnd
       ? backlogs(page.positions).every(([, left]) => left <= 0)
       : page.records.length === 0;
-    return { ...page, atEnd: isLed && isRead };
+    const stored = { ...page, atEnd: isLed && isRead };
+    return request.decode ? this.#decode(caller, request, stored) : stored;
+  }
+
+  /** The page may shrink, so the partitions are decoded in the order of their turns. */
+  async #decode(caller: Caller, request: PageRequest, page: Page): Promise<Page> {
+    const turns = new Map([...request.positions.keys()].map((partition, at) => [partition, at]));
+    const turnOf = ({ partition }: ConsumedRecord): number => turns.get(partition) ?? 0;
+    const ordered = page.records.toSorted((a, b) => turnOf(a) - turnOf(b));
+    const decoded = await this.#deps.recordCodec.decode(caller, ordered, {
+      ...request,
+      topic: request.topic.name,
+    });
+    const records = decoded.toSorted((a, b) => a.partition - b.partition);
+    if (records.length === ordered.length) return { ...page, records };
+    const positions = new Map(request.positions);
+    for (const { partition, offset, leaderEpoch } of decoded) {
+      positions.delete(partition);
+      positions.set(partition, { offset: offset + 1, leaderEpoch });
+    }
+    return { records, positions, atEnd: false };
   }
 
   /** Without `stopAtEnd`, it waits for the first records. */

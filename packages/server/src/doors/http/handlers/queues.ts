@@ -77,7 +77,10 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       if (input.preview) {
         const { id: topicId } = await pages.open(caller, input.topic);
         const offsets = jobs.map(({ offset }) => offset).sort((a, b) => a - b);
-        for await (const record of jobRecords(deps, { ...input, topicId }, offsets))
+        const records = jobRecords(deps, { ...input, topicId }, offsets, (stored) =>
+          deps.recordCodec.decode(caller, stored, input),
+        );
+        for await (const record of records)
           previews.set(record.offset, previewOf(shown(record, { ...input, values: 'text' })));
       }
       return { jobs: jobs.map((job) => ({ ...jobOf(job), preview: previews.get(job.offset) })) };
@@ -103,10 +106,10 @@ function previewOf(record: ApiRecord): Preview {
   // Encoding copies the start. A slice would keep the whole text alive.
   const cut = (text: unknown): string | null =>
     typeof text === 'string' ? utf8Decode(utf8Encode(text.slice(0, PREVIEW_LENGTH))) : null;
-  const { keyEncoding, valueEncoding } = record;
+  const { headers: _, ...fields } = record;
   const [key, value] = [cut(record.key), cut(record.value)];
   const isCut = key !== record.key || value !== record.value;
-  return { key, keyEncoding, value, valueEncoding, isCut };
+  return { ...fields, key, value, isCut };
 }
 
 const bytesOf = (text: string | undefined): Uint8Array | undefined =>

@@ -52,22 +52,26 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
     const ranges = await deps.purges.empty(caller, topic, partitions);
     return { deleted: ranges.map((range) => ({ ...range, to: range.end })) };
   },
-  traceRecord: async (input, { caller }) => {
+  traceRecord: async (input, { caller, claim }) => {
     const fate = await deps.fates.of(caller, input);
+    const [record = fate.record] = await deps.recordCodec.decode(caller, [fate.record], {
+      ...input,
+      claim,
+    });
     const queues = fate.queues.map((job) => ({
       ...jobOf({ ...job, offset: input.offset }),
       queue: job.queue,
     }));
-    return { ...fate, record: shown(fate.record, input), queues };
+    return { ...fate, record: shown(record, input), queues };
   },
 });
 
 async function searchRecords(
   { pages, search }: HttpDoorDeps,
   input: CheckedInput<'searchRecords'>,
-  { caller }: Call,
+  { caller, claim }: Call,
 ): Promise<Output<'searchRecords'>> {
-  const { key, header, text, ignoreCase, cel, limit, budgetMs } = input;
+  const { key, header, text, field, ignoreCase, cel, limit, budgetMs } = input;
   const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, before?.topicId);
   const from = before?.from ?? String(input.from);
@@ -90,15 +94,21 @@ async function searchRecords(
       'LEADER_NOT_AVAILABLE',
       `partition ${missing.partition} cannot be searched now: ${missing.detail}`,
     );
-  const found = await search.run(caller, topic, {
-    filter: { key, header, text, ignoreCase, cel, sinceMs, beforeMs },
-    covered: [
-      ...(before?.covered ?? []),
-      ...added.ranges.map((range) => ({ ...range, to: range.from })),
-    ],
-    limit,
-    budgetMs,
-  });
+  const found = await search.run(
+    caller,
+    topic,
+    {
+      filter: { key, header, text, field, ignoreCase, cel, sinceMs, beforeMs },
+      covered: [
+        ...(before?.covered ?? []),
+        ...added.ranges.map((range) => ({ ...range, to: range.from })),
+      ],
+      limit,
+      budgetMs,
+      decodeAs: input.decode ? caller : undefined,
+    },
+    claim,
+  );
   const earlier = before?.skipped.filter((part) => !isPending(part)) ?? [];
   const skipped = merged([...earlier, ...added.skipped, ...found.skipped]);
   // A partition that has only passed over deleted records has an error too, but goes on.
@@ -121,7 +131,7 @@ async function searchRecords(
 }
 
 async function readNewest(
-  { pages, newestRecords }: HttpDoorDeps,
+  { pages, newestRecords, recordCodec }: HttpDoorDeps,
   input: CheckedInput<'readNewestRecords'>,
   { caller, claim }: Call,
 ): Promise<Output<'readNewestRecords'>> {
@@ -129,7 +139,12 @@ async function readNewest(
   const topic = await pages.open(caller, input.topic, cursor?.topicId);
   const wanted = [...(cursor?.positions.keys() ?? input.partitions ?? topic.partitions.keys())];
   checkCursorSize(wanted);
-  const { records, skipped, ends, hasMore } = await newestRecords.read(caller, {
+  const {
+    records: stored,
+    skipped,
+    ends,
+    hasMore,
+  } = await newestRecords.read(caller, {
     topic,
     ends: new Map(wanted.map((at) => [at, cursor?.positions.get(at)?.offset ?? BEYOND_ANY_LOG])),
     beforeMs: endTimeIn(input.until),
@@ -137,10 +152,17 @@ async function readNewest(
     claim,
   });
   const positions = new Map([...ends].map(([at, offset]) => [at, { offset, leaderEpoch: -1 }]));
+  const records = await recordCodec.decode(caller, stored, { ...input, claim });
+  const rest = stored.slice(records.length).reverse();
+  for (const { partition, offset } of rest)
+    positions.set(partition, { offset: offset + 1, leaderEpoch: -1 });
   return {
     records: records.map((record) => shown(record, input)),
     skipped,
-    cursor: hasMore ? cursorText({ topicId: topic.id, isWhole: false, positions }) : undefined,
+    cursor:
+      hasMore || rest.length > 0
+        ? cursorText({ topicId: topic.id, isWhole: false, positions })
+        : undefined,
   };
 }
 
@@ -180,7 +202,16 @@ async function place(
   )) {
     positions.set(partition, { offset: from, leaderEpoch: -1 });
   }
-  return { topic, topicId: topic.id, isWhole, positions, upTo, signal, claim };
+  return {
+    topic,
+    topicId: topic.id,
+    isWhole,
+    positions,
+    upTo,
+    signal,
+    claim,
+    decode: input.decode,
+  };
 }
 
 async function* follow(

@@ -1,6 +1,10 @@
 import { utf8Encode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { SCHEMAS_LEVEL } from '@relevo/controller/features';
 import type { CheckedInput, Output } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
+import type { Encoded } from '../../../services/stateless/keyed-sends.ts';
+import type { SchemaIds } from '../../../services/stateless/record-codec.ts';
 import { warningsField } from '../call.ts';
 import type { Call, HttpDoorDeps } from '../call.ts';
 import { invalid } from '../problems.ts';
@@ -9,11 +13,19 @@ import { traceIn } from '../trace-headers.ts';
 import { bodyWarnings, contentWarnings, fieldWarnings } from '../write-warnings.ts';
 
 export async function writeRecords(
-  { relay, keyedSends, timers, clock }: HttpDoorDeps,
+  { topics, relay, keyedSends, recordCodec, schemas, timers, clock }: HttpDoorDeps,
   input: CheckedInput<'writeRecords'>,
-  { caller, headers, body }: Call,
+  { caller, headers, body, claim }: Call,
 ): Promise<Output<'writeRecords'>> {
   const { topic } = input;
+  const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
+  if (!input.encode && choices.some((choice) => choice !== undefined))
+    throw invalid('a schema or message is chosen only for encoding: add ?encode=true');
+  if (input.encode && topics.metadataVersion < SCHEMAS_LEVEL)
+    throw new ApiError(
+      'UNSUPPORTED_VERSION',
+      `schemas need metadata.version ${SCHEMAS_LEVEL}: finish the upgrade`,
+    );
   const mediaType = mediaTypeOf(headers['content-type']);
   const format = input.raw ? 'raw' : formatOf(mediaType, body);
   const records = await recordsIn(body, format, input, timers);
@@ -26,11 +38,21 @@ export async function writeRecords(
     format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records);
   const trace = traceIn(headers, (warning) => warnings.push(warning));
   const request = { topic, records, receiptTokens: input.tokens };
+  const encode = async (planned?: SchemaIds): Promise<Encoded> => {
+    const ids = planned ?? (await chooseSchemas(schemas, caller, input));
+    const messages = { key: input.keyMessage, value: input.valueMessage };
+    return {
+      schemaIds: ids,
+      records: await recordCodec.encode(caller, records, { topic, ids, messages, claim }),
+    };
+  };
+  const options = [format, input.key, input.partition, ...(input.encode ? choices : [])];
   const receipts = await (key === undefined
-    ? relay.send(caller, request, trace)
+    ? relay.send(caller, input.encode ? { ...request, ...(await encode()) } : request, trace)
     : keyedSends.send(caller, {
         key,
-        source: [utf8Encode(JSON.stringify([format, input.key, input.partition])), body],
+        source: [utf8Encode(JSON.stringify(options)), body],
+        encode: input.encode ? encode : undefined,
         trace,
         ...request,
       }));
@@ -40,4 +62,29 @@ export async function writeRecords(
     receipts: receipts.map((receipt) => ({ timestamp: receipt.timestampMs, ...receipt })),
     ...warningsField(warnings),
   };
+}
+
+/** A key or value whose subject does not exist is stored as it is. */
+async function chooseSchemas(
+  schemas: HttpDoorDeps['schemas'],
+  caller: Call['caller'],
+  { topic, keySchemaId, valueSchemaId }: CheckedInput<'writeRecords'>,
+): Promise<SchemaIds> {
+  const latest = (part: string): Promise<number | undefined> =>
+    schemas.getText(caller, { subject: `${topic}-${part}` }).then(
+      ({ id }) => id,
+      (error: unknown) => {
+        if (error instanceof ApiError && error.code === 'RESOURCE_NOT_FOUND') return undefined;
+        throw error;
+      },
+    );
+  const [key, value] = await Promise.all([
+    keySchemaId ?? latest('key'),
+    valueSchemaId ?? latest('value'),
+  ]);
+  if (key !== undefined || value !== undefined) return { key, value };
+  throw new ApiError(
+    'RESOURCE_NOT_FOUND',
+    `nothing was written: there is no subject "${topic}-value" or "${topic}-key": register a schema, or choose one with ?valueSchemaId=`,
+  );
 }

@@ -1,0 +1,293 @@
+/**
+ * Converts keys and values to and from JSON by their schemas. The work runs in time slices.
+ * Either form can be far larger than the other, so the results are counted as they are made.
+ */
+import { isUtf8 } from 'node:buffer';
+import { utf8Decode } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { usesOf } from '@relevo/controller/schemas/lookups';
+import { SCHEMA_ID_HEADERS, framed, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import type { RecordPart, SchemaId } from '@relevo/schema/framing';
+import { PayloadError } from '@relevo/schema/schema';
+import type { Payload, Schema } from '@relevo/schema/schema';
+import type { ConsumedRecord } from '../../peers/calls/records.ts';
+import type { Access } from '../core/access.ts';
+import type { Caller } from '../core/caller.ts';
+import type { FetchBudget } from '../core/fetch-budget.ts';
+import type { Claim } from '../core/memory-pool.ts';
+import type { PlainRecord } from '../relay/records.ts';
+import type { Schemas } from '../schemas/schemas.ts';
+import type { TimeSlices, Work } from '../schemas/time-slices.ts';
+
+const PARTS = ['key', 'value'] as const;
+/** The locks of jobs run while they are decoded. */
+const PAGE_MS = 500;
+const PAGE_JSON_BYTES = 4 * 1024 * 1024;
+/** Records can name every schema of the registry, which must not all stay parsed. */
+const WRITERS_MAX = 32;
+const ENCODED_BYTES_MAX = 32 * 1024 * 1024;
+
+type ByPart<Value> = { [Part in RecordPart]?: Value | undefined };
+type Writer = Awaited<ReturnType<Schemas['parsed']>>;
+
+/** It has either `json` and `schema`, or `error`. */
+export interface DecodedPart {
+  readonly json?: string;
+  readonly schema?: Pick<Writer, 'id' | 'subject' | 'version'> & {
+    readonly type: string;
+    readonly name: string | undefined;
+  };
+  readonly error?: string;
+}
+
+export interface DecodedRecord extends ConsumedRecord {
+  /** Parts that name no schema are missing. */
+  readonly decoded?: ByPart<DecodedPart>;
+}
+
+export interface Decoding {
+  readonly topic: string;
+  /** Default: false, which leaves the records as they are. */
+  readonly decode?: boolean;
+  /** The JSON is added to it. */
+  readonly claim?: Claim;
+  /** It limits the work, and does not count the waits for schemas. */
+  readonly budgetMs?: number;
+}
+
+export interface UnencodedRecord extends PlainRecord {
+  /** How each part was given. Default: as JSON. Bytes are not encoded. */
+  readonly forms?: ByPart<'string' | 'bytes'> | undefined;
+}
+
+export type SchemaIds = ByPart<number>;
+
+interface Encoding {
+  readonly topic: string;
+  readonly ids: SchemaIds;
+  readonly messages: ByPart<string>;
+  readonly claim: Claim;
+}
+
+interface PageState {
+  readonly records: DecodedRecord[];
+  /** A text says why the caller cannot have that schema. */
+  readonly writers: Record<RecordPart, Map<SchemaId, Writer | string>>;
+  /** The metadata is known to be newer than the records. Binary data can look like many ids, which then cost no calls. */
+  isCurrent: boolean;
+  bytes: number;
+  workMs: number;
+}
+
+export interface RecordCodecDeps extends Pick<Ports, 'clock'> {
+  readonly access: Access;
+  readonly image: () => ClusterImage;
+  readonly slices: TimeSlices;
+  readonly schemas: Schemas;
+  readonly fetchBudget: FetchBudget;
+}
+
+export class RecordCodec {
+  readonly #deps: RecordCodecDeps;
+
+  constructor(deps: RecordCodecDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Decodes the first records, at least one, until their JSON fills a page or the time is over. The caller must not pass over
+   * the others. If the registry cannot tell whether a schema exists, this rejects with a retriable error.
+   */
+  async decode(
+    caller: Caller,
+    records: readonly ConsumedRecord[],
+    options: Decoding,
+  ): Promise<readonly DecodedRecord[]> {
+    if (!options.decode) return records;
+    const { clock, slices } = this.#deps;
+    const endMs = clock.monotonicMs() + PAGE_MS;
+    const page: PageState = {
+      records: [],
+      writers: { key: new Map(), value: new Map() },
+      isCurrent: false,
+      bytes: 0,
+      workMs: 0,
+    };
+    for (;;) {
+      const missing = await slices.run(this.#fill(page, records, options));
+      if (missing === undefined || (page.records.length > 0 && clock.monotonicMs() >= endMs))
+        return page.records;
+      const [part, id] = missing;
+      const writer = await this.#writer(caller, id, `${options.topic}-${part}`).catch(
+        (error: unknown) => {
+          if (!(error instanceof ApiError) || error.retriable) throw error;
+          page.isCurrent ||= error.code === 'RESOURCE_NOT_FOUND';
+          return error.message;
+        },
+      );
+      if (page.writers[part].size === WRITERS_MAX) page.writers[part].clear();
+      page.writers[part].set(id, writer);
+    }
+  }
+
+  /** Encodes the parts that `ids` has a schema for. Rejects with INVALID_RECORD if one does not fit. */
+  async encode(
+    caller: Caller,
+    records: readonly UnencodedRecord[],
+    options: Encoding,
+  ): Promise<PlainRecord[]> {
+    this.#deps.access.check(caller, 'produce', 'topic', options.topic);
+    options.claim.release();
+    const encoded = [...records];
+    for (const part of PARTS) {
+      const id = options.ids[part];
+      if (id === undefined) continue;
+      const writer = await this.#writer(caller, id, `${options.topic}-${part}`);
+      await this.#deps.slices.run(this.#encodeInPlace(encoded, part, writer, options));
+    }
+    return encoded;
+  }
+
+  /** Returns the schema that the next record needs. Undefined: the page is complete. */
+  *#fill(
+    page: PageState,
+    records: readonly ConsumedRecord[],
+    { claim, budgetMs = PAGE_MS }: Decoding,
+  ): Work<[RecordPart, SchemaId] | undefined> {
+    const { clock, image, fetchBudget } = this.#deps;
+    for (const record of records.slice(page.records.length)) {
+      const startMs = clock.monotonicMs();
+      const decoded: ByPart<DecodedPart> = {};
+      for (const part of PARTS) {
+        const data = record[part];
+        const header = record.headers.findLast(({ key }) => key === SCHEMA_ID_HEADERS[part])?.value;
+        const id = data && schemaIdOf(data, header);
+        // Small binary integers begin like the id 0, which no schema has.
+        if (data === undefined || id === undefined || id === 0) continue;
+        const writer = page.writers[part].get(id);
+        if (writer === undefined && (!page.isCurrent || usesOf(image(), id).length > 0))
+          return [part, id];
+        decoded[part] =
+          typeof writer === 'object'
+            ? toJson(writer, data, header)
+            : { error: writer ?? `Schema ${id} not found` };
+      }
+      const bytes = jsonBytesOf({ decoded });
+      page.bytes += bytes;
+      if (
+        page.records.length > 0 &&
+        page.bytes > Math.min(PAGE_JSON_BYTES, fetchBudget.responses.readBytes)
+      )
+        break;
+      if (claim !== undefined) this.#count(claim, bytes, page.bytes);
+      page.records.push({ ...record, decoded });
+      page.workMs += clock.monotonicMs() - startMs;
+      if (page.workMs >= budgetMs) break;
+      yield;
+    }
+    return undefined;
+  }
+
+  *#encodeInPlace(
+    records: UnencodedRecord[],
+    part: RecordPart,
+    writer: Writer,
+    { messages, claim }: Encoding,
+  ): Work<void> {
+    for (const [at, record] of records.entries()) {
+      const [json, form] = [record[part], record.forms?.[part]];
+      if (json === undefined || form === 'bytes') continue;
+      const payload = fromJson(writer.schema, json, form === 'string', messages[part]);
+      if (payload instanceof PayloadError)
+        throw new ApiError(
+          'INVALID_RECORD',
+          `nothing was written: records.${at}: the ${part} ${mismatch(writer, payload)}`,
+        );
+      const bytes = claim.bytes + payload.bytes.length;
+      if (bytes > ENCODED_BYTES_MAX)
+        throw new ApiError(
+          'MESSAGE_TOO_LARGE',
+          `nothing was written: the encoded records have more than ${ENCODED_BYTES_MAX} bytes: send fewer at a time`,
+        );
+      this.#count(claim, payload.bytes.length, bytes);
+      // Readers would prefer such a header to the id in the data.
+      const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
+      records[at] = { ...record, headers, [part]: framed(writer.id, payload) };
+      yield;
+    }
+  }
+
+  /** Several subjects can have one schema. People expect to see that of their topic. */
+  async #writer(caller: Caller, id: SchemaId, subject: string): Promise<Writer> {
+    const writer = await this.#deps.schemas.parsed(caller, id);
+    return {
+      ...writer,
+      ...usesOf(this.#deps.image(), writer.id).findLast((use) => use.subject === subject),
+    };
+  }
+
+  /** A request always gets its share of the pool, and more only if there is room. */
+  #count(claim: Claim, addedBytes: number, totalBytes: number): void {
+    if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
+      claim.set(claim.bytes + addedBytes);
+    else if (!claim.trySet(claim.bytes + addedBytes))
+      throw new ApiError(
+        'THROTTLED',
+        'this broker has no memory to convert such large records now: try again later',
+      );
+  }
+}
+
+/** Estimates what decoding adds to a record in an answer. */
+export function jsonBytesOf({ decoded }: Pick<DecodedRecord, 'decoded'>): number {
+  let bytes = 0;
+  for (const part of PARTS) {
+    const { json, error, schema } = decoded?.[part] ?? {};
+    bytes +=
+      (json ?? error ?? '').length + (schema?.subject.length ?? 0) + (schema?.name?.length ?? 0);
+  }
+  return bytes;
+}
+
+/** A decoded string is shown and searched without its quotes, like stored text. */
+export const plainText = (json: string): string =>
+  json.startsWith('"') ? String(JSON.parse(json)) : json;
+
+const mismatch = ({ subject, version }: Writer, { message }: PayloadError): string =>
+  `does not fit version ${version} of "${subject}": ${message}`;
+
+function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined): DecodedPart {
+  const { id, subject, version, schema } = writer;
+  try {
+    const { type } = schema;
+    const payload = payloadOf(type, data, header);
+    const json = schema.toJson(payload).trim();
+    return {
+      json,
+      schema: { id, type, subject, version, name: schema.recordName(payload.message) },
+    };
+  } catch (error) {
+    if (!(error instanceof PayloadError)) throw error;
+    return { error: `it ${mismatch(writer, error)}` };
+  }
+}
+
+/** A string that the schema does not take is read as JSON text, which is how keys and `values=text` are shown. */
+function fromJson(
+  schema: Schema,
+  data: Uint8Array,
+  isString: boolean,
+  message: string | undefined,
+): Payload | PayloadError {
+  if (!isUtf8(data)) return new PayloadError({ path: '', message: 'it is not UTF-8 text' });
+  const text = utf8Decode(data);
+  try {
+    return schema.fromJson(isString ? JSON.stringify(text) : text, message);
+  } catch (error) {
+    if (!(error instanceof PayloadError)) throw error;
+    const mayBeJson = isString && /^\s*([[{]|(-?\d[\d.eE+-]*|true|false|null)\s*$)/.test(text);
+    return mayBeJson ? fromJson(schema, data, false, message) : error;
+  }
+}
