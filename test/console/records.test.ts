@@ -11,6 +11,7 @@ import {
   submit,
   visit,
 } from './browser.ts';
+import { addInvoices } from './shop.ts';
 import { startSite, type Site } from './site.ts';
 
 let browser: Browser, site: Site, page: Page, errors: string[];
@@ -147,4 +148,35 @@ test('a topic is emptied after its name is typed', async () => {
   await press(page, 'Empty');
   await confirm(page, 'scratch', 'Empty');
   await see(page, 'No records here');
+});
+
+test('records with a schema are written, shown and found with all digits', async () => {
+  await addInvoices(site);
+  const json = '{"id":9007199254740995,"total":"19.90","paid":false}';
+  await page.goto('/topics/invoices');
+  await see(page, 'not decoded');
+  await press(page, 'Write a record');
+  await see(page, 'Encode with invoices-value');
+  await submit(page, { Key: 'whole', Value: json }, 'Write');
+  await expectKeys('whole', 'null', 'null');
+  await page.getByLabel('Do not decode').check();
+  await see(page, '86 80 80 80 80 80 80 20 04 07 c6');
+
+  await page.getByLabel('Tabs').getByText('Schemas').click();
+  await page.getByLabel('Producers', { exact: true }).getByText('id: ').waitFor();
+
+  await visit(page, 'Search');
+  await submit(page, { Field: 'id=9007199254740995' }, 'Search');
+  await expectColumn(4, [json]);
+  await see(page, '1 record could not be decoded');
+  await page.getByText(json).click();
+  await visit(page, 'invoices-value, version 2');
+  await see(page, '"long"');
+  const changed = async (tag: string) =>
+    (await page.locator(tag).allTextContents()).join('').replaceAll(' ', '');
+  expect(await changed('del')).toBe('"type":"int"');
+  expect(await changed('ins')).toBe(
+    '"type":"long"{"name":"paid","type":"boolean","default":false}',
+  );
+  expect(await barriersIn(page)).toEqual([]);
 });

@@ -4,7 +4,7 @@ import { ADMIN } from '../lib/secure-files.ts';
 import { pause } from '../lib/wait.ts';
 import { logIn, openPage, press, see, submit, untilLoaded } from './browser.ts';
 import { addDevices } from './devices.ts';
-import { addLogs, openShop } from './shop.ts';
+import { addInvoices, addLogs, openShop } from './shop.ts';
 import { startSite, type Site } from './site.ts';
 
 const WIDE = { width: 1360, height: 900 };
@@ -27,6 +27,12 @@ const viewsOf = (logs: string): Record<string, string[]> => ({
   'record-fate': ['/topics/emails/records/0/1'],
   'record-hex': ['/topics/emails-failed/records/0/0', 'Hex'],
   'topic-consumers': ['/topics/orders/consumers'],
+  schemas: ['/registry'],
+  'schema-versions': ['/registry/invoices-value'],
+  ...tabs('schema', '/topics/invoices', ['records', 'schemas']),
+  'schema-search': ['/topics/invoices/search?field=total=19.90'],
+  'schema-record': ['/topics/invoices/records/0/0'],
+  'schema-write': ['/topics/invoices', 'Write a record'],
   transactions: ['/transactions'],
   groups: ['/groups'],
   group: ['/groups/fraud-check'],
@@ -72,6 +78,7 @@ export async function takeScreenshots(
     await logIn(page, ADMIN);
     // This picture is published, so it is taken before there are real logs.
     if (only.test('failover')) await shootFailover(page, site, join(folder, 'failover.png'));
+    await addInvoices(site);
     await addDevices(site, 8);
     for (const [name, [path, ...buttons]] of Object.entries(viewsOf(await addLogs(site)))) {
       if (!only.test(name)) continue;

@@ -94,6 +94,36 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
   ]).catch((error) => signal.aborted || console.error(error));
 }
 
+/** Adds a topic with two versions of an Avro schema, a valid record and a cut one. */
+export async function addInvoices({ relevo: { admin }, producer }: Site): Promise<void> {
+  const register = (...fields: object[]) =>
+    admin.schemas.register({
+      subject: 'invoices-value',
+      type: 'AVRO',
+      text: JSON.stringify({ type: 'record', name: 'Invoice', fields }),
+    });
+  const total = {
+    name: 'total',
+    type: { type: 'bytes', logicalType: 'decimal', precision: 9, scale: 2 },
+  };
+  await register({ name: 'id', type: 'int' }, total);
+  const { id } = await register({ name: 'id', type: 'long' }, total, {
+    name: 'paid',
+    type: 'boolean',
+    default: false,
+  });
+  await admin.createTopic({
+    topic: 'invoices',
+    partitions: 1,
+    config: { 'value.schema.validation': 'count' },
+  });
+  for (const hex of ['82808080808080200407c601', '8280'])
+    await producer.send({
+      topic: 'invoices',
+      value: Uint8Array.of(0, 0, 0, 0, id, ...Buffer.from(hex, 'hex')),
+    });
+}
+
 /** Also starts a slow move. Returns the name of one of the topics. */
 export async function addLogs(site: Site): Promise<string> {
   let topic = '';

@@ -21,6 +21,8 @@ import { Pipeline } from './views/pipelines/pipeline.tsx';
 import { Pipelines } from './views/pipelines/pipelines.tsx';
 import { Queue } from './views/queues/queue.tsx';
 import { Queues } from './views/queues/queues.tsx';
+import { Subject } from './views/registry/subject.tsx';
+import { Subjects } from './views/registry/subjects.tsx';
 import { Security } from './views/security/security.tsx';
 import { Application } from './views/streams/application.tsx';
 import { Applications } from './views/streams/applications.tsx';
@@ -91,6 +93,9 @@ function View({
           <Fate topic={name} partition={Number(partition)} offset={Number(offset)} />
         </Needs>
       );
+    // Confluent's API has the paths /schemas and /subjects.
+    case 'registry':
+      return name === undefined ? <Subjects /> : <Subject name={name} />;
     case 'groups':
       if (name === undefined) return <Groups />;
       return (

@@ -71,6 +71,7 @@ function Sections(): VNode {
   const sections = [
     ['cluster', 'Cluster', seesCluster],
     ['topics', 'Topics', true],
+    ['registry', 'Schemas', true],
     ['groups', 'Groups', true],
     ['queues', 'Queues', true],
     ['streams', 'Streams', true],

@@ -1,4 +1,4 @@
-import type { Input, NewRecord, Output, Problem } from '@relevo/http-api/api';
+import type { Input, Output, Problem } from '@relevo/http-api/api';
 import { brokerCount, currentLine, leave, type Line } from './brokers.ts';
 import { token, usesCertificate } from './credentials.ts';
 import { ROUTES, type Name } from './routes.ts';
@@ -23,7 +23,7 @@ interface Options {
   readonly signal?: AbortSignal;
   readonly headers?: Readonly<Record<string, string>>;
   /** The body of `writeRecords`. */
-  readonly records?: readonly NewRecord[];
+  readonly body?: string;
 }
 
 /** Calls a route. If the broker does not answer, the others are tried, unless that could make a change twice. */
@@ -66,7 +66,7 @@ export async function send<Route extends Name>(
   line: Line,
   name: Route,
   input: Input<Route>,
-  { signal, headers, records }: Options,
+  { signal, headers, body }: Options,
 ): Promise<Response> {
   const [method, template] = ROUTES[name];
   const fields = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
@@ -77,7 +77,7 @@ export async function send<Route extends Name>(
   });
   const url = new URL(path, line.url);
   const hasBody = method !== 'GET' && method !== 'DELETE';
-  if (!hasBody || records !== undefined) {
+  if (!hasBody || body !== undefined) {
     for (const [field, value] of fields) url.searchParams.set(field, String(value));
   }
   const bearer = token.value;
@@ -92,7 +92,7 @@ export async function send<Route extends Name>(
       ...(hasBody && { 'Content-Type': 'application/json' }),
       ...headers,
     },
-    ...(hasBody && { body: JSON.stringify(records ? { records } : Object.fromEntries(fields)) }),
+    ...(hasBody && { body: body ?? JSON.stringify(Object.fromEntries(fields)) }),
   });
   if (response.ok) return response;
   if (response.status === 401 && bearer === token.value) token.set('');

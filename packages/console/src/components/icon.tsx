@@ -4,6 +4,7 @@ const PATHS = {
   logo: 'M5 7h8M8 12h8M11 17h8',
   cluster: 'M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z',
   topics: 'm12 3 9 5-9 5-9-5zM3 12.5l9 5 9-5M3 17l9 5 9-5',
+  registry: 'M9 4C3 4 9 12 3 12c6 0 0 8 6 8M15 4c6 0 0 8 6 8-6 0 0 8-6 8',
   groups: 'M9 4a3.5 3.5 0 1 0 .01 0M2 20c0-7 14-7 14 0M16 4c4 1 4 6 0 7M19 15c2 1 3 3 3 5',
   queues: 'M3 13 6 5h12l3 8v6H3zM3 13h5l2 3h4l2-3h5',
   streams: 'M3 6h3c5 0 3 6 8 6h7M3 18h3c5 0 3-6 8-6M17 8l4 4-4 4',

@@ -2,10 +2,10 @@ import type { ApiRecord } from '@relevo/http-api/api';
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { bytes, recordTime } from '../lib/format.ts';
-import { setParams, useParams } from '../lib/router.ts';
+import { schemaPath, setParams, useParams } from '../lib/router.ts';
 import { bytesOf, hex, hexDump, indentJson, isJson, shownKey } from '../lib/values.ts';
 import { markSpaces } from '../lib/visible.ts';
-import type { Parent } from './layout.tsx';
+import { Badge, type Parent } from './layout.tsx';
 
 const SHOWN_BYTES_MAX = 64 * 1024;
 
@@ -23,6 +23,8 @@ export function RecordDetail({ record, children }: Parent & { record: ApiRecord 
           <dd>
             <RecordKey record={record} />
           </dd>
+          <Decoding label="Key schema" schema={record.keySchema} error={record.keyError} />
+          <Decoding label="Value schema" schema={record.valueSchema} error={record.valueError} />
           <dt>Time</dt>
           <dd>{recordTime(record.timestamp)}</dd>
           <dt>Headers</dt>
@@ -42,7 +44,36 @@ export function RecordDetail({ record, children }: Parent & { record: ApiRecord 
   );
 }
 
+interface DecodingProps {
+  readonly label: string;
+  readonly schema: ApiRecord['valueSchema'];
+  readonly error: string | undefined;
+}
+
+function Decoding({ label, schema, error }: DecodingProps): VNode | null {
+  if (!schema && !error) return null;
+  return (
+    <>
+      <dt>{label}</dt>
+      {schema ? (
+        <dd>
+          <a href={schemaPath(schema)}>
+            {schema.subject}, version {schema.version}
+          </a>
+          <div class="muted">
+            {schema.type} {schema.name} · id {schema.id}
+          </div>
+        </dd>
+      ) : (
+        <dd>Not decoded: {error}</dd>
+      )}
+    </>
+  );
+}
+
 interface InlineProps {
+  /** Why it was not decoded. */
+  readonly error?: string | undefined;
   readonly value: unknown;
   readonly encoding: 'base64' | undefined;
   readonly isKey?: boolean;
@@ -51,13 +82,20 @@ interface InlineProps {
 }
 
 /** Text as it is, and other bytes in hex. */
-export function Inline({ value, encoding, isKey = false, lengthMax = 4_096 }: InlineProps): VNode {
+export function Inline({
+  value,
+  encoding,
+  error,
+  isKey = false,
+  lengthMax = 4_096,
+}: InlineProps): VNode {
   if (typeof value !== 'string') return <i>null</i>;
   if (value === '') return <i>empty</i>;
   const start = value.slice(0, lengthMax);
   const more = start === value ? '' : '…';
   return (
-    <code>
+    <code title={error}>
+      {error && <Badge tone="warning">not decoded</Badge>}
       {encoding ? (
         <>
           <i>hex </i>
@@ -83,11 +121,12 @@ export function RecordKey({ record, lengthMax }: { record: ApiRecord; lengthMax?
 }
 
 function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
-  const { valueEncoding, topic, partition, offset } = record;
+  const { valueEncoding, valueSchema, topic, partition, offset } = record;
   const content = useMemo(() => bytesOf(value, valueEncoding), [value, valueEncoding]);
   const formats = valueEncoding
     ? ['Hex', 'Text']
-    : [...(isJson(value) ? ['JSON'] : []), 'Text', 'Hex'];
+    : [...(isJson(value) ? ['JSON'] : []), 'Text', ...(valueSchema ? [] : ['Hex'])];
+  const file = `${topic}-${partition}-${offset}.${valueSchema ? formats[0]?.toLowerCase() : 'bin'}`;
   const wanted = useParams()('format');
   const format = formats.find((name) => name.toLowerCase() === wanted) ?? formats[0];
   const shown = useMemo(
@@ -110,11 +149,10 @@ function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
         <small>
           {content.length > SHOWN_BYTES_MAX && `The first ${bytes(SHOWN_BYTES_MAX)} of `}
           {bytes(content.length)}
+          {valueSchema && ', decoded'}
         </small>
         <div class="actions">
-          <button onClick={() => download(`${topic}-${partition}-${offset}.bin`, content)}>
-            Download
-          </button>
+          <button onClick={() => download(file, content)}>Download</button>
         </div>
       </div>
       <pre tabIndex={0} class={format === 'Hex' ? 'hex' : ''}>

@@ -44,7 +44,12 @@ function Row({ record }: { record: ApiRecord }): VNode {
         </span>
         <span class="muted">{recordTime(record.timestamp)}</span>
         <RecordKey record={record} lengthMax={80} />
-        <Inline value={record.value} encoding={record.valueEncoding} lengthMax={200} />
+        <Inline
+          value={record.value}
+          encoding={record.valueEncoding}
+          error={record.valueError}
+          lengthMax={200}
+        />
       </summary>
       {isOpen && (
         <RecordDetail record={record}>

@@ -52,3 +52,6 @@ export const pathTo = (...parts: readonly (string | number)[]): string =>
 
 export const recordPath = (at: { topic: string; partition: number; offset: number }): string =>
   pathTo('topics', at.topic, 'records', at.partition, at.offset);
+
+export const schemaPath = (at: { subject: string; version: number }): string =>
+  `${pathTo('registry', at.subject)}?version=${at.version}`;

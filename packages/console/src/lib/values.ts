@@ -41,8 +41,11 @@ export const bytesOf = (text: string, encoding: 'base64' | undefined): Uint8Arra
     : new TextEncoder().encode(text);
 
 /** `format` is `typed`, `raw`, or empty for a guess. Undefined: the key is shown as it is stored. */
-export function shownKey({ key, keyEncoding }: ApiRecord, format: string): TypedKey | undefined {
-  if (key === null || format === 'raw') return undefined;
+export function shownKey(
+  { key, keyEncoding, keySchema }: ApiRecord,
+  format: string,
+): TypedKey | undefined {
+  if (key === null || keySchema || format === 'raw') return undefined;
   return (format === 'typed' ? typedKeyOf : guessTypedKey)(bytesOf(key, keyEncoding));
 }
 

@@ -27,7 +27,7 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
   column.prose('Last report', (row) => row.result || row.progress || row.error || undefined),
 ];
 
-type Data = Pick<ApiRecord, 'key' | 'keyEncoding' | 'value' | 'valueEncoding'>;
+type Data = Pick<ApiRecord, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'valueError'>;
 
 export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column<Row>[] {
   const cellOf =
@@ -39,6 +39,7 @@ export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column
         <Inline
           value={data[field]}
           encoding={data[`${field}Encoding`]}
+          error={field === 'value' ? data.valueError : undefined}
           lengthMax={lengthMax}
           isKey={field === 'key'}
         />
@@ -92,7 +93,7 @@ export function Jobs({
 function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
   const state = useParams()('state');
   return (
-    <Loaded query={useQuery('peekJobs', { ...at, limit: JOBS_MAX, preview: true })}>
+    <Loaded query={useQuery('peekJobs', { ...at, limit: JOBS_MAX, preview: true, decode: true })}>
       {({ jobs }) => (
         <>
           <Table

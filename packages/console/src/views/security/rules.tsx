@@ -27,7 +27,7 @@ export function Rules(): VNode {
           }
           empty={
             <Empty title="No ACLs">
-              Add one to let a user or a role work with topics, groups or the cluster.
+              Add one to let a user or a role work with topics, groups, subjects or the cluster.
             </Empty>
           }
           columns={(column) => [
@@ -106,7 +106,12 @@ function AddRule(): VNode {
       )}
       {type !== 'cluster' && type !== 'mqttTopic' && (
         <>
-          <Field label="Name" name="name" hint="* stands for all. A queue is a group." required />
+          <Field
+            label="Name"
+            name="name"
+            hint={`* stands for all. ${type === 'subject' ? 'To register is write. Whoever may read or write topic T may also read T-key and T-value.' : 'A queue is a group.'}`}
+            required
+          />
           <Check label="Also all that begin with it" name="prefixed" />
         </>
       )}

@@ -2,7 +2,7 @@ import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { currentLine } from '../../api/brokers.ts';
 import { refresh, useQuery } from '../../api/use-query.ts';
-import { useSubmit } from '../../components/fields.tsx';
+import { Toggle, useSubmit } from '../../components/fields.tsx';
 import { RecordList } from '../../components/record-list.tsx';
 import { Empty, Loaded } from '../../components/states.tsx';
 import { plural } from '../../lib/format.ts';
@@ -21,7 +21,7 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
   const chosen = partitions?.length || total;
   // The last offset may be the marker of a transaction.
   const tail = Math.max(2, Math.ceil(PAGE_RECORDS / chosen));
-  const input = { topic, partitions, values: 'text' } as const;
+  const input = { topic, partitions, values: 'text', decode: param('stored') === '' } as const;
   const page = { ...input, limit: PAGE_RECORDS, cursor: param('cursor') || undefined };
   const range = JSON.stringify([from, until, partitions]);
   const { onSubmit } = useSubmit((fields) => {
@@ -34,6 +34,7 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
         <form class="toolbar" onSubmit={onSubmit}>
           <RangeFields key={range} usual="Newest" />
           <KeyFormat />
+          <Toggle label="Do not decode" param="stored" />
           <button>Show</button>
           <div class="actions">
             <button
@@ -47,12 +48,16 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
             </button>
           </div>
         </form>
-        {isLive && <Live key={`${range} ${tail}`} input={{ ...input, from: `-${tail}` }} />}
+        {isLive && (
+          <Live key={`${range} ${tail} ${input.decode}`} input={{ ...input, from: `-${tail}` }} />
+        )}
         {!isLive && !from && <Newest input={{ ...page, until }} />}
         {!isLive && from && !until && <Oldest input={{ ...page, from }} />}
       </div>
       {/* Timestamps need not rise, so only a search finds all records of a period. */}
-      {!isLive && from && until && <SearchResults key={range} input={{ ...input, from, until }} />}
+      {!isLive && from && until && (
+        <SearchResults key={`${range} ${input.decode}`} input={{ ...input, from, until }} />
+      )}
     </>
   );
 }

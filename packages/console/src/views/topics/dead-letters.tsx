@@ -144,7 +144,7 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
   const filter = errorId ? { errorId } : { errorContains };
   const query = useQuery(
     'readDeadLetters',
-    { topic, group, ...filter, cursor, limit: PAGE_ROWS, values: 'text' },
+    { topic, group, ...filter, cursor, limit: PAGE_ROWS, values: 'text', decode: true },
     0,
   );
   const next = query.data?.cursor;

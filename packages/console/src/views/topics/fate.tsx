@@ -23,7 +23,12 @@ export function Fate(at: { topic: string; partition: number; offset: number }): 
   const deadLetterTopic = useParams()('dead-letters');
   const query = useQuery(
     'traceRecord',
-    { ...at, deadLetterTopic: deadLetterTopic || undefined, values: 'text' },
+    {
+      ...at,
+      deadLetterTopic: deadLetterTopic || undefined,
+      values: 'text',
+      decode: useParams()('stored') === '',
+    },
     0,
   );
   const { onSubmit } = useSubmit((fields) => setParams({ 'dead-letters': fields('topic') }));

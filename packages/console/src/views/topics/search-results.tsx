@@ -20,7 +20,8 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
   const { records = [], covered = [], skipped = [], scannedBytes = 0, celErrors = 0 } = found ?? {};
   const isComplete = found !== undefined && found.cursor === undefined;
   const share = found ? coveredShare(found) : 0;
-  const isPartial = hasGaps(skipped) || celErrors > 0;
+  const decodeErrors = found?.decodeErrors ?? 0;
+  const isPartial = hasGaps(skipped) || celErrors > 0 || decodeErrors > 0;
   return (
     <>
       {error && <Notice tone="bad">{error}</Notice>}
@@ -28,6 +29,12 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
         <Notice tone="warning">
           The expression failed for {plural(celErrors, 'record')}, which do not match:{' '}
           {found?.celError}
+        </Notice>
+      )}
+      {decodeErrors > 0 && (
+        <Notice tone="warning">
+          {plural(decodeErrors, 'record')} could not be decoded, so the filters saw only stored
+          bytes: {found?.decodeError}
         </Notice>
       )}
       <div class="card">
@@ -146,4 +153,6 @@ const added = (before: Found, next: Found): Found => ({
   scannedBytes: before.scannedBytes + next.scannedBytes,
   celErrors: before.celErrors + next.celErrors,
   celError: before.celError ?? next.celError,
+  decodeErrors: (before.decodeErrors ?? 0) + (next.decodeErrors ?? 0),
+  decodeError: before.decodeError ?? next.decodeError,
 });

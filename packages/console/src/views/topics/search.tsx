@@ -1,14 +1,14 @@
 import type { Input } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { Check, Field, useSubmit } from '../../components/fields.tsx';
+import { Check, Field, Toggle, useSubmit } from '../../components/fields.tsx';
 import { Empty } from '../../components/states.tsx';
 import { setParams, useParams } from '../../lib/router.ts';
 import { RangeFields, rangeOf, rangeParams } from './range.tsx';
 import { KeyFormat } from './record-tools.tsx';
 import { SearchResults } from './search-results.tsx';
 
-const FILTERS = ['text', 'key', 'header', 'cel'];
+const FILTERS = ['text', 'key', 'field', 'header', 'cel'];
 
 export function Search({ topic }: { topic: string }): VNode {
   const param = useParams();
@@ -24,6 +24,7 @@ export function Search({ topic }: { topic: string }): VNode {
     setRound(round + 1);
   });
   const [headerKey = '', headerValue] = param('header').split(/=(.*)/s);
+  const [path = '', value = ''] = param('field').split(/\s*==?\s*(.*)/s);
   const input: Input<'searchRecords'> = {
     topic,
     ...rangeOf(param),
@@ -31,8 +32,10 @@ export function Search({ topic }: { topic: string }): VNode {
     ignoreCase: param('case') === '',
     key: param('key') || undefined,
     header: headerKey ? { key: headerKey, value: headerValue } : undefined,
+    field: path ? { path, value } : undefined,
     cel: param('cel') || undefined,
     values: 'text',
+    decode: param('stored') === '',
   };
   const form = useRef<HTMLFormElement>(null);
   // After the back button, the fields must show the URL again.
@@ -58,6 +61,13 @@ export function Search({ topic }: { topic: string }): VNode {
             placeholder="The whole key, integer or UUID"
           />
           <Field
+            label="Field"
+            name="field"
+            defaultValue={param('field')}
+            placeholder="customer.id=42"
+            pattern="[^=]*[^=!<>]=.*"
+          />
+          <Field
             label="Header"
             name="header"
             defaultValue={param('header')}
@@ -69,11 +79,12 @@ export function Search({ topic }: { topic: string }): VNode {
           name="cel"
           defaultValue={param('cel')}
           placeholder='value.total > 100 && key.startsWith("eu-")'
-          hint="It can use key, typedKey (a binary integer or UUID), value (parsed if it is JSON), text, headers, partition, offset and timestamp."
+          hint="It can use key, typedKey (a decoded key, binary integer or UUID), value (decoded, or parsed if it is JSON), text, headers, partition, offset and timestamp. Put double() or int() around numbers that are shown in quotes."
         />
         <div class="toolbar">
           <RangeFields key={JSON.stringify(rangeOf(param))} usual="Oldest" />
           <KeyFormat />
+          <Toggle label="Do not decode" param="stored" />
           <Check label="Match case" name="case" defaultChecked={param('case') !== ''} />
           <div class="actions">
             <button class="primary">Search</button>

@@ -14,6 +14,7 @@ import { Browse } from './browse.tsx';
 import { Consumers } from './consumers.tsx';
 import { DeadLetters } from './dead-letters.tsx';
 import { Partitions } from './partitions.tsx';
+import { TopicSchemas } from './schemas.tsx';
 import { Search } from './search.tsx';
 import { recordsText, sizeText, TopicHealth } from './topics.tsx';
 import { WriteRecord } from './write-record.tsx';
@@ -77,6 +78,7 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
                     <Search topic={name} />
                   </Needs>
                 ),
+                Schemas: <TopicSchemas topic={name} />,
                 Partitions: <Partitions topic={name} partitions={partitions} />,
                 Consumers: <Consumers topic={name} />,
                 'Dead letters': (

@@ -1,26 +1,50 @@
+import type { NewRecord } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../../api/call.ts';
+import { useQuery } from '../../api/use-query.ts';
 import { Dialog, type Outcome } from '../../components/dialog.tsx';
-import { Field, optionalNumber, pairsOf, Select, type Fields } from '../../components/fields.tsx';
+import {
+  Check,
+  Field,
+  optionalNumber,
+  pairsOf,
+  Select,
+  type Fields,
+} from '../../components/fields.tsx';
 import { plural } from '../../lib/format.ts';
+import { isJson } from '../../lib/values.ts';
 
 export function WriteRecord({ topic }: { topic: string }): VNode {
   // It stays until the record is edited, so a second click after a failure writes nothing twice.
   const [idempotencyKey, setIdempotencyKey] = useState(randomKey);
+  const { data, error } = useQuery('describeTopicSchemas', { topic }, 0);
+  const [keySubject, valueSubject] = ['key', 'value'].map((part) =>
+    data?.subjects.find(({ subject }) => subject === `${topic}-${part}`),
+  );
+  const subjects = [keySubject, valueSubject].flatMap((one) => one?.subject ?? []);
   const run = async (fields: Fields): Promise<Outcome> => {
     const kind = fields('kind');
-    const record = {
-      key: fields('key') || undefined,
-      value: kind === 'null' ? null : fields('value'),
+    const encode = fields('encode') !== '';
+    const key = fields('key') ? asJson(fields('key'), encode && !!keySubject) : 'null';
+    const value =
+      kind === 'null'
+        ? 'null'
+        : asJson(fields('value'), encode && kind === 'text' && !!valueSubject);
+    const rest: Omit<NewRecord, 'value'> = {
       valueEncoding: kind === 'base64' ? ('base64' as const) : undefined,
       headers: pairsOf(fields('headers')).map(([key, value]) => ({ key, value })),
       partition: optionalNumber(fields('partition')),
     };
+    const body = `{"records":[{"key":${key},"value":${value},${JSON.stringify(rest).slice(1)}]}`;
     const { receipts, warnings } = await call(
       'writeRecords',
-      { topic },
-      { records: [record], headers: { 'Idempotency-Key': idempotencyKey } },
+      {
+        topic,
+        encode: encode || undefined,
+        valueMessage: (encode && fields('message')) || undefined,
+      },
+      { body, headers: { 'Idempotency-Key': idempotencyKey } },
     );
     const done = receipts
       .map(
@@ -39,6 +63,15 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
     >
       <Field label="Key" name="key" placeholder="None" />
       <Field label="Value" name="value" rows={6} placeholder='{"status": "paid"}' />
+      {error && (
+        <small>The topic's schemas are not known, so nothing is encoded: {error.message}</small>
+      )}
+      {subjects.length > 0 && (
+        <Check label={`Encode with ${subjects.join(' and ')}`} name="encode" defaultChecked />
+      )}
+      {valueSubject?.type === 'PROTOBUF' && (
+        <Field label="Message" name="message" placeholder="The first of the schema" />
+      )}
       <div class="fields">
         <Select
           label="Store as"
@@ -60,6 +93,10 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
     </Dialog>
   );
 }
+
+/** An object or array for a schema is sent as it was typed, so that its numbers keep their digits. */
+const asJson = (text: string, hasSchema: boolean): string =>
+  hasSchema && /^\s*[[{]/.test(text) && isJson(text) ? text : JSON.stringify(text);
 
 /** `crypto.randomUUID` is missing on pages without TLS. */
 const randomKey = (): string => crypto.getRandomValues(new Uint32Array(4)).join('-');

@@ -1,0 +1,34 @@
+/** Compares two texts by the longest common subsequence of their lines. */
+
+type Line = readonly [mark: ' ' | '+' | '-', text: string];
+
+/** A changed stretch that needs a larger table is shown as replaced. */
+const CELLS_MAX = 25_000_000;
+
+export function lineDiff(before: readonly string[], after: readonly string[]): Line[] {
+  // In JSON, a new member gives the one before it a comma, which is no change.
+  const [a = [], b = []] = [before, after].map((all) => all.map((line) => line.replace(/,$/, '')));
+  let [start, endA, endB] = [0, a.length, b.length];
+  while (start < Math.min(endA, endB) && a[start] === b[start]) start++;
+  while (start < Math.min(endA, endB) && a[endA - 1] === b[endB - 1])
+    [endA, endB] = [endA - 1, endB - 1];
+  const width = endB - start + 1;
+  const fits = (endA - start) * width <= CELLS_MAX;
+  const table = new Uint16Array(fits ? (endA - start) * width : 0);
+  const cell = (i: number, j: number): number => (i - start) * width + j - start;
+  const common = (i: number, j: number): number => table[cell(i, j)] ?? 0;
+  for (let i = fits ? endA - 1 : -1; i >= start; i--)
+    for (let j = endB - 1; j >= start; j--)
+      table[cell(i, j)] =
+        a[i] === b[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));
+  const lines: Line[] = [];
+  for (let i = 0, j = 0; i < endA || j < endB;) {
+    if (i < endA && j < endB && a[i] === b[j]) {
+      lines.push([' ', after[j++] ?? '']);
+      i++;
+    } else if (j === endB || (i < endA && common(i + 1, j) >= common(i, j + 1)))
+      lines.push(['-', before[i++] ?? '']);
+    else lines.push(['+', after[j++] ?? '']);
+  }
+  return [...lines, ...after.slice(endB).map((text): Line => [' ', text])];
+}

@@ -1,0 +1,99 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useMemo } from 'preact/hooks';
+import { useQuery } from '../../api/use-query.ts';
+import { optionalNumber, Select } from '../../components/fields.tsx';
+import { Page, Stats } from '../../components/layout.tsx';
+import { Loaded } from '../../components/states.tsx';
+import { lineDiff } from '../../lib/line-diff.ts';
+import { schemaPath, setParams, useParams } from '../../lib/router.ts';
+import { indentJson } from '../../lib/values.ts';
+
+type Described = Output<'describeSubject'>;
+type Schema = Described['schema'];
+
+const TAGS = { ' ': 'span', '+': 'ins', '-': 'del' } as const;
+
+export function Subject({ name }: { name: string }): VNode {
+  const version = optionalNumber(useParams()('version'));
+  return (
+    <Page title={name} above={[['Schemas', '/registry']]}>
+      <Loaded query={useQuery('describeSubject', { subject: name, version }, 0)}>
+        {(subject) => <Version {...subject} />}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Version({ subject, versions, schema, compatibility, mode }: Described): VNode {
+  const previous = versions.findLast(({ version }) => version < schema.version) ?? schema;
+  const base = optionalNumber(useParams()('base')) ?? previous.version;
+  const options = versions.map(
+    ({ version, deleted }) => [`${version}`, `${version}${deleted ? ' (deleted)' : ''}`] as const,
+  );
+  return (
+    <>
+      <Stats
+        of={{
+          Format: schema.type,
+          'Schema id': schema.id,
+          Compatibility: compatibility,
+          Mode: mode,
+        }}
+      />
+      <div class="toolbar">
+        <Select
+          label="Version"
+          name="version"
+          value={`${schema.version}`}
+          options={options}
+          onChange={(version) => setParams({ version, base: '' }, true)}
+        />
+        <Select
+          label="Compared with"
+          name="base"
+          value={`${base}`}
+          options={options.map(([one, label]) => [
+            one,
+            Number(one) === schema.version ? 'Nothing' : label,
+          ])}
+          onChange={(chosen) => setParams({ base: chosen })}
+        />
+        <div class="actions">
+          {schema.references.map((one) => (
+            <a href={schemaPath(one)}>Uses {one.name}</a>
+          ))}
+        </div>
+      </div>
+      <Loaded query={useQuery('describeSubject', { subject, version: base }, 0)}>
+        {(old) => <Differences before={old.schema} after={schema} />}
+      </Loaded>
+    </>
+  );
+}
+
+function Differences({ before, after }: Record<'before' | 'after', Schema>): VNode {
+  const lines = useMemo(() => lineDiff(linesOf(before), linesOf(after)), [before, after]);
+  return (
+    <pre class="diff">
+      {lines.map(([mark, text]) => {
+        const Tag = TAGS[mark];
+        return <Tag data-mark={mark}>{text}</Tag>;
+      })}
+    </pre>
+  );
+}
+
+/** Two versions may differ only in their references, metadata or rules. */
+function linesOf({ type, text, references, metadata, ruleSet }: Schema): string[] {
+  const indented = (json: string): string =>
+    indentJson(json)
+      .map((token) => token.text)
+      .join('');
+  return [
+    type === 'PROTOBUF' ? text.trimEnd() : indented(text),
+    ...references.map((one) => `reference ${one.name}: ${one.subject}, version ${one.version}`),
+    metadata && `metadata: ${indented(metadata)}`,
+    ruleSet && `ruleSet: ${indented(ruleSet)}`,
+  ].flatMap((part) => (part === '' ? [] : part.split('\n')));
+}

@@ -1,0 +1,53 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useQuery } from '../../api/use-query.ts';
+import { Page } from '../../components/layout.tsx';
+import { Empty, Loaded } from '../../components/states.tsx';
+import { Table } from '../../components/table.tsx';
+import { pathTo } from '../../lib/router.ts';
+
+/** Each answer lists all versions. */
+const REFRESH_MS = 10_000;
+
+export function Subjects(): VNode {
+  return (
+    <Page title="Schemas">
+      <Loaded query={useQuery('listSubjects', {}, REFRESH_MS)}>
+        {({ subjects }) => <SubjectTable rows={subjects} />}
+      </Loaded>
+    </Page>
+  );
+}
+
+export function SubjectTable(props: {
+  id?: string;
+  rows: Output<'listSubjects'>['subjects'];
+}): VNode {
+  return (
+    <Table
+      {...props}
+      label="Subjects"
+      empty={
+        <Empty title="No schemas to show">
+          A typed producer registers its schema. You can also run{' '}
+          <code>relevo schema register</code>.
+        </Empty>
+      }
+      columns={(column) => [
+        column.text(
+          'Subject',
+          (row) => row.subject,
+          ({ subject }) => (
+            <a class="name" href={pathTo('registry', subject)}>
+              {subject}
+            </a>
+          ),
+        ),
+        column.text('Format', (row) => row.type),
+        column.text('Compatibility', (row) => row.compatibility),
+        column.text('Mode', (row) => row.mode),
+        column.figure('Latest version', (row) => row.versions.at(-1)?.version),
+      ]}
+    />
+  );
+}

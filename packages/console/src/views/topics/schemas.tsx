@@ -1,0 +1,62 @@
+import type { VNode } from 'preact';
+import { onTopic } from '../../api/rights.ts';
+import { useQuery } from '../../api/use-query.ts';
+import { Card, Stats } from '../../components/layout.tsx';
+import { Empty, Loaded, MissingBrokers, Needs } from '../../components/states.tsx';
+import { Table } from '../../components/table.tsx';
+import { time } from '../../lib/format.ts';
+import { pathTo } from '../../lib/router.ts';
+import { SubjectTable } from '../registry/subjects.tsx';
+
+export function TopicSchemas({ topic }: { topic: string }): VNode {
+  const settings = `${pathTo('topics', topic, 'settings')}?q=schema`;
+  return (
+    <Loaded query={useQuery('describeTopicSchemas', { topic })}>
+      {({ subjects, validation }) => (
+        <>
+          <SubjectTable id="subjects" rows={subjects} />
+          {validation && (
+            <Stats of={{ 'Check of keys': validation.key, 'Check of values': validation.value }} />
+          )}
+          <Card
+            title="Producers of invalid records"
+            actions={<a href={settings}>Change the checks</a>}
+          >
+            <Needs right={onTopic('read', topic)}>
+              <Violations topic={topic} />
+            </Needs>
+          </Card>
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function Violations({ topic }: { topic: string }): VNode {
+  return (
+    <Loaded query={useQuery('listViolations', { topic })}>
+      {({ violations, missingBrokers }) => (
+        <>
+          <MissingBrokers ids={missingBrokers} />
+          <Table
+            id="violations"
+            label="Producers"
+            rows={violations}
+            empty={
+              <Empty title="None">While a check is on, each broker counts from its start.</Empty>
+            }
+            columns={(column) => [
+              column.text('Client', (row) => row.clientId || undefined),
+              column.text('User', (row) => row.user),
+              column.text('Host', (row) => row.host),
+              column.text('Protocol', (row) => row.protocol),
+              column.figure('Records', (row) => row.records),
+              column.figure('Last', (row) => row.lastMs, time),
+              column.prose('Last error', (row) => row.lastMessage),
+            ]}
+          />
+        </>
+      )}
+    </Loaded>
+  );
+}
