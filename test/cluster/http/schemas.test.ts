@@ -163,7 +163,7 @@ test('answers end when their JSON fills a page, and no route loses or repeats th
     '',
   );
   const expectAll = async (next: (cursor: string) => Promise<object>) => {
-    const seen = [];
+    const seen: string[] = [];
     for (let cursor = '', pages = 0; seen.length < keys.length && pages < 20; pages++) {
       const page = await next(cursor);
       const records = page.records ?? page.jobs ?? page.letters;

@@ -10,14 +10,14 @@ export function lineDiff(before: readonly string[], after: readonly string[]): L
   const [a = [], b = []] = [before, after].map((all) => all.map((line) => line.replace(/,$/, '')));
   let [start, endA, endB] = [0, a.length, b.length];
   while (start < Math.min(endA, endB) && a[start] === b[start]) start++;
-  while (start < Math.min(endA, endB) && a[endA - 1] === b[endB - 1])
-    [endA, endB] = [endA - 1, endB - 1];
+  const fits = (): boolean => (endA - start) * (endB - start) <= CELLS_MAX;
+  // Matching from the end would take the closing brace of an added object, so it is done only to save room.
+  while (!fits() && a[endA - 1] === b[endB - 1]) [endA, endB] = [endA - 1, endB - 1];
   const width = endB - start + 1;
-  const fits = (endA - start) * width <= CELLS_MAX;
-  const table = new Uint16Array(fits ? (endA - start) * width : 0);
+  const table = new Uint16Array(fits() ? (endA - start) * width : 0);
   const cell = (i: number, j: number): number => (i - start) * width + j - start;
   const common = (i: number, j: number): number => table[cell(i, j)] ?? 0;
-  for (let i = fits ? endA - 1 : -1; i >= start; i--)
+  for (let i = fits() ? endA - 1 : -1; i >= start; i--)
     for (let j = endB - 1; j >= start; j--)
       table[cell(i, j)] =
         a[i] === b[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));
