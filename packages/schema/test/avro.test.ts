@@ -47,6 +47,12 @@ describe('schemas', () => {
     expect(schema.recordName([])).toBe('n.R');
   });
 
+  test('a schema is refused if its stored text would be above the limit', () => {
+    const schema = { ...record(), name: 'n.R', doc: '' };
+    schema.doc = 'x'.repeat(2 ** 20 - JSON.stringify(schema).length);
+    expect(() => parse(schema)).toThrow('more than 1048576 bytes');
+  });
+
   test('references stay names, and may each contain the same type', () => {
     const imports = ['A', 'B'].map((name) => ({
       name,
@@ -124,6 +130,13 @@ describe('payloads', () => {
     [MICROS, '01', '"1969-12-31T23:59:59.999999Z"', ['"1970-01-01 00:59:59.999999+01:00"', '-1']],
     [MILLIS, 'feffffffffffffffff01', '"9223372036854775807"', []],
     [['null', 'long'], '0202', '1', ['{"long":1}', '"1"']],
+    [['int', 'long', { type: 'map', values: 'int' }], '0002', '{"int":1}', []],
+    [
+      ['float', 'string', { type: 'map', values: 'string' }],
+      '000000807f',
+      '{"float":"Infinity"}',
+      [],
+    ],
     [['int', 'long'], '0002', '{"int":1}', ['1']],
     [['float', 'string'], '000000807f', '{"float":"Infinity"}', []],
     [

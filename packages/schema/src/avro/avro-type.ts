@@ -102,8 +102,25 @@ export class AvroType {
     }
   }
 
-  /** The branches of a union that have this shape. If there are several, their values are wrapped. */
+  /** Whether a union is ambiguous, so that its values other than null have the form `{ NAME: value }`. */
+  wraps(form: Form): boolean {
+    const groups = this.#groups(form);
+    if (groups.size < this.branches.length) return true;
+    // Beside a string, JSON needs a wrapper for NaN, which could in turn be taken for a record or map.
+    return (
+      form === 'json' &&
+      groups.has('object') &&
+      groups.has('string') &&
+      (this.indexes.has('float') || this.indexes.has('double'))
+    );
+  }
+
+  /** The branches of a union that have this shape. */
   branchesLike(shape: string, form: Form): readonly AvroType[] {
+    return this.#groups(form).get(shape) ?? NONE;
+  }
+
+  #groups(form: Form): ReadonlyMap<string, readonly AvroType[]> {
     let groups = (this.#byShape ??= {})[form];
     if (groups === undefined) {
       groups = this.#byShape[form] = new Map();
@@ -113,6 +130,6 @@ export class AvroType {
         groups.set(branch.shape(form), group);
       }
     }
-    return groups.get(shape) ?? NONE;
+    return groups;
   }
 }

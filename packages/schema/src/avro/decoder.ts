@@ -43,12 +43,11 @@ export class Decoder extends Scanner {
         : (this.#resolution.target(expected, writer) ?? this.fail(mismatch(expected, writer)));
     const value = this.#value(reader, writer);
     this.#spendOnText(typeof value === 'string' ? value.length : 8);
-    if (expected.kind !== 'union') return value;
-    const shape = reader.shape(this.#form);
+    if (expected.kind !== 'union' || value === null) return value;
     const ambiguous =
-      expected.branchesLike(shape, this.#form).length > 1 ||
+      expected.wraps(this.#form) ||
       // JSON has only a string for NaN.
-      (shape === 'number' &&
+      (reader.shape(this.#form) === 'number' &&
         typeof value === 'string' &&
         expected.branchesLike('string', 'json').length > 0);
     if (!ambiguous) return value;
@@ -200,7 +199,10 @@ export class Decoder extends Scanner {
   }
 
   #string(length: number): string {
-    return this.buffer.toString('utf8', this.utf8(length), this.at);
+    const text = this.buffer.toString('utf8', this.utf8(length), this.at);
+    // JSON has six characters for most control characters.
+    if (this.#form === 'json' && /[^\t\n\r -\uffff]/.test(text)) this.#spendOnText(5 * length);
+    return text;
   }
 
   #binary(reader: AvroType, writer: AvroType): unknown {

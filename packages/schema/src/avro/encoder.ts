@@ -28,7 +28,7 @@ const FLOAT = Buffer.alloc(4);
 const DOUBLE = Buffer.alloc(8);
 
 export class Encoder extends Walk {
-  readonly #out = new ByteWriter();
+  readonly #out = new ByteWriter(2048);
   #values = 0;
 
   payload(type: AvroType, value: unknown, form: InputForm): Uint8Array {
@@ -156,8 +156,8 @@ export class Encoder extends Walk {
     if (isObject(value) && !isDefault(form)) {
       const [name = '', other] = this.#keysOf(value);
       const named = other === undefined ? union.branch(name) : undefined;
-      // A record or map can look like a wrapper. Decoded values are not wrapped, so that reading comes first.
-      const [bare] = branches.length === 1 ? branches : [];
+      // A record or map can look like a wrapper. The form that decoding gives comes first.
+      const [bare] = union.wraps(form) ? [] : branches;
       if (named && bare && (bare.kind === 'map' || bare.indexes.has(name)))
         return [
           [bare, value],
@@ -180,12 +180,14 @@ export class Encoder extends Walk {
   }
 
   #integer({ kind, logical }: AvroType, value: unknown, form: InputForm): void {
-    if (typeof value === 'number' && (value | 0) === value) return void this.#out.varint(value);
+    if (logical?.name === 'timestamp-millis' && isDate(value))
+      value = Number.isNaN(value.getTime()) ? this.fail('the Date is invalid') : value.getTime();
+    const small = typeof value === 'number' || typeof value === 'bigint' ? Number(value) : NaN;
+    if (Number.isInteger(small) && Math.abs(small) < (kind === 'int' ? 2 ** 31 : 2 ** 52))
+      return void this.#out.varlong(small);
     this.spend(80);
     let integer: bigint | undefined;
-    if (logical?.name === 'timestamp-millis' && isDate(value))
-      integer = unscaledOf(value.getTime(), 19, 0) ?? this.fail('the Date is invalid');
-    else if (isTemporal(logical) && typeof value === 'string' && !isDefault(form)) {
+    if (isTemporal(logical) && typeof value === 'string' && !isDefault(form)) {
       integer =
         temporalCount(value, logical) ??
         this.fail(`expected a ${logical.name} like ${temporalText(0n, logical)}`);

@@ -95,11 +95,17 @@ type Shape<R> = R extends { schema: { type: 'long'; logicalType: 'timestamp-mill
       ? Shapes[Kind]
       : unknown;
 
-type Union<R, D, Input, All = R> = R extends Resolved
+type Union<R, D, Input> = true extends Ambiguous<R> ? Wrapped<R, D, Input> : Value<R, D, Input>;
+type Ambiguous<R, All = R> = R extends Resolved
   ? Shape<R> extends Shape<Exclude<All, { name: R['name'] }>>
-    ? { [Name in R['name']]: Value<R, D, Input> }
-    : Value<R, D, Input>
+    ? true
+    : false
   : never;
+type Wrapped<R, D, Input> = R extends { name: 'null' }
+  ? null
+  : R extends Resolved
+    ? { [Name in R['name']]: Value<R, D, Input> }
+    : never;
 
 type Value<R, D, Input> =
   R extends Resolved<string, infer NS, infer S>

@@ -8,16 +8,19 @@ import type { AvroType } from './avro-type.ts';
 import { canonicalText } from './canonical.ts';
 import { Decoder } from './decoder.ts';
 import { Encoder } from './encoder.ts';
-import { parseTypes } from './parser.ts';
+import { checkSourceSize, parseTypes } from './parser.ts';
 import { Resolution } from './resolution.ts';
 import { Scanner } from './scanner.ts';
-import { STEPS_MAX } from './walk.ts';
+import { JSON_VALUES_MAX, STEPS_MAX } from './walk.ts';
 import { warningsOf } from './warnings.ts';
 
 /** Throws a `SchemaError`. */
 export function parseAvro(source: SchemaSource, options?: ParseOptions): Schema {
   const { root, imported } = parseTypes(source, options?.strict ? 'strict' : 'none');
-  return new AvroSchema(root, (name) => imported.has(name));
+  const schema = new AvroSchema(root, (name) => imported.has(name));
+  // The registry must be able to parse what it stores, which can be longer than what it was given.
+  if (schema.canonical !== source.text) checkSourceSize({ ...source, text: schema.canonical });
+  return schema;
 }
 
 class AvroSchema implements Schema {
@@ -80,7 +83,7 @@ class AvroSchema implements Schema {
     let value;
     try {
       // The wrapper of a union adds a level to each value.
-      value = parseExactJson(json, 2 * (DEPTH_MAX + 1));
+      value = parseExactJson(json, 2 * (DEPTH_MAX + 1), JSON_VALUES_MAX);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
       throw new PayloadError(

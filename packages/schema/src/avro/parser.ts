@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
+import { DEPTH_MAX, IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
@@ -11,13 +11,13 @@ import type { Field } from './avro-type.ts';
 import { canonicalText } from './canonical.ts';
 import { Encoder } from './encoder.ts';
 import { isCount, logicalTypeOf } from './logical-types.ts';
-import { STEPS_MAX } from './walk.ts';
+import { JSON_VALUES_MAX, STEPS_MAX } from './walk.ts';
 
 /** `strict` checks names and defaults. `literal` also refuses an invalid decimal, whose inferred type would be wrong. */
 type Checks = 'none' | 'strict' | 'literal';
 
 const NAME_LENGTH_MAX = 500;
-/** The types, fields, symbols and aliases of a schema and its references. */
+/** This limits the fields, branches, symbols and aliases of a schema and its references. */
 const PARTS_MAX = 100_000;
 const NAME = /^[\p{L}_][\p{L}\p{Nd}_]*$/u;
 const FULL_NAME = /^(?:[\p{L}_][\p{L}\p{Nd}_]*(?:\.|$))+$/u;
@@ -28,6 +28,15 @@ export function parseTypes(
   { text, imports }: SchemaSource,
   checks: Checks = 'none',
 ): { root: AvroType; imported: ReadonlySet<string> } {
+  checkSourceSize({ text, imports });
+  const scope: Scope = { types: new Map(), parts: 0 };
+  for (const each of imports)
+    new Parser(each.text, scope, 'none', `reference "${each.name}", `).parse();
+  const imported = new Set(scope.types.keys());
+  return { root: new Parser(text, scope, checks, '').parse(), imported };
+}
+
+export function checkSourceSize({ text, imports }: SchemaSource): void {
   const bytes = Buffer.byteLength(text);
   if (bytes > SCHEMA_BYTES_MAX)
     throw new SchemaError(`the schema has more than ${SCHEMA_BYTES_MAX} bytes`);
@@ -35,11 +44,6 @@ export function parseTypes(
     throw new SchemaError(`the schema has more than ${IMPORTS_MAX} references`);
   if (imports.reduce((sum, each) => sum + Buffer.byteLength(each.text), bytes) > SOURCE_BYTES_MAX)
     throw new SchemaError(`the schema and its references have more than ${SOURCE_BYTES_MAX} bytes`);
-  const scope: Scope = { types: new Map(), parts: 0 };
-  for (const each of imports)
-    new Parser(each.text, scope, 'none', `reference "${each.name}", `).parse();
-  const imported = new Set(scope.types.keys());
-  return { root: new Parser(text, scope, checks, '').parse(), imported };
 }
 
 export function sourceOf(root: SchemaDefinition): SchemaSource {
@@ -82,7 +86,7 @@ class Parser {
   parse(): AvroType {
     let json;
     try {
-      json = parseExactJson(this.#text);
+      json = parseExactJson(this.#text, DEPTH_MAX, JSON_VALUES_MAX);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
       throw new SchemaError(this.#origin + error.message, { cause: error });
@@ -102,7 +106,6 @@ class Parser {
   }
 
   #type(given: Json | undefined, namespace: string, place: Place): AvroType {
-    this.#count(place);
     if (Array.isArray(given)) return this.#union(given, namespace, place);
     const json = typeof given === 'string' ? { type: given } : given;
     if (given === undefined) this.#fail(place, `"${place?.[1]}" is missing`);
@@ -231,7 +234,8 @@ class Parser {
 
   #list<T>(json: Json | undefined, place: Place, parse: (item: Json, place: Place) => T): T[] {
     if (!Array.isArray(json)) this.#fail(place, `"${place?.[1]}" must be an array`);
-    this.#count(place, json.length);
+    if ((this.#scope.parts += json.length) > PARTS_MAX)
+      this.#fail(place, `there are more than ${PARTS_MAX} fields, branches, symbols and aliases`);
     return json.map((item, index) => parse(item, [place, index]));
   }
 
@@ -255,14 +259,6 @@ class Parser {
         `the name "${json}" must consist of letters, digits and _, and not begin with a digit`,
       );
     return json;
-  }
-
-  #count(place: Place, parts = 1): void {
-    if ((this.#scope.parts += parts) > PARTS_MAX)
-      this.#fail(
-        place,
-        `the schema has more than ${PARTS_MAX} types, fields, branches, symbols and aliases`,
-      );
   }
 
   #fail(place: Place, cause: string): never {

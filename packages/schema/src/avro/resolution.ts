@@ -84,7 +84,7 @@ export class Resolution {
     if (!writer.named) return this.#compare(reader, writer, depth + 1);
     const known = this.#verdicts.get(reader, writer);
     if (known) return known;
-    this.spend(30);
+    this.spend(50);
     // A record that is met again inside itself is compatible if all the rest is.
     if (reader.kind === 'record') this.#verdicts.set(reader, writer, []);
     return this.#verdicts.set(reader, writer, this.#compare(reader, writer, depth + 1));

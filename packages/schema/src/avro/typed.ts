@@ -10,7 +10,7 @@ import { Resolution } from './resolution.ts';
 import { STEPS_MAX } from './walk.ts';
 
 /** A program may spend more on a value than a broker, which serves others on the same thread. */
-const CLIENT_STEPS_MAX = 20 * STEPS_MAX;
+const CLIENT_STEPS_MAX = 40 * STEPS_MAX;
 
 export interface AvroSchema<In, Out = In, Named = never> extends TypedSchema<In, Out> {
   /** The full name of the type, or its kind if it has no name. */

@@ -67,8 +67,7 @@ function declare(
       case 'map':
         return `{ [key: string]: ${use(type.items)} }`;
       case 'union': {
-        const wrapped = (each: AvroType) =>
-          type.branchesLike(each.shape('typed'), 'typed').length > 1;
+        const wrapped = (each: AvroType) => each.kind !== 'null' && type.wraps('typed');
         return (
           type.branches
             .map((each) => (wrapped(each) ? `{ ${key(each.name)}: ${use(each)} }` : use(each)))

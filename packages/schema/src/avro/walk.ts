@@ -1,8 +1,9 @@
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 
-/** The work that a broker spends on one call. A step stands for about 20 ns. */
-export const STEPS_MAX = 10_000_000;
+/** The work that a broker spends on one call. A step stands for about 40 ns. */
+export const STEPS_MAX = 5_000_000;
+export const JSON_VALUES_MAX = 150_000;
 
 /** A pass over one value. It knows the current field, and counts its work. */
 export class Walk {
