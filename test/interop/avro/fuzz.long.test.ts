@@ -1,0 +1,18 @@
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+
+test('no Avro schema or payload crashes a call, or takes a second or 384 MiB of heap', () => {
+  const args = [
+    '--max-old-space-size=384',
+    '--single-threaded-gc',
+    '--import',
+    'tsx',
+    join(import.meta.dirname, 'fuzz.ts'),
+  ];
+  const output = execFileSync(process.execPath, args, { encoding: 'utf8', timeout: 240_000 });
+  console.log(output);
+  const { slowestMs, counts } = JSON.parse(output);
+  expect(Math.max(...Object.values<number>(slowestMs))).toBeLessThan(1000);
+  expect(Math.min(...Object.values<number>(counts))).toBeGreaterThan(1000);
+}, 250_000);
