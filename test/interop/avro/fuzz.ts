@@ -159,6 +159,11 @@ for (const [label, make] of Object.entries(SCHEMAS)) {
 for (const token of ['/* ', '//\n', '"\\', '\\"', '[', '/**/'])
   parse('syntax', `/**/"${token.repeat(250_000)}`);
 
+const numbers = `{"type":"int","x":[${'9e18,'.repeat(209_000)}0]}`;
+timed('numbers: parse', () =>
+  parseSchema('AVRO', { text: numbers, imports: [{ name: 'a', text: numbers }] }),
+);
+
 const ITEMS: Record<string, [type: unknown, hex: string, json: string]> = {
   booleans: ['boolean', '00', 'true'],
   ints: [['null', 'int', 'long'], '0200', '0'],

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { isJsonObject, parseExactJson, positionInJson } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import { DEPTH_MAX, IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
+import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
@@ -11,7 +11,7 @@ import type { Field } from './avro-type.ts';
 import { canonicalText } from './canonical.ts';
 import { Encoder } from './encoder.ts';
 import { isCount, logicalTypeOf } from './logical-types.ts';
-import { JSON_VALUES_MAX, STEPS_MAX } from './walk.ts';
+import { STEPS_MAX } from './walk.ts';
 
 /** `strict` checks names and defaults. `literal` also refuses an invalid decimal, whose inferred type would be wrong. */
 type Checks = 'none' | 'strict' | 'literal';
@@ -86,7 +86,7 @@ class Parser {
   parse(): AvroType {
     let json;
     try {
-      json = parseExactJson(this.#text, DEPTH_MAX, JSON_VALUES_MAX);
+      json = parseExactJson(this.#text);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
       throw new SchemaError(this.#origin + error.message, { cause: error });
