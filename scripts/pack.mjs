@@ -38,7 +38,7 @@ const WITH_TARBALLS = !process.argv.includes('--folders');
  * uses:          libraries above it in this table that it loads instead of including their code
  * internal:      the modules behind its entry point NAME/internal, which is for the libraries that use it
  * entries:       further entry points NAME/ENTRY. Each is a bundle of its own, and shares only plain data with the others
- * shared:        libraries that its types refer to, so they are installed and not bundled
+ * shared:        libraries that the users of an entry point install. They are peers of any version, so npm refuses no project
  * native:        libraries with native code that only this package needs
  * leftOut:       libraries that its code mentions but never loads
  * loadedByName:  libraries that it loads in a way that the bundler does not see
@@ -136,8 +136,12 @@ async function create(one) {
       './package.json': './package.json',
     },
     files: one.examples ? [...files, 'examples'] : files,
-    dependencies: Object.fromEntries(unique(needed).map((name) => [name, rangeOf(name)])),
-    ...(one.uses && peerFields(one.uses, home)),
+    dependencies: Object.fromEntries(
+      unique(needed)
+        .filter((name) => !one.shared?.includes(name))
+        .map((name) => [name, rangeOf(name)]),
+    ),
+    ...((one.uses || one.shared) && peerFields(one, home)),
   };
   writeFileSync(join(target, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, 'README.md'), readmeOf(join(home, one.readme)));
@@ -350,9 +354,10 @@ function rangeOf(name) {
  * Libraries of Relevo, and drivers. All are optional, or npm would look for a missing one in the registry. The command and
  * the package from git name no drivers: npm would refuse to install them in a project that has another version of one.
  */
-function peerFields(names, home) {
+function peerFields({ uses = [], shared = [] }, home) {
   const peerDependencies = {
-    ...Object.fromEntries(names.map((name) => [name, root.version])),
+    ...Object.fromEntries(uses.map((name) => [name, root.version])),
+    ...Object.fromEntries(shared.map((name) => [name, '*'])),
     ...JSON.parse(readFileSync(join(home, 'package.json'), 'utf8')).peerDependencies,
   };
   const optional = Object.keys(peerDependencies).map((name) => [name, { optional: true }]);

@@ -91,7 +91,7 @@ async function main(): Promise<void> {
 
   // As docs/streams.md says. Without it, npm 11 warns of an install script that is not needed.
   run(project, 'npm pkg set allowScripts.classic-level=false --json');
-  install(project, ZOD, ...tarballs);
+  install(project, ZOD, '@bufbuild/protobuf@2', ...tarballs);
   const finishStreams = await startStreams(project, broker);
 
   await runPipelines(project, broker);
