@@ -232,10 +232,7 @@ export class PartitionProducer<
     if (code === 'NONE' || code === 'DUPLICATE_SEQUENCE_NUMBER') {
       pending.isInDoubt = false;
       this.#restartsInARow = 0;
-      if (pending === this.#reduced && code === 'NONE') {
-        for (const later of this.#queue) later.isInDoubt = false;
-        this.#restart(false);
-      }
+      if (pending === this.#reduced && code === 'NONE') this.#restartAfterGap();
       this.#remove(pending);
       return code === 'NONE' ? 'written' : 'duplicate';
     }
@@ -329,10 +326,15 @@ export class PartitionProducer<
     return true;
   }
 
+  /** False: the batch fails whole. */
   #reduce(pending: Pending<Batch, Answer>, { recordErrors = [], notWritten }: Answer): boolean {
     const { reduce } = this.#options;
-    const isMixed = recordErrors.length > 0 && recordErrors.length < pending.batch.recordCount;
-    if (reduce === undefined || !isMixed || !notWritten) return false;
+    if (reduce === undefined || recordErrors.length === 0 || !notWritten) return false;
+    if (recordErrors.length >= pending.batch.recordCount) {
+      // A leader names records only in the batch that is next in its sequence.
+      if (pending.numbers !== undefined) this.#restartAfterGap();
+      return false;
+    }
     if (pending.numbers === undefined) {
       // The leader writes the other batches in flight, so they must not be sent again.
       this.#remove(pending);
@@ -343,6 +345,13 @@ export class PartitionProducer<
     }
     reduce(pending.batch, recordErrors, pending.isInDoubt);
     return true;
+  }
+
+  /** The log lacks numbers of the oldest batch, so it has none of the later batches. */
+  #restartAfterGap(): void {
+    this.sendAgain();
+    for (const later of this.#queue.slice(1)) later.isInDoubt = false;
+    this.#restart(false);
   }
 
   #remove(pending: Pending<Batch, Answer>): void {

@@ -120,6 +120,17 @@ describe('numbers', () => {
     },
   );
 
+  test('start again after a batch without a valid record, and later batches are not in doubt', () => {
+    const { producer, send } = started({ reduce: () => expect.unreachable() });
+    const [lost] = [send(), send()];
+    producer.broken(lost);
+    const [first] = [send(), send()];
+    const recordErrors = [0, 1].map((index) => ({ index, message: 'invalid' }));
+    producer.answered(first, { ...answerOf('INVALID_RECORD'), notWritten: true, recordErrors });
+    const next = send();
+    expect([numbersOf(next), next.wasInDoubt]).toEqual([[7, 4, 0], false]);
+  });
+
   test('continue after each batch, and stay with it when it is sent again', () => {
     const { producer, send } = started();
     const first = send();
