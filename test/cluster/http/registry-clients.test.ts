@@ -187,6 +187,13 @@ test('settings are read back as they were written, and null removes one', async 
     expect(await call(`DELETE /${path}`)).toMatchObject({ error_code: 40401 });
 });
 
+test('a read ignores a stray parameter, but no filter, and a change ignores none', async () => {
+  await register('stray', avro('int'));
+  expect(await call('GET /subjects/stray/versions/1?name=Stray')).toMatchObject({ version: 1 });
+  for (const route of ['GET /schemas?ruleType=ENCRYPT', 'DELETE /subjects/stray?dryRun=true'])
+    expect(await call(route)).toMatchObject({ error_code: 400 });
+});
+
 test('a verbose check reports an invalid schema as incompatible', async () => {
   expect(
     await call(

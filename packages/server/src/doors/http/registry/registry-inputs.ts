@@ -43,6 +43,16 @@ const QUERY = z.strictObject({
   value: z.union([z.string(), z.array(z.string())]).default([]),
 });
 
+/** KafkaJS's client adds parameters that no registry knows. So a read refuses only those that mean something at Confluent. */
+const READ_QUERY = z.object({
+  ...QUERY.shape,
+  findTags: off,
+  ruleType: off,
+  resourceType: off,
+  associationType: off,
+  lifecycle: off,
+});
+
 const SCHEMA = z.strictObject({
   schema: z.string().default(''),
   schemaType: z.string().default('AVRO'),
@@ -111,7 +121,11 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
     ([name, text]) =>
       [name.replace(/_(.)/, (_, letter: string) => letter.toUpperCase()), text] as const,
   );
-  const { format, key, value, ...query } = checked(QUERY, Object.fromEntries(parameters), 400);
+  const { format, key, value, ...query } = checked(
+    request.method === 'GET' ? READ_QUERY : QUERY,
+    Object.fromEntries(parameters),
+    400,
+  );
   const {
     subject = '',
     version,
