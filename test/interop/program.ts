@@ -1,6 +1,7 @@
 /** One of the programs in `programs/`: a process that does with its client what it is asked to do. */
 import { LineProcess } from '../lib/line-process.ts';
 import type { Command } from './install.ts';
+import type { Exchange } from './registry/exchange.ts';
 
 /** In strings, each character is one byte. */
 export interface PlainRecord {
@@ -115,6 +116,12 @@ interface Actions {
     OfTransaction,
     { readonly state: string; readonly partitions: readonly string[] },
   ];
+
+  // Schemas: only `serializers.*`, which write and read partition 0.
+  readonly serialize: [Exchange & { library: string; value: object }, null];
+  readonly deserialize: [Exchange & { library: string; count: number }, readonly unknown[]];
+  /** Registers, inspects and deletes a subject, and returns what it has seen. */
+  readonly manageSubject: [{ subject: string }, object];
 
   // Share groups: only `JavaShares.java`, which can run several members.
   readonly setGroupConfig: [OfGroup & { config: Config }, null];
