@@ -35,160 +35,162 @@ export function checkPayload(
 /** The private methods return what is wrong, or undefined. The path is built on the way back from a failure. */
 export class Walk {
   fieldCount = 0;
-  private readonly bytes: Uint8Array;
-  private readonly isWriter: boolean;
-  private at = 0;
+  readonly #bytes: Uint8Array;
+  readonly #isWriter: boolean;
+  #at = 0;
   /** These are the halves of the last varint, as signed integers. */
-  private low = 0;
-  private high = 0;
-  private packedIndex = 0;
-  private path = '';
+  #low = 0;
+  #high = 0;
+  #packedIndex = 0;
+  #path = '';
 
   constructor(bytes: Uint8Array, role: Role) {
-    this.bytes = bytes;
-    this.isWriter = role === 'writer';
+    this.#bytes = bytes;
+    this.#isWriter = role === 'writer';
   }
 
   check(layout: Layout): Finding | undefined {
-    const message = this.message(layout, this.bytes.length, 0, 1);
-    return message === undefined ? undefined : { path: this.path.slice(1), message };
+    const message = this.#message(layout, this.#bytes.length, 0, 1);
+    return message === undefined ? undefined : { path: this.#path.slice(1), message };
   }
 
   /** `group` is the field number whose end tag closes the message, or 0. */
-  private message(layout: Layout, end: number, group: number, depth: number): string | undefined {
+  #message(layout: Layout, end: number, group: number, depth: number): string | undefined {
     if (depth > DEPTH_MAX) return `messages are nested more than ${DEPTH_MAX} deep`;
-    const start = this.at;
+    const start = this.#at;
     const seen = layout.required.length > 0 ? new Set<Field>() : undefined;
-    while (this.at < end || group !== 0) {
+    while (this.#at < end || group !== 0) {
       if (++this.fieldCount > FIELDS_MAX) return `the payload has more than ${FIELDS_MAX} fields`;
-      const tagAt = this.at;
-      let problem = this.varint(end);
+      const tagAt = this.#at;
+      let problem = this.#varint(end);
       if (problem !== undefined) return problem;
-      const number = this.low >>> 3;
-      const wireType: WireType = this.low & 7;
-      if (number === 0 || this.high !== 0 || this.at - tagAt > 5)
+      const number = this.#low >>> 3;
+      const wireType: WireType = this.#low & 7;
+      if (number === 0 || this.#high !== 0 || this.#at - tagAt > 5)
         return 'a field number is invalid';
       if (wireType === EndGroup && number === group) break;
       const field = layout.byNumber.get(number);
       if (field === undefined) {
-        if (this.isWriter && layout !== NO_FIELDS && !isInRanges(layout.extensionRanges, number)) {
+        if (this.#isWriter && layout !== NO_FIELDS && !isInRanges(layout.extensionRanges, number)) {
           return `${layout.name} has no field with the number ${number}`;
         }
-        problem = this.skip(wireType, number, end, depth);
+        problem = this.#skip(wireType, number, end, depth);
         if (problem !== undefined) return problem;
         continue;
       }
-      if (wireType === field.wireType) problem = this.value(field, end, depth);
-      else if (wireType === LengthDelimited && isPackable(field)) problem = this.packed(field, end);
+      if (wireType === field.wireType) problem = this.#value(field, end, depth);
+      else if (wireType === LengthDelimited && isPackable(field))
+        problem = this.#packed(field, end);
       else problem = `expected ${typeNameOf(field)}, but the data has wire type ${wireType}`;
       if (problem !== undefined) {
-        const index = isList(field) ? `[${this.itemIndex(field, start, tagAt)}]` : '';
-        this.path = `.${field.name}${index}${this.path}`;
+        const index = isList(field) ? `[${this.#itemIndex(field, start, tagAt)}]` : '';
+        this.#path = `.${field.name}${index}${this.#path}`;
         return problem;
       }
       if (field.label === 'required') seen?.add(field);
     }
     return seen === undefined || seen.size === layout.required.length
       ? undefined
-      : this.missing(layout, seen);
+      : this.#missing(layout, seen);
   }
 
-  private missing(layout: Layout, seen: Set<Field>): string {
-    this.path = `.${layout.required.find((field) => !seen.has(field))?.name}`;
+  #missing(layout: Layout, seen: Set<Field>): string {
+    this.#path = `.${layout.required.find((field) => !seen.has(field))?.name}`;
     return 'the required field is missing';
   }
 
-  private value(field: Field, end: number, depth: number): string | undefined {
+  #value(field: Field, end: number, depth: number): string | undefined {
     const { wireType, message } = field;
-    if (wireType === Varint) return this.varint(end) ?? this.range(field);
+    if (wireType === Varint) return this.#varint(end) ?? this.#range(field);
     if (wireType === StartGroup)
-      return this.message(message ?? NO_FIELDS, end, field.number, depth + 1);
-    if (wireType !== LengthDelimited) return this.advance(wireType === Bit32 ? 4 : 8, end);
-    if (!this.length(end)) return CUT;
-    const start = this.at;
-    if (message !== undefined) return this.message(message, start + this.low, 0, depth + 1);
-    this.at += this.low;
-    return field.scalar === 'bytes' || this.isText(start, this.at)
+      return this.#message(message ?? NO_FIELDS, end, field.number, depth + 1);
+    if (wireType !== LengthDelimited) return this.#advance(wireType === Bit32 ? 4 : 8, end);
+    if (!this.#length(end)) return CUT;
+    const start = this.#at;
+    if (message !== undefined) return this.#message(message, start + this.#low, 0, depth + 1);
+    this.#at += this.#low;
+    return field.scalar === 'bytes' || this.#isText(start, this.#at)
       ? undefined
       : 'the string is not UTF-8';
   }
 
-  private range(field: Field): string | undefined {
-    const { low, high } = this;
+  #range(field: Field): string | undefined {
+    const low = this.#low;
+    const high = this.#high;
     const { scalar } = field;
     let fits = true;
     if (scalar === 'int32') fits = high === low >> 31;
     else if (scalar === 'bool') fits = high === 0 && low >>> 1 === 0;
     else if (scalar === 'uint32' || scalar === 'sint32') fits = high === 0;
-    if (field.enum?.open === false && this.isWriter) fits &&= field.enum.value[low] !== undefined;
+    if (field.enum?.open === false && this.#isWriter) fits &&= field.enum.value[low] !== undefined;
     return fits ? undefined : `the number is out of range for ${typeNameOf(field)}`;
   }
 
-  private packed(field: Field, end: number): string | undefined {
-    if (!this.length(end)) return CUT;
-    const listEnd = this.at + this.low;
-    for (let index = 0; this.at < listEnd; index++) {
-      const problem = this.value(field, listEnd, 0);
+  #packed(field: Field, end: number): string | undefined {
+    if (!this.#length(end)) return CUT;
+    const listEnd = this.#at + this.#low;
+    for (let index = 0; this.#at < listEnd; index++) {
+      const problem = this.#value(field, listEnd, 0);
       if (problem === undefined) continue;
-      this.packedIndex = index;
+      this.#packedIndex = index;
       return problem;
     }
     return undefined;
   }
 
-  private skip(wireType: WireType, number: number, end: number, depth: number): string | undefined {
-    if (wireType === Varint) return this.varint(end);
+  #skip(wireType: WireType, number: number, end: number, depth: number): string | undefined {
+    if (wireType === Varint) return this.#varint(end);
     if (wireType === Bit32 || wireType === Bit64)
-      return this.advance(wireType === Bit32 ? 4 : 8, end);
-    if (wireType === StartGroup) return this.message(NO_FIELDS, end, number, depth + 1);
+      return this.#advance(wireType === Bit32 ? 4 : 8, end);
+    if (wireType === StartGroup) return this.#message(NO_FIELDS, end, number, depth + 1);
     if (wireType !== LengthDelimited) return `field ${number} has an invalid wire type`;
-    return this.length(end) ? this.advance(this.low, end) : CUT;
+    return this.#length(end) ? this.#advance(this.#low, end) : CUT;
   }
 
   /** Counts the items before the one that failed, in bytes that have passed already. */
-  private itemIndex(field: Field, start: number, end: number): number {
-    let index = this.packedIndex;
-    this.packedIndex = this.fieldCount = 0;
-    for (this.at = start; this.at < end;) {
-      this.varint(end);
-      const number = this.low >>> 3;
+  #itemIndex(field: Field, start: number, end: number): number {
+    let index = this.#packedIndex;
+    this.#packedIndex = this.fieldCount = 0;
+    for (this.#at = start; this.#at < end;) {
+      this.#varint(end);
+      const number = this.#low >>> 3;
       if (number === field.number) index++;
-      this.skip(this.low & 7, number, end, 0);
+      this.#skip(this.#low & 7, number, end, 0);
     }
     return index;
   }
 
-  private advance(count: number, end: number): string | undefined {
-    this.at += count;
-    return this.at > end ? CUT : undefined;
+  #advance(count: number, end: number): string | undefined {
+    this.#at += count;
+    return this.#at > end ? CUT : undefined;
   }
 
   /** Reads a length, and returns whether so many bytes follow. */
-  private length(end: number): boolean {
-    return this.varint(end) === undefined && this.high === 0 && this.low >>> 0 <= end - this.at;
+  #length(end: number): boolean {
+    return this.#varint(end) === undefined && this.#high === 0 && this.#low >>> 0 <= end - this.#at;
   }
 
-  private varint(end: number): string | undefined {
+  #varint(end: number): string | undefined {
     let low = 0;
     let high = 0;
-    for (let at = this.at, shift = 0; at < end; shift += 7) {
-      const byte = this.bytes[at++] ?? 0;
+    for (let at = this.#at, shift = 0; at < end; shift += 7) {
+      const byte = this.#bytes[at++] ?? 0;
       if (shift < 32) low |= (byte & 0x7f) << shift;
       if (shift >= 28) {
         if (shift === 63 && byte > 1) return 'a number has more than 64 bits';
         high |= shift === 28 ? (byte & 0x7f) >> 4 : (byte & 0x7f) << (shift - 32);
       }
       if (byte >= 0x80) continue;
-      this.at = at;
-      this.low = low;
-      this.high = high;
+      this.#at = at;
+      this.#low = low;
+      this.#high = high;
       return undefined;
     }
     return CUT;
   }
 
-  private isText(start: number, end: number): boolean {
-    const { bytes } = this;
+  #isText(start: number, end: number): boolean {
+    const bytes = this.#bytes;
     let at = start;
     if (end - start < LONG_STRING_BYTES) while (at < end && (bytes[at] ?? 0) < 0x80) at++;
     return at === end || isUtf8(new Uint8Array(bytes.buffer, bytes.byteOffset + at, end - at));

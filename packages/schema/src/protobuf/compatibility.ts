@@ -52,13 +52,13 @@ export class Comparison {
   readonly incompatibilities: Finding[] = [];
   readonly warnings: Finding[] = [];
   /** Each pair of types is compared once. The map grows while it is worked off, so nothing recurses. */
-  private readonly pairs = new Map<string, () => void>();
-  private steps = 0;
+  readonly #pairs = new Map<string, () => void>();
+  #steps = 0;
 
   constructor(reader: Compiled, writer: Compiled) {
     const [from, to] = [writer.file.proto.package, reader.file.proto.package];
     if (from !== to)
-      this.refuse(
+      this.#refuse(
         '',
         'PACKAGE_CHANGED',
         `the writer's package is "${from}", and the reader's is "${to}"`,
@@ -67,36 +67,36 @@ export class Comparison {
       if (type.kind !== 'message') continue;
       const read = reader.layouts.get(joined(to, localName(type)));
       const written = writer.layouts.get(type.typeName);
-      if (written && read?.desc?.file === reader.file) this.enqueue(read, written);
-      else this.refuse(localName(type), 'MESSAGE_REMOVED', 'the reader lacks this message');
+      if (written && read?.desc?.file === reader.file) this.#enqueue(read, written);
+      else this.#refuse(localName(type), 'MESSAGE_REMOVED', 'the reader lacks this message');
     }
-    for (const compare of this.pairs.values()) {
+    for (const compare of this.#pairs.values()) {
       compare();
-      if (this.steps <= STEPS_MAX) continue;
+      if (this.#steps <= STEPS_MAX) continue;
       const finding = { path: '', message: `the comparison takes more than ${STEPS_MAX} steps` };
       for (const list of [this.incompatibilities, this.warnings]) list.push(finding);
       break;
     }
   }
 
-  private refuse(path: string, change: string, message: string): void {
+  #refuse(path: string, change: string, message: string): void {
     if (this.incompatibilities.length < FINDINGS_MAX)
       this.incompatibilities.push({ path, message: `${message} (${change})` });
   }
 
-  private warn(path: string, message: string): void {
+  #warn(path: string, message: string): void {
     if (this.warnings.length < FINDINGS_MAX) this.warnings.push({ path, message });
   }
 
-  private enqueue(reader: Layout, writer: Layout): void {
-    this.pairs.set(`${reader.name} ${writer.name}`, () => this.message(reader, writer));
+  #enqueue(reader: Layout, writer: Layout): void {
+    this.#pairs.set(`${reader.name} ${writer.name}`, () => this.#message(reader, writer));
   }
 
-  private message(reader: Layout, writer: Layout): void {
+  #message(reader: Layout, writer: Layout): void {
     const pathOf = ({ name }: Field | DescOneof): string =>
       joined(reader.desc ? localName(reader.desc) : '', name);
     const reserved = writer.desc?.proto.reservedRange.toSorted((a, b) => a.start - b.start) ?? [];
-    this.steps += reader.fields.length + writer.fields.length + reserved.length;
+    this.#steps += reader.fields.length + writer.fields.length + reserved.length;
     const oneofs = reader.desc?.oneofs ?? [];
     const keptOneofs = new Set(oneofs.map(({ name }) => name));
     for (const { desc, number } of writer.fields)
@@ -106,22 +106,22 @@ export class Comparison {
       const read = reader.byNumber.get(written.number);
       const namesake = reader.byName.get(written.name);
       if (namesake?.name === written.name && namesake !== read) {
-        this.warn(
+        this.#warn(
           path,
           `the number changes from ${written.number} to ${namesake.number}, so the value is ${read ? `read as ${read.name}` : 'lost'}`,
         );
       }
-      if (read !== undefined) this.field(pathOf(read), read, written);
+      if (read !== undefined) this.#field(pathOf(read), read, written);
       else if (written.label === 'required')
-        this.refuse(path, 'REQUIRED_FIELD_REMOVED', 'the reader lacks this required field');
+        this.#refuse(path, 'REQUIRED_FIELD_REMOVED', 'the reader lacks this required field');
       else if (keptOneofs.has(written.desc.oneof?.name ?? ''))
-        this.refuse(path, 'ONEOF_FIELD_REMOVED', 'the reader lacks this field of a oneof');
+        this.#refuse(path, 'ONEOF_FIELD_REMOVED', 'the reader lacks this field of a oneof');
     }
     for (const read of reader.fields.filter(({ number }) => !writer.byNumber.has(number))) {
       if (read.label === 'required')
-        this.refuse(pathOf(read), 'REQUIRED_FIELD_ADDED', 'the writer lacks this required field');
+        this.#refuse(pathOf(read), 'REQUIRED_FIELD_ADDED', 'the writer lacks this required field');
       if (isInRanges(reserved, read.number))
-        this.warn(
+        this.#warn(
           pathOf(read),
           `the number ${read.number} was reserved, so older records may use it for another field`,
         );
@@ -133,27 +133,27 @@ export class Comparison {
         written.filter((field) => !field.oneof).length > 1
           ? 'MULTIPLE_FIELDS_MOVED_TO_ONEOF'
           : 'FIELD_MOVED_TO_EXISTING_ONEOF';
-      this.refuse(pathOf(oneof), change, 'the writer can set several fields of this oneof');
+      this.#refuse(pathOf(oneof), change, 'the writer can set several fields of this oneof');
     }
   }
 
-  private field(path: string, read: Field, written: Field): void {
+  #field(path: string, read: Field, written: Field): void {
     const types = `${typeNameOf(written)} is read as ${typeNameOf(read)}`;
     if (kindOf(read) !== kindOf(written))
-      return this.refuse(
+      return this.#refuse(
         path,
         'FIELD_KIND_CHANGED',
         `a ${kindOf(written)} is read as a ${kindOf(read)}`,
       );
     if (encodingOf(read) !== encodingOf(written))
-      return this.refuse(path, 'FIELD_SCALAR_KIND_CHANGED', types);
+      return this.#refuse(path, 'FIELD_SCALAR_KIND_CHANGED', types);
     if (
       read.label !== written.label &&
       encodingOf(read) !== 'bytes' &&
       hasLabel(read) &&
       hasLabel(written)
     ) {
-      return this.refuse(
+      return this.#refuse(
         path,
         'FIELD_NUMERIC_LABEL_CHANGED',
         `the field is ${written.label} for the writer, and ${read.label} for the reader`,
@@ -161,38 +161,38 @@ export class Comparison {
     }
     if (read.message?.desc && written.message?.desc) {
       if (localName(read.message.desc) !== localName(written.message.desc))
-        return this.refuse(path, 'FIELD_NAMED_TYPE_CHANGED', types);
-      this.enqueue(read.message, written.message);
+        return this.#refuse(path, 'FIELD_NAMED_TYPE_CHANGED', types);
+      this.#enqueue(read.message, written.message);
     } else {
       for (const part of read.message?.fields ?? [])
-        this.field(
+        this.#field(
           `${path}.${part.name}`,
           part,
           written.message?.byNumber.get(part.number) ?? part,
         );
     }
     if (read.scalar !== written.scalar && !WIDENINGS.test(`${written.scalar} ${read.scalar}`))
-      this.warn(path, `${types}, which cannot hold every value`);
+      this.#warn(path, `${types}, which cannot hold every value`);
     if (isList(written) && !isList(read))
-      this.warn(path, 'a list is read as one value, so items are lost');
+      this.#warn(path, 'a list is read as one value, so items are lost');
     else if (written.label !== 'required' && !isList(read)) {
       if (read.label === 'required')
-        this.warn(path, 'the field becomes required, so records without it cannot be read');
+        this.#warn(path, 'the field becomes required, so records without it cannot be read');
       else if (defaultOf(read) !== defaultOf(written))
-        this.warn(path, 'the default changes, so records without the field get another value');
+        this.#warn(path, 'the default changes, so records without the field get another value');
     }
     const [to, from] = [read.enum, written.enum];
-    if (to && from) this.pairs.set(`${to.typeName} ${from.typeName}`, () => this.enum(to, from));
+    if (to && from) this.#pairs.set(`${to.typeName} ${from.typeName}`, () => this.#enum(to, from));
   }
 
-  private enum(reader: DescEnum, writer: DescEnum): void {
-    this.steps += writer.values.length;
+  #enum(reader: DescEnum, writer: DescEnum): void {
+    this.#steps += writer.values.length;
     for (const { name, number } of writer.values) {
       if (enumNumber(reader, name) === number) continue;
       const read =
         reader.value[number]?.name ?? (reader.open ? 'a number without a name' : 'not set');
       if (enumNumber(writer, read) !== number)
-        this.warn(`${localName(writer)}.${name}`, `the value ${number} is read as ${read}`);
+        this.#warn(`${localName(writer)}.${name}`, `the value ${number} is read as ${read}`);
     }
   }
 }

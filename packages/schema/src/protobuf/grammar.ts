@@ -70,29 +70,30 @@ export const parsedFile = (proto: pb.FileDescriptorProto): ParsedFile => ({
 export const mapEntryName = (field: string): string => `${protoCamelCase(`_${field}`)}Entry`;
 
 export class Grammar extends Tokens {
-  private readonly proto = create(pb.FileDescriptorProtoSchema);
-  private readonly parsed = parsedFile(this.proto);
-  private scope = '';
-  private depth = 0;
+  readonly #proto = create(pb.FileDescriptorProtoSchema);
+  readonly #parsed = parsedFile(this.#proto);
+  #scope = '';
+  #depth = 0;
 
   file(): ParsedFile {
-    const { proto } = this;
-    if (this.token === 'syntax' || this.token === 'edition') this.syntax();
-    this.statements(proto, '', () => {
-      if (this.accept('import')) this.import();
-      else if (this.accept('service')) this.service();
+    const proto = this.#proto;
+    if (this.token === 'syntax' || this.token === 'edition') this.#syntax();
+    this.#statements(proto, '', () => {
+      if (this.accept('import')) this.#import();
+      else if (this.accept('service')) this.#service();
       else if (proto.package === '' && this.accept('package')) {
-        this.parsed.positions.set(proto, this.at);
+        this.#parsed.positions.set(proto, this.at);
         proto.package = this.dottedName();
         this.expect(';');
-      } else if (!this.type(proto, proto.messageType))
+      } else if (!this.#type(proto, proto.messageType))
         this.expected('a declaration such as "message"');
     });
-    return this.parsed;
+    return this.#parsed;
   }
 
-  private syntax(): void {
-    const { at, proto } = this;
+  #syntax(): void {
+    const at = this.at;
+    const proto = this.#proto;
     const keyword = this.next();
     this.expect('=');
     const name = this.string();
@@ -104,83 +105,86 @@ export class Grammar extends Tokens {
     this.expect(';');
   }
 
-  private import(): void {
-    const { at, proto } = this;
+  #import(): void {
+    const at = this.at;
+    const proto = this.#proto;
     if (this.token === 'option') this.fail('"import option" is not supported; use "import"');
     if (this.accept('public')) proto.publicDependency.push(proto.dependency.length);
     else if (this.accept('weak')) proto.weakDependency.push(proto.dependency.length);
     const path = this.string();
     proto.dependency.push(path);
-    this.parsed.positions.set(path, at);
+    this.#parsed.positions.set(path, at);
     this.expect(';');
   }
 
-  private statements(owner: Declaration | undefined, end: '}' | '', statement: () => void): void {
+  #statements(owner: Declaration | undefined, end: '}' | '', statement: () => void): void {
     if (end === '}') this.expect('{');
     while (!this.accept(end)) {
       if (this.token === '') this.expected('"}"');
       if (owner !== undefined && this.accept('option')) {
-        this.addOption(owner, this.option(1));
+        this.#addOption(owner, this.#option(1));
         this.expect(';');
       } else if (!this.accept(';')) statement();
     }
   }
 
   /** Reads the name of a declaration, and adds the declaration to its list. */
-  private declare<T extends Declaration & { name: string }>(list: T[], declaration: T): T {
-    this.parsed.positions.set(declaration, this.at);
+  #declare<T extends Declaration & { name: string }>(list: T[], declaration: T): T {
+    this.#parsed.positions.set(declaration, this.at);
     declaration.name = this.identifier();
     list.push(declaration);
     return declaration;
   }
 
   /** Reads what both a file and a message can hold. Returns false if something else follows. */
-  private type(
+  #type(
     parent: pb.FileDescriptorProto | pb.DescriptorProto,
     messages: pb.DescriptorProto[],
   ): boolean {
     const visibility =
-      this.proto.edition === pb.Edition.EDITION_2024 ? VISIBILITIES.get(this.token) : undefined;
+      this.#proto.edition === pb.Edition.EDITION_2024 ? VISIBILITIES.get(this.token) : undefined;
     if (visibility !== undefined) this.next();
     const init = visibility === undefined ? {} : { visibility };
     if (this.accept('message'))
-      this.message(this.declare(messages, create(pb.DescriptorProtoSchema, init)));
+      this.#message(this.#declare(messages, create(pb.DescriptorProtoSchema, init)));
     else if (this.accept('enum'))
-      this.enum(this.declare(parent.enumType, create(pb.EnumDescriptorProtoSchema, init)));
+      this.#enum(this.#declare(parent.enumType, create(pb.EnumDescriptorProtoSchema, init)));
     else if (visibility !== undefined) this.expected('"message" or "enum"');
     else if (this.accept('extend')) {
       const extendee = this.dottedName();
-      this.statements(undefined, '}', () => this.field(parent.extension, undefined, { extendee }));
+      this.#statements(undefined, '}', () =>
+        this.#field(parent.extension, undefined, { extendee }),
+      );
     } else return false;
     return true;
   }
 
-  private message(message: pb.DescriptorProto): void {
-    const { scope } = this;
-    if (++this.depth > NESTING_MAX) this.fail(`messages are nested more than ${NESTING_MAX} deep`);
-    this.scope = joined(scope, message.name);
-    this.statements(message, '}', () => {
+  #message(message: pb.DescriptorProto): void {
+    const scope = this.#scope;
+    if (++this.#depth > NESTING_MAX) this.fail(`messages are nested more than ${NESTING_MAX} deep`);
+    this.#scope = joined(scope, message.name);
+    this.#statements(message, '}', () => {
       if (this.accept('oneof')) {
         const oneofIndex = message.oneofDecl.length;
-        const oneof = this.declare(message.oneofDecl, create(pb.OneofDescriptorProtoSchema));
-        this.statements(oneof, '}', () => this.field(message.field, message, { oneofIndex }));
+        const oneof = this.#declare(message.oneofDecl, create(pb.OneofDescriptorProtoSchema));
+        this.#statements(oneof, '}', () => this.#field(message.field, message, { oneofIndex }));
       } else if (this.accept('reserved')) {
-        this.reserved(message, () =>
+        this.#reserved(message, () =>
           message.reservedRange.push(
-            create(pb.DescriptorProto_ReservedRangeSchema, this.range(FIELD_NUMBER_MAX, 1)),
+            create(pb.DescriptorProto_ReservedRangeSchema, this.#range(FIELD_NUMBER_MAX, 1)),
           ),
         );
       } else if (this.accept('extensions')) {
-        const ranges = this.list(() =>
-          create(pb.DescriptorProto_ExtensionRangeSchema, this.range(FIELD_NUMBER_MAX, 1)),
+        const ranges = this.#list(() =>
+          create(pb.DescriptorProto_ExtensionRangeSchema, this.#range(FIELD_NUMBER_MAX, 1)),
         );
         for (const range of ranges) message.extensionRange.push(range);
-        this.brackets(ranges);
+        this.#brackets(ranges);
         this.expect(';');
-      } else if (!this.type(message, message.nestedType)) this.field(message.field, message, {});
+      } else if (!this.#type(message, message.nestedType)) this.#field(message.field, message, {});
     });
-    this.scope = scope;
-    this.depth--;
+    this.#scope = scope;
+    this.#depth--;
     // Each optional field of proto3 gets a oneof of its own, after the declared ones.
     const names = new Set([...message.field, ...message.oneofDecl].map(({ name }) => name));
     for (const field of message.field.filter(({ proto3Optional }) => proto3Optional)) {
@@ -193,12 +197,12 @@ export class Grammar extends Tokens {
   }
 
   /** An extension has no `parent`. */
-  private field(
+  #field(
     fields: pb.FieldDescriptorProto[],
     parent: pb.DescriptorProto | undefined,
     place: { extendee?: string; oneofIndex?: number },
   ): void {
-    const { syntax } = this.proto;
+    const { syntax } = this.#proto;
     const isInOneof = place.oneofIndex !== undefined;
     const label = LABELS.get(this.token);
     if (label !== undefined) {
@@ -208,7 +212,7 @@ export class Grammar extends Tokens {
     }
     const { at } = this;
     const type = this.dottedName();
-    const entry = type === 'map' && this.accept('<') ? this.mapEntry() : undefined;
+    const entry = type === 'map' && this.accept('<') ? this.#mapEntry() : undefined;
     if (entry !== undefined && (label !== undefined || isInOneof || parent === undefined)) {
       this.failAt(at, 'a map cannot have a label, be in a oneof, or be an extension');
     }
@@ -218,16 +222,16 @@ export class Grammar extends Tokens {
         'expected "optional", "required" or "repeated", because the syntax is proto2',
       );
     }
-    const field = this.declare(fields, Object.assign(fieldOfType(type, label), place));
+    const field = this.#declare(fields, Object.assign(fieldOfType(type, label), place));
     if (syntax === 'proto3' && label === Label.OPTIONAL) field.proto3Optional = true;
     this.expect('=');
     field.number = this.integer();
-    this.brackets([field]);
+    this.#brackets([field]);
     if (entry !== undefined) {
       field.label = Label.REPEATED;
       field.typeName = entry.name = mapEntryName(field.name);
       parent?.nestedType.push(entry);
-      for (const part of [entry, ...entry.field]) this.parsed.positions.set(part, at);
+      for (const part of [entry, ...entry.field]) this.#parsed.positions.set(part, at);
     }
     if (type !== 'group') return this.expect(';');
     const group = create(pb.DescriptorProtoSchema, { name: field.name });
@@ -237,10 +241,10 @@ export class Grammar extends Tokens {
       typeName: group.name,
       name: group.name.toLowerCase(),
     });
-    this.message(group);
+    this.#message(group);
   }
 
-  private mapEntry(): pb.DescriptorProto {
+  #mapEntry(): pb.DescriptorProto {
     const key = Object.assign(fieldOfType(this.dottedName()), { name: 'key', number: 1 });
     this.expect(',');
     const value = Object.assign(fieldOfType(this.dottedName()), { name: 'value', number: 2 });
@@ -248,28 +252,28 @@ export class Grammar extends Tokens {
     return create(pb.DescriptorProtoSchema, { field: [key, value], options: { mapEntry: true } });
   }
 
-  private enum(declared: pb.EnumDescriptorProto): void {
-    this.statements(declared, '}', () => {
+  #enum(declared: pb.EnumDescriptorProto): void {
+    this.#statements(declared, '}', () => {
       if (this.accept('reserved')) {
-        return this.reserved(declared, () =>
+        return this.#reserved(declared, () =>
           declared.reservedRange.push(
-            create(pb.EnumDescriptorProto_EnumReservedRangeSchema, this.range(2 ** 31 - 1, 0)),
+            create(pb.EnumDescriptorProto_EnumReservedRangeSchema, this.#range(2 ** 31 - 1, 0)),
           ),
         );
       }
-      const value = this.declare(declared.value, create(pb.EnumValueDescriptorProtoSchema));
+      const value = this.#declare(declared.value, create(pb.EnumValueDescriptorProtoSchema));
       this.expect('=');
       value.number = this.integer();
-      this.brackets([value]);
+      this.#brackets([value]);
       this.expect(';');
     });
   }
 
-  private service(): void {
-    const service = this.declare(this.proto.service, create(pb.ServiceDescriptorProtoSchema));
-    this.statements(service, '}', () => {
+  #service(): void {
+    const service = this.#declare(this.#proto.service, create(pb.ServiceDescriptorProtoSchema));
+    this.#statements(service, '}', () => {
       this.expect('rpc');
-      const method = this.declare(service.method, create(pb.MethodDescriptorProtoSchema));
+      const method = this.#declare(service.method, create(pb.MethodDescriptorProtoSchema));
       this.expect('(');
       if (this.accept('stream')) method.clientStreaming = true;
       method.inputType = this.dottedName();
@@ -277,38 +281,38 @@ export class Grammar extends Tokens {
       if (this.accept('stream')) method.serverStreaming = true;
       method.outputType = this.dottedName();
       this.expect(')');
-      if (!this.accept(';')) this.statements(method, '}', () => this.expected('"option"'));
+      if (!this.accept(';')) this.#statements(method, '}', () => this.expected('"option"'));
     });
   }
 
-  private reserved({ reservedName }: { reservedName: string[] }, addRange: () => void): void {
-    if (/^[\d-]/.test(this.token)) this.list(addRange);
-    else this.list(() => reservedName.push(this.isString() ? this.string() : this.identifier()));
+  #reserved({ reservedName }: { reservedName: string[] }, addRange: () => void): void {
+    if (/^[\d-]/.test(this.token)) this.#list(addRange);
+    else this.#list(() => reservedName.push(this.isString() ? this.string() : this.identifier()));
     this.expect(';');
   }
 
   /** The ranges of a message end one `past` their last number, and those of an enum do not. */
-  private range(max: number, past: number): Range {
+  #range(max: number, past: number): Range {
     const start = this.integer();
     if (!this.accept('to')) return { start, end: start + past };
     return { start, end: (this.accept('max') ? max : this.integer()) + past };
   }
 
-  private list<T>(item: () => T): T[] {
+  #list<T>(item: () => T): T[] {
     const items = [item()];
     while (this.accept(',')) items.push(item());
     return items;
   }
 
-  private brackets(owners: Declaration[]): void {
+  #brackets(owners: Declaration[]): void {
     if (!this.accept('[')) return;
-    for (const option of this.list(() => this.option(1)))
-      for (const owner of owners) this.addOption(owner, option);
+    for (const option of this.#list(() => this.#option(1)))
+      for (const owner of owners) this.#addOption(owner, option);
     this.expect(']');
   }
 
-  private addOption(owner: Declaration, option: Option): void {
-    const { options, defaults } = this.parsed;
+  #addOption(owner: Declaration, option: Option): void {
+    const { options, defaults } = this.#parsed;
     const { at, name, value } = option;
     this.spend(1);
     // These two look like options, but are fields of the descriptor.
@@ -323,29 +327,29 @@ export class Grammar extends Tokens {
       else if (value instanceof Uint8Array) owner.jsonName = value.toString();
       else this.failAt(at, `${name} has the wrong type`);
     } else if (options.has(owner)) options.get(owner)?.list.push(option);
-    else options.set(owner, { scope: this.scope, list: [option] });
+    else options.set(owner, { scope: this.#scope, list: [option] });
   }
 
-  private option(depth: number): Option {
+  #option(depth: number): Option {
     const { at } = this;
     if (depth > NESTING_MAX) this.fail(`the option is nested more than ${NESTING_MAX} deep`);
     const isExtension = this.accept('(');
-    if (!isExtension) this.splitAtDot();
+    if (!isExtension) this.#splitAtDot();
     const name = isExtension ? this.dottedName() : this.identifier();
     if (isExtension) this.expect(')');
-    this.splitAtDot();
-    if (this.accept('.')) return { at, name, isExtension, value: [this.option(depth + 1)] };
+    this.#splitAtDot();
+    if (this.accept('.')) return { at, name, isExtension, value: [this.#option(depth + 1)] };
     this.expect('=');
-    return { at, name, isExtension, value: this.optionValue(depth) };
+    return { at, name, isExtension, value: this.#optionValue(depth) };
   }
 
-  private splitAtDot(): void {
+  #splitAtDot(): void {
     const dot = this.token.indexOf('.');
     if (dot >= 0) this.token = this.token.slice(0, Math.max(dot, 1));
   }
 
   /** The value of a message is written in Protobuf's text format. */
-  private optionValue(depth: number): Option['value'] {
+  #optionValue(depth: number): Option['value'] {
     if (depth > NESTING_MAX) this.fail(`the option is nested more than ${NESTING_MAX} deep`);
     if (this.token !== '{' && this.token !== '<') return this.literal();
     const fields: Option[] = [];
@@ -357,10 +361,10 @@ export class Grammar extends Tokens {
       if (isExtension) this.expect(']');
       this.accept(':');
       const item = (): number =>
-        fields.push({ at, name, isExtension, value: this.optionValue(depth + 1) });
+        fields.push({ at, name, isExtension, value: this.#optionValue(depth + 1) });
       if (!this.accept('[')) item();
       else if (!this.accept(']')) {
-        this.list(item);
+        this.#list(item);
         this.expect(']');
       }
       if (!this.accept(',')) this.accept(';');

@@ -57,10 +57,10 @@ class Conversion {
     () =>
       new PayloadError({ path: '', message: `the JSON form may have about ${VALUES_MAX} values` }),
   );
-  private readonly layouts: Layouts;
+  readonly #layouts: Layouts;
 
   constructor(layouts: Layouts) {
-    this.layouts = layouts;
+    this.#layouts = layouts;
   }
 
   protected enter(path: string, depth: number): void {
@@ -69,7 +69,7 @@ class Conversion {
   }
 
   protected packedType(url: string): Layout | undefined {
-    return this.layouts.get(url.slice(url.lastIndexOf('/') + 1));
+    return this.#layouts.get(url.slice(url.lastIndexOf('/') + 1));
   }
 
   protected checkPacked(layout: Layout, bytes: Uint8Array, path: string): void {
@@ -81,11 +81,11 @@ class Conversion {
 }
 
 export class JsonDecoder extends Conversion {
-  private readonly asRow: boolean;
+  readonly #asRow: boolean;
 
   constructor(layouts: Layouts, asRow: boolean) {
     super(layouts);
-    this.asRow = asRow;
+    this.#asRow = asRow;
   }
 
   /** The bytes must have passed the check. */
@@ -93,7 +93,7 @@ export class JsonDecoder extends Conversion {
     this.enter(path, depth);
     const found = readFields(layout, bytes, this.spend, (message) => fail(path, message));
     const special = specialName(layout);
-    if (special === 'Any') return this.any(bytes, path, depth);
+    if (special === 'Any') return this.#any(bytes, path, depth);
     const stringForm = STRING_FORMS.get(special ?? '');
     if (stringForm !== undefined) {
       this.spend(3 + bytes.length / 8);
@@ -108,15 +108,15 @@ export class JsonDecoder extends Conversion {
     for (const field of layout.fields) {
       const values = found.get(field);
       const isUnset = !values && (field.label === 'optional' || field.desc.kind === 'extension');
-      if (isUnset && (special || !this.asRow)) continue;
+      if (isUnset && (special || !this.#asRow)) continue;
       if (special === 'Value' && field.scalar === 'double' && !Number.isFinite(values?.[0]))
         fail(path, `the number in a ${layout.name} must be finite`);
       const text = isUnset
-        ? this.unset(field)
-        : this.field(field, values ?? [], joined(path, field.name), depth);
+        ? this.#unset(field)
+        : this.#field(field, values ?? [], joined(path, field.name), depth);
       // A wrapper, Struct, ListValue or Value is written as its one field.
       if (special !== undefined) return text;
-      const name = this.asRow
+      const name = this.#asRow
         ? field.name
         : ([field.desc.jsonName, field.name].find((each) => layout.byName.get(each) === field) ??
           fail(joined(path, field.name), 'another field has the same JSON name'));
@@ -126,7 +126,7 @@ export class JsonDecoder extends Conversion {
     return special === undefined ? `{${members.join()}}` : 'null';
   }
 
-  private unset(field: Field): string {
+  #unset(field: Field): string {
     const { desc } = field;
     if (desc.oneof || !Object.hasOwn(desc.proto, 'defaultValue')) return 'null';
     this.spend(desc.proto.defaultValue.length / 16);
@@ -135,23 +135,23 @@ export class JsonDecoder extends Conversion {
       : JSON.stringify(desc.proto.defaultValue);
   }
 
-  private field(field: Field, values: Scalar[], path: string, depth: number): string {
-    if (!isList(field)) return this.value(field, values[0], path, depth);
+  #field(field: Field, values: Scalar[], path: string, depth: number): string {
+    if (!isList(field)) return this.#value(field, values[0], path, depth);
     const entry = field.label === 'map' ? field.message : undefined;
     if (entry === undefined)
-      return `[${values.map((value, at) => this.value(field, value, `${path}[${at}]`, depth)).join()}]`;
+      return `[${values.map((value, at) => this.#value(field, value, `${path}[${at}]`, depth)).join()}]`;
     const members = new Map<string, string>();
     for (const [at, bytes] of values.entries()) {
       const found = readFields(entry, bytesOf(bytes), this.spend, (message) => fail(path, message));
       const [key = '', value] = entry.fields.map((part) =>
-        this.value(part, found.get(part)?.[0], `${path}[${at}].${part.name}`, depth + 1),
+        this.#value(part, found.get(part)?.[0], `${path}[${at}].${part.name}`, depth + 1),
       );
       members.set(key, `${key.startsWith('"') ? key : `"${key}"`}:${value}`);
     }
     return `{${[...members.values()].join()}}`;
   }
 
-  private value(field: Field, value: Scalar | undefined, path: string, depth: number): string {
+  #value(field: Field, value: Scalar | undefined, path: string, depth: number): string {
     const text = field.message
       ? this.message(field.message, bytesOf(value), path, depth + 1)
       : scalarToJson(field, value ?? zeroOf(field));
@@ -159,7 +159,7 @@ export class JsonDecoder extends Conversion {
     return text;
   }
 
-  private any(bytes: Uint8Array, path: string, depth: number): string {
+  #any(bytes: Uint8Array, path: string, depth: number): string {
     if (bytes.length === 0) return '{}';
     const { typeUrl, value } = fromBinary(AnySchema, bytes);
     const head = `{"@type":${JSON.stringify(typeUrl)}`;
@@ -182,36 +182,36 @@ function scalarToJson(field: Field, value: Scalar): string {
 }
 
 export class JsonEncoder extends Conversion {
-  private readonly writer = new BinaryWriter();
+  readonly #writer = new BinaryWriter();
 
   encode(layout: Layout, text: string): Uint8Array {
     if (text.length > PAYLOAD_BYTES_MAX)
       fail('', `the JSON has more than ${PAYLOAD_BYTES_MAX} characters`);
     try {
       // A message in a list takes two levels of JSON.
-      this.message(layout, parseExactJson(text, 2 * DEPTH_MAX, VALUES_MAX), '', 1);
+      this.#message(layout, parseExactJson(text, 2 * DEPTH_MAX, VALUES_MAX), '', 1);
     } catch (error) {
       if (error instanceof SyntaxError) fail('', `invalid JSON: ${error.message}`, error);
       throw error;
     }
-    const bytes = this.writer.finish();
+    const bytes = this.#writer.finish();
     const finding = checkPayload(layout, bytes, 'writer');
     if (finding !== undefined) throw new PayloadError(finding);
     return bytes;
   }
 
-  private message(layout: Layout, json: Json, path: string, depth: number): void {
+  #message(layout: Layout, json: Json, path: string, depth: number): void {
     this.enter(path, depth);
     const special = specialName(layout);
     const stringForm = STRING_FORMS.get(special ?? '');
-    if (stringForm !== undefined) return this.string(stringForm, json, path);
+    if (stringForm !== undefined) return this.#string(stringForm, json, path);
     const only =
       special &&
       special !== 'Any' &&
       (special === 'Value' ? layout.byName.get(`${kindOf(json)}_value`) : layout.fields[0]);
-    if (only) return this.field(only, json, path, depth);
+    if (only) return this.#field(only, json, path, depth);
     if (!isJsonObject(json)) fail(path, `expected an object for ${layout.name}`);
-    if (special === 'Any') return this.any(json, path, depth);
+    if (special === 'Any') return this.#any(json, path, depth);
     const given = new Map<object, [Field, Json]>();
     for (const name of Object.keys(json)) {
       const value = json[name] ?? null;
@@ -233,42 +233,42 @@ export class JsonEncoder extends Conversion {
       if (!given.has(field)) fail(joined(path, field.name), 'the required field is missing');
     // Other encoders write in this order too, so equal keys get the same partition.
     for (const [field, value] of [...given.values()].sort(([a], [b]) => a.number - b.number))
-      this.field(field, value, joined(path, field.name), depth);
+      this.#field(field, value, joined(path, field.name), depth);
   }
 
-  private field(field: Field, json: Json, path: string, depth: number): void {
-    const { writer } = this;
+  #field(field: Field, json: Json, path: string, depth: number): void {
+    const writer = this.#writer;
     const [key, value] = field.message?.fields ?? [];
     if (field.label === 'map' && key && value) {
       if (!isJsonObject(json)) fail(path, 'expected an object');
       for (const [at, name] of Object.keys(json).entries()) {
         writeNested(writer, field, () => {
           const isBool = key.scalar === 'bool' && (name === 'true' || name === 'false');
-          this.value(key, isBool ? name === 'true' : name, `${path}[${at}].key`, depth);
-          this.value(value, json[name] ?? null, `${path}[${at}].value`, depth + 1);
+          this.#value(key, isBool ? name === 'true' : name, `${path}[${at}].key`, depth);
+          this.#value(value, json[name] ?? null, `${path}[${at}].value`, depth + 1);
         });
       }
-    } else if (!isList(field)) this.value(field, json, path, depth);
+    } else if (!isList(field)) this.#value(field, json, path, depth);
     else if (!Array.isArray(json)) fail(path, 'expected an array');
     else if (field.desc.fieldKind === 'list' && field.desc.packed && json.length > 0) {
       writer.tag(field.number, WireType.LengthDelimited).fork();
       json.forEach((item, at) =>
-        writeScalar(writer, field, this.scalar(field, item, `${path}[${at}]`)),
+        writeScalar(writer, field, this.#scalar(field, item, `${path}[${at}]`)),
       );
       writer.join();
-    } else json.forEach((item, at) => this.value(field, item, `${path}[${at}]`, depth));
+    } else json.forEach((item, at) => this.#value(field, item, `${path}[${at}]`, depth));
   }
 
-  private value(field: Field, json: Json, path: string, depth: number): void {
+  #value(field: Field, json: Json, path: string, depth: number): void {
     const { message } = field;
     if (message !== undefined)
-      return writeNested(this.writer, field, () => this.message(message, json, path, depth + 1));
-    const value = this.scalar(field, json, path);
+      return writeNested(this.#writer, field, () => this.#message(message, json, path, depth + 1));
+    const value = this.#scalar(field, json, path);
     if (field.label === 'implicit' && field.desc.fieldKind !== 'map' && isZero(value)) return;
-    writeScalar(this.writer.tag(field.number, field.wireType), field, value);
+    writeScalar(this.#writer.tag(field.number, field.wireType), field, value);
   }
 
-  private scalar(field: Field, json: Json, path: string): Scalar {
+  #scalar(field: Field, json: Json, path: string): Scalar {
     this.spend(1);
     return (
       scalarFromJson(field, json) ??
@@ -276,7 +276,7 @@ export class JsonEncoder extends Conversion {
     );
   }
 
-  private string(desc: DescMessage, json: Json, path: string): void {
+  #string(desc: DescMessage, json: Json, path: string): void {
     const expected = `expected a ${desc.typeName} as a valid string`;
     if (typeof json !== 'string') fail(path, expected);
     this.spend(3 + json.length / 8);
@@ -288,13 +288,13 @@ export class JsonEncoder extends Conversion {
     )
       fail(path, expected);
     try {
-      this.writer.raw(toBinary(desc, fromJson(desc, json)));
+      this.#writer.raw(toBinary(desc, fromJson(desc, json)));
     } catch (error) {
       fail(path, expected, error);
     }
   }
 
-  private any(json: JsonObject, path: string, depth: number): void {
+  #any(json: JsonObject, path: string, depth: number): void {
     const count = Object.keys(json).length;
     if (count === 0) return;
     this.spend(count);
@@ -302,22 +302,22 @@ export class JsonEncoder extends Conversion {
     if (typeof url !== 'string') fail(path, 'expected the URL of a type in "@type"');
     const layout = this.packedType(url);
     const sole = (name: string): Json | undefined => (count === 2 ? fields[name] : undefined);
-    this.writer
+    this.#writer
       .tag(1, WireType.LengthDelimited)
       .string(url)
       .tag(2, WireType.LengthDelimited)
       .fork();
     if (layout === undefined)
-      this.writer.raw(
+      this.#writer.raw(
         fromBase64(sole('@bytes')) ??
           fail(path, 'the schema lacks this type, so expected only "@type" and "@bytes"'),
       );
     else {
       const value = specialName(layout) === undefined ? fields : sole('value');
       if (value === undefined) fail(path, 'expected only "@type" and "value"');
-      this.message(layout, value, path, depth + 1);
+      this.#message(layout, value, path, depth + 1);
     }
-    this.writer.join();
+    this.#writer.join();
   }
 }
 

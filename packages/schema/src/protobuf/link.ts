@@ -57,20 +57,20 @@ interface LinkDeps {
 }
 
 export class Linker {
-  private readonly file: ParsedFile;
-  private readonly deps: LinkDeps;
-  private readonly own: Definition[] = [];
+  readonly #file: ParsedFile;
+  readonly #deps: LinkDeps;
+  readonly #own: Definition[] = [];
 
   constructor(file: ParsedFile, deps: LinkDeps) {
-    this.file = file;
-    this.deps = deps;
+    this.#file = file;
+    this.#deps = deps;
   }
 
   declare(): void {
-    const { proto, positions } = this.file;
+    const { proto, positions } = this.#file;
     if (proto.package !== '' && !DOTTED_NAME.test(`.${proto.package}`))
-      this.deps.failAt(positions.get(proto), 'the package name is invalid');
-    this.define(
+      this.#deps.failAt(positions.get(proto), 'the package name is invalid');
+    this.#define(
       proto.package,
       [proto.messageType, proto.enumType, proto.extension, proto.service],
       0,
@@ -78,52 +78,52 @@ export class Linker {
   }
 
   link(): void {
-    for (const { declared, scope } of this.own) {
-      if ('nestedType' in declared) this.message(declared);
-      else if ('value' in declared) this.enum(declared);
-      else if ('typeName' in declared) this.field(declared, scope);
+    for (const { declared, scope } of this.#own) {
+      if ('nestedType' in declared) this.#message(declared);
+      else if ('value' in declared) this.#enum(declared);
+      else if ('typeName' in declared) this.#field(declared, scope);
       else if ('inputType' in declared) {
         for (const side of ['inputType', 'outputType'] as const)
-          declared[side] = `.${this.resolve(declared, declared[side], scope).name}`;
+          declared[side] = `.${this.#resolve(declared, declared[side], scope).name}`;
       }
     }
   }
 
-  private fail(declared: Named, message: string): never {
+  #fail(declared: Named, message: string): never {
     const name = JSON.stringify(declared.name.slice(0, NAME_LENGTH_MAX));
-    return this.deps.failAt(this.file.positions.get(declared), `${name} ${message}`);
+    return this.#deps.failAt(this.#file.positions.get(declared), `${name} ${message}`);
   }
 
-  private define(scope: string, lists: Named[][], depth: number): void {
-    const { definitions, spend } = this.deps;
+  #define(scope: string, lists: Named[][], depth: number): void {
+    const { definitions, spend } = this.#deps;
     for (const declared of lists.flat()) {
       const name = joined(scope, declared.name);
-      if (!IDENTIFIER.test(declared.name)) this.fail(declared, 'is no valid name');
+      if (!IDENTIFIER.test(declared.name)) this.#fail(declared, 'is no valid name');
       if (name.length >= NAME_LENGTH_MAX)
-        this.fail(declared, `must have a full name of less than ${NAME_LENGTH_MAX} characters`);
-      if (depth > NESTING_MAX + 1) this.fail(declared, `is nested more than ${NESTING_MAX} deep`);
+        this.#fail(declared, `must have a full name of less than ${NAME_LENGTH_MAX} characters`);
+      if (depth > NESTING_MAX + 1) this.#fail(declared, `is nested more than ${NESTING_MAX} deep`);
       if (definitions.has(name))
-        this.fail(declared, `is already defined in ${scope || 'the top scope'}`);
-      const definition = { declared, name, scope, file: this.file.proto.name };
+        this.#fail(declared, `is already defined in ${scope || 'the top scope'}`);
+      const definition = { declared, name, scope, file: this.#file.proto.name };
       definitions.set(name, definition);
-      this.own.push(definition);
+      this.#own.push(definition);
       if ('nestedType' in declared) {
         spend(8);
         const { field, oneofDecl, nestedType, enumType, extension } = declared;
-        this.define(name, [field, oneofDecl, nestedType, enumType, extension], depth + 1);
-      } else if ('method' in declared) this.define(name, [declared.method], depth);
+        this.#define(name, [field, oneofDecl, nestedType, enumType, extension], depth + 1);
+      } else if ('method' in declared) this.#define(name, [declared.method], depth);
       // For protoc, the values of an enum are its siblings. Other registries do not ask for that.
       else if ('value' in declared)
-        this.define(this.deps.strict ? scope : name, [declared.value], depth);
+        this.#define(this.#deps.strict ? scope : name, [declared.value], depth);
     }
   }
 
-  private resolve(
+  #resolve(
     user: Named,
     name: string,
     scope: string,
   ): Definition<pb.DescriptorProto | pb.EnumDescriptorProto> {
-    const { definitions, visible, spend } = this.deps;
+    const { definitions, visible, spend } = this.#deps;
     const type = lookUp(name, scope, spend, (fullName) => {
       const found = definitions.get(fullName);
       return found && 'reservedName' in found.declared && visible.has(found.file)
@@ -132,21 +132,24 @@ export class Linker {
     });
     return (
       type ??
-      this.fail(
+      this.#fail(
         user,
         `uses the type ${name.slice(0, NAME_LENGTH_MAX)}, which is neither defined nor imported`,
       )
     );
   }
 
-  private field(field: pb.FieldDescriptorProto, scope: string): void {
-    const { syntax } = this.file.proto;
+  #field(field: pb.FieldDescriptorProto, scope: string): void {
+    const { syntax } = this.#file.proto;
     const { number } = field;
     if (number < 1 || number > FIELD_NUMBER_MAX || (number >= 19_000 && number < 20_000)) {
-      this.fail(field, `needs a number from 1 to ${FIELD_NUMBER_MAX}, but not from 19000 to 19999`);
+      this.#fail(
+        field,
+        `needs a number from 1 to ${FIELD_NUMBER_MAX}, but not from 19000 to 19999`,
+      );
     }
     if (syntax !== '' && (field.label === Label.REQUIRED || field.type === Type.GROUP)) {
-      this.fail(field, 'can be required or a group only in proto2');
+      this.#fail(field, 'can be required or a group only in proto2');
     }
     if (!has(field, 'jsonName')) field.jsonName = protoCamelCase(field.name);
     let values: pb.EnumValueDescriptorProto[] | undefined;
@@ -155,14 +158,14 @@ export class Linker {
       !has(field, 'type') ||
       [Type.MESSAGE, Type.GROUP, Type.ENUM].includes(field.type)
     ) {
-      const type = this.resolve(field, field.typeName, scope);
+      const type = this.#resolve(field, field.typeName, scope);
       field.typeName = `.${type.name}`;
       if ('value' in type.declared) values = type.declared.value;
       else if (
         type.declared.options?.mapEntry &&
         (field.label !== Label.REPEATED || type.scope !== scope || field.extendee !== '')
       ) {
-        this.fail(field, 'uses a map entry, but is no map');
+        this.#fail(field, 'uses a map entry, but is no map');
       }
       if (values !== undefined) field.type = Type.ENUM;
       else if (field.type !== Type.GROUP) field.type = Type.MESSAGE;
@@ -172,15 +175,15 @@ export class Linker {
       (field.label !== Label.REPEATED ||
         [Type.STRING, Type.BYTES, Type.MESSAGE, Type.GROUP].includes(field.type))
     ) {
-      this.fail(field, 'cannot be packed, because it is no list of numbers');
+      this.#fail(field, 'cannot be packed, because it is no list of numbers');
     }
-    if (field.extendee !== '') this.extension(field, scope);
-    if (this.file.defaults.has(field) || has(field, 'defaultValue')) this.default(field, values);
+    if (field.extendee !== '') this.#extension(field, scope);
+    if (this.#file.defaults.has(field) || has(field, 'defaultValue')) this.#default(field, values);
   }
 
-  private extension(field: pb.FieldDescriptorProto, scope: string): void {
-    const { definitions, spend } = this.deps;
-    const extended = this.resolve(field, field.extendee, scope);
+  #extension(field: pb.FieldDescriptorProto, scope: string): void {
+    const { definitions, spend } = this.#deps;
+    const extended = this.#resolve(field, field.extendee, scope);
     const ranges = 'field' in extended.declared ? extended.declared.extensionRange : [];
     spend(ranges.length / 64);
     const slot = `${extended.name}.${field.number}`;
@@ -188,23 +191,23 @@ export class Linker {
       definitions.has(slot) ||
       !ranges.some(({ start, end }) => field.number >= start && field.number < end)
     ) {
-      this.fail(field, `needs a free number in an extension range of ${extended.name}`);
+      this.#fail(field, `needs a free number in an extension range of ${extended.name}`);
     }
     if (field.label === Label.REQUIRED)
-      this.fail(field, 'is an extension, so it cannot be required');
+      this.#fail(field, 'is an extension, so it cannot be required');
     definitions.set(slot, { ...extended, declared: field });
     field.extendee = `.${extended.name}`;
   }
 
-  private default(field: pb.FieldDescriptorProto, values?: pb.EnumValueDescriptorProto[]): void {
+  #default(field: pb.FieldDescriptorProto, values?: pb.EnumValueDescriptorProto[]): void {
     if (
-      this.file.proto.syntax === 'proto3' ||
+      this.#file.proto.syntax === 'proto3' ||
       field.label === Label.REPEATED ||
       (field.typeName !== '' && !values)
     ) {
-      this.fail(field, 'cannot have a default');
+      this.#fail(field, 'cannot have a default');
     }
-    const written = this.file.defaults.get(field);
+    const written = this.#file.defaults.get(field);
     if (written === undefined && field.type === Type.STRING) return;
     const literal =
       written ??
@@ -212,41 +215,41 @@ export class Linker {
         ? unescaped(field.defaultValue)
         : field.defaultValue.slice(0, NAME_LENGTH_MAX));
     const scalar = scalarName(field.type);
-    this.deps.spend((values?.length ?? 0) / 64 + (literal?.length ?? 0) / 16);
+    this.#deps.spend((values?.length ?? 0) / 64 + (literal?.length ?? 0) / 16);
     const value = values
       ? values.find(({ name }) => name === literal)?.name
       : literal
         ? fromLiteral(scalar, literal)
         : undefined;
-    if (value === undefined) this.fail(field, 'has a default that does not fit its type');
+    if (value === undefined) this.#fail(field, 'has a default that does not fit its type');
     field.defaultValue =
       typeof value === 'string' ? value : toLiteral(scalar, value).replaceAll('"', '');
   }
 
-  private message(message: pb.DescriptorProto): void {
-    const { syntax } = this.file.proto;
+  #message(message: pb.DescriptorProto): void {
+    const { syntax } = this.#file.proto;
     const ranges = [...message.reservedRange, ...message.extensionRange];
     if (ranges.some(({ start, end }) => start < 1 || end > FIELD_NUMBER_MAX + 1))
-      this.fail(message, `has a range outside of 1 to ${FIELD_NUMBER_MAX}`);
+      this.#fail(message, `has a range outside of 1 to ${FIELD_NUMBER_MAX}`);
     if (syntax === 'proto3' && message.extensionRange.length > 0)
-      this.fail(message, 'cannot have extensions in proto3');
+      this.#fail(message, 'cannot have extensions in proto3');
     if (message.options?.messageSetWireFormat)
-      this.fail(message, 'is a message set, which is not supported');
-    this.numbers(message, message.field, ranges, false);
+      this.#fail(message, 'is a message set, which is not supported');
+    this.#numbers(message, message.field, ranges, false);
     const emptyOneofs = new Set(message.oneofDecl);
     const jsonNames = new Set<string>();
     for (const field of message.field) {
       if (has(field, 'oneofIndex')) {
         const oneof =
           field.label === Label.OPTIONAL ? message.oneofDecl[field.oneofIndex] : undefined;
-        emptyOneofs.delete(oneof ?? this.fail(field, 'cannot be in this oneof'));
+        emptyOneofs.delete(oneof ?? this.#fail(field, 'cannot be in this oneof'));
       }
       const jsonName = field.jsonName || protoCamelCase(field.name);
-      if (this.deps.strict && syntax !== '' && jsonNames.has(jsonName))
-        this.fail(field, 'has the same JSON name as another field');
+      if (this.#deps.strict && syntax !== '' && jsonNames.has(jsonName))
+        this.#fail(field, 'has the same JSON name as another field');
       jsonNames.add(jsonName);
     }
-    for (const oneof of emptyOneofs) this.fail(oneof, 'needs at least one field');
+    for (const oneof of emptyOneofs) this.#fail(oneof, 'needs at least one field');
     if (!message.options?.mapEntry) return;
     const [key] = message.field;
     const shape = message.field
@@ -263,28 +266,28 @@ export class Linker {
     if (
       shape !== 'OPTIONAL key 1,OPTIONAL value 2' ||
       others.flat().length > 0 ||
-      this.file.proto.messageType.includes(message)
+      this.#file.proto.messageType.includes(message)
     ) {
-      this.fail(message, 'is no valid map entry');
+      this.#fail(message, 'is no valid map entry');
     }
     if (key?.typeName !== '' || NO_MAP_KEYS.includes(key.type))
-      this.fail(message, 'needs an integer, a bool or a string as its key');
+      this.#fail(message, 'needs an integer, a bool or a string as its key');
   }
 
-  private enum(declared: pb.EnumDescriptorProto): void {
-    const first = declared.value[0] ?? this.fail(declared, 'needs at least one value');
-    if (this.deps.strict && this.file.proto.syntax === 'proto3' && first.number !== 0)
-      this.fail(first, 'must be 0, as the first value of an enum in proto3');
+  #enum(declared: pb.EnumDescriptorProto): void {
+    const first = declared.value[0] ?? this.#fail(declared, 'needs at least one value');
+    if (this.#deps.strict && this.#file.proto.syntax === 'proto3' && first.number !== 0)
+      this.#fail(first, 'must be 0, as the first value of an enum in proto3');
     const ranges = declared.reservedRange.map(({ start, end }) => ({ start, end: end + 1 }));
-    this.numbers(
+    this.#numbers(
       declared,
       declared.value,
       ranges,
-      !this.deps.strict || declared.options?.allowAlias === true,
+      !this.#deps.strict || declared.options?.allowAlias === true,
     );
   }
 
-  private numbers(
+  #numbers(
     owner: pb.DescriptorProto | pb.EnumDescriptorProto,
     members: (Named & { number: number })[],
     ranges: Range[],
@@ -292,14 +295,14 @@ export class Linker {
   ): void {
     ranges.sort((a, b) => a.start - b.start);
     if (ranges.some(({ start, end }, at) => end <= start || end > (ranges[at + 1]?.start ?? end)))
-      this.fail(owner, 'has ranges that are empty or overlap');
+      this.#fail(owner, 'has ranges that are empty or overlap');
     const reserved = new Set(owner.reservedName);
     const used = new Set<number>();
     for (const member of members) {
       if (reserved.has(member.name) || isInRanges(ranges, member.number))
-        this.fail(member, 'has a reserved name or number');
+        this.#fail(member, 'has a reserved name or number');
       if (used.has(member.number) && !mayRepeat)
-        this.fail(member, `uses the number ${member.number} again`);
+        this.#fail(member, `uses the number ${member.number} again`);
       used.add(member.number);
     }
   }

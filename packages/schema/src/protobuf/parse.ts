@@ -38,42 +38,42 @@ export function parseProtobuf(source: SchemaSource, options?: ParseOptions): Sch
 class ProtobufSchema implements Schema {
   readonly type = 'PROTOBUF';
   readonly canonical: string;
-  private readonly compiled: Compiled;
+  readonly #compiled: Compiled;
 
   constructor(canonical: string, compiled: Compiled) {
     this.canonical = canonical;
-    this.compiled = compiled;
+    this.#compiled = compiled;
   }
 
   normalized(): string {
-    return new Printer(this.compiled, 'normalized').file();
+    return new Printer(this.#compiled, 'normalized').file();
   }
 
   serialized(): string {
-    return serialize(this.compiled.file);
+    return serialize(this.#compiled.file);
   }
 
   recordName(message: readonly number[]): string | undefined {
-    return this.layout(message)?.name;
+    return this.#layout(message)?.name;
   }
 
   incompatibilities(writer: Schema): Finding[] {
-    return this.compare(writer).incompatibilities;
+    return this.#compare(writer).incompatibilities;
   }
 
   warnings(writer: Schema): Finding[] {
-    return this.compare(writer).warnings;
+    return this.#compare(writer).warnings;
   }
 
   check(payload: Payload): Finding | undefined {
     const { bytes, message } = located(payload, this);
-    return checkPayload(this.layout(message), bytes, 'writer');
+    return checkPayload(this.#layout(message), bytes, 'writer');
   }
 
   checkRead(payload: Payload, writer: Schema): Finding | undefined {
     const { bytes, message } = located(payload, writer);
     const name = writer.recordName(message);
-    const layout = this.compiled.layouts.get(name ?? '');
+    const layout = this.#compiled.layouts.get(name ?? '');
     if (name !== undefined && layout === undefined)
       return { path: '', message: `the reader lacks the message ${name}` };
     return checkPayload(layout, bytes, 'reader');
@@ -83,14 +83,14 @@ class ProtobufSchema implements Schema {
     const finding = this.check(payload);
     if (finding !== undefined) throw new PayloadError(finding);
     const { bytes, message } = located(payload, this);
-    const layout = this.layout(message);
+    const layout = this.#layout(message);
     assert(layout !== undefined, 'a valid payload names a message');
-    return new JsonDecoder(this.compiled.layouts, options?.asRow === true).message(layout, bytes);
+    return new JsonDecoder(this.#compiled.layouts, options?.asRow === true).message(layout, bytes);
   }
 
   fromJson(json: string, message?: string): Payload {
-    const { layouts } = this.compiled;
-    const layout = layouts.get(messageNamed(this.compiled, message)?.typeName ?? '');
+    const { layouts } = this.#compiled;
+    const layout = layouts.get(messageNamed(this.#compiled, message)?.typeName ?? '');
     if (layout?.desc === undefined) fail('', `the schema has no message ${message ?? 'at all'}`);
     return {
       bytes: new JsonEncoder(layouts).encode(layout, json),
@@ -98,12 +98,12 @@ class ProtobufSchema implements Schema {
     };
   }
 
-  private layout(message: readonly number[]): Layout | undefined {
-    return messageAt(this.compiled.file, this.compiled.layouts, message);
+  #layout(message: readonly number[]): Layout | undefined {
+    return messageAt(this.#compiled.file, this.#compiled.layouts, message);
   }
 
-  private compare(writer: Schema): Comparison {
+  #compare(writer: Schema): Comparison {
     assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
-    return new Comparison(this.compiled, writer.compiled);
+    return new Comparison(this.#compiled, writer.#compiled);
   }
 }

@@ -30,125 +30,127 @@ const rangeText = (first: number, last: number, max: number): string =>
   first === last ? `${first}` : `${first} to ${last === max ? 'max' : last}`;
 
 export class Printer {
-  private readonly compiled: Compiled;
-  private readonly isNormalized: boolean;
-  private readonly spend = schemaBudget();
-  private readonly lines: string[] = [];
-  private indent = '';
-  private scope: string;
+  readonly #compiled: Compiled;
+  readonly #isNormalized: boolean;
+  readonly #spend = schemaBudget();
+  readonly #lines: string[] = [];
+  #indent = '';
+  #scope: string;
 
   constructor(compiled: Compiled, order: 'declared' | 'normalized') {
-    this.compiled = compiled;
-    this.isNormalized = order === 'normalized';
-    this.scope = compiled.file.proto.package;
+    this.#compiled = compiled;
+    this.#isNormalized = order === 'normalized';
+    this.#scope = compiled.file.proto.package;
   }
 
   file(): string {
-    const { proto } = this.compiled.file;
-    this.line(
+    const { proto } = this.#compiled.file;
+    this.#line(
       proto.syntax === 'editions'
         ? `edition = "${Edition[proto.edition].replace('EDITION_', '')}";`
         : `syntax = "${proto.syntax || 'proto2'}";`,
     );
-    if (proto.package !== '') this.line(`package ${proto.package};`);
-    this.gap();
-    for (const [at, path] of this.sorted([...proto.dependency.entries()], ([, name]) => name)) {
+    if (proto.package !== '') this.#line(`package ${proto.package};`);
+    this.#gap();
+    for (const [at, path] of this.#sorted([...proto.dependency.entries()], ([, name]) => name)) {
       const kind = proto.publicDependency.includes(at)
         ? 'public '
         : proto.weakDependency.includes(at)
           ? 'weak '
           : '';
-      this.line(`import ${kind}${quoted(path)};`);
+      this.#line(`import ${kind}${quoted(path)};`);
     }
-    this.gap();
-    for (const option of this.options(proto)) this.line(`option ${option};`);
-    for (const message of proto.messageType) this.message(message);
-    this.enumsAndExtensions(proto);
-    for (const service of this.sorted(proto.service, ({ name }) => name)) {
-      this.block(`service ${service.name}`, service, () => {
-        for (const method of this.sorted(service.method, ({ name }) => name)) {
+    this.#gap();
+    for (const option of this.#options(proto)) this.#line(`option ${option};`);
+    for (const message of proto.messageType) this.#message(message);
+    this.#enumsAndExtensions(proto);
+    for (const service of this.#sorted(proto.service, ({ name }) => name)) {
+      this.#block(`service ${service.name}`, service, () => {
+        for (const method of this.#sorted(service.method, ({ name }) => name)) {
           const input = (method.clientStreaming ? 'stream ' : '') + method.inputType;
           const output = (method.serverStreaming ? 'stream ' : '') + method.outputType;
-          const options = this.options(method)
+          const options = this.#options(method)
             .map((option) => `option ${option}; `)
             .join('');
-          this.line(
+          this.#line(
             `rpc ${method.name}(${input}) returns (${output})${options ? ` { ${options}}` : ';'}`,
           );
         }
       });
     }
-    this.gap();
-    return this.lines.join('\n');
+    this.#gap();
+    return this.#lines.join('\n');
   }
 
-  private line(text: string): void {
-    this.lines.push(this.indent + text);
+  #line(text: string): void {
+    this.#lines.push(this.#indent + text);
   }
 
-  private gap(): void {
-    if (this.indent === '' && this.lines.at(-1) !== '') this.line('');
+  #gap(): void {
+    if (this.#indent === '' && this.#lines.at(-1) !== '') this.#line('');
   }
 
-  private sorted<T>(items: T[], key: (item: T) => string | number): T[] {
-    return this.isNormalized
+  #sorted<T>(items: T[], key: (item: T) => string | number): T[] {
+    return this.#isNormalized
       ? items.toSorted((a, b) => Number(key(a) > key(b)) - Number(key(a) < key(b)))
       : items;
   }
 
-  private options(owner: Declaration): string[] {
-    return optionTexts(owner, this.scope, this.compiled.layouts, this.spend);
+  #options(owner: Declaration): string[] {
+    return optionTexts(owner, this.#scope, this.#compiled.layouts, this.#spend);
   }
 
-  private brackets(owner: Declaration, first: string[] = []): string {
-    const options = [...first, ...this.options(owner)];
+  #brackets(owner: Declaration, first: string[] = []): string {
+    const options = [...first, ...this.#options(owner)];
     return options.length === 0 ? '' : ` [${options.join(', ')}]`;
   }
 
-  private block(head: string, owner: Declaration | undefined, body: () => void): void {
-    this.gap();
-    this.line(`${head} {`);
-    this.indent += '  ';
-    for (const option of owner ? this.options(owner) : []) this.line(`option ${option};`);
+  #block(head: string, owner: Declaration | undefined, body: () => void): void {
+    this.#gap();
+    this.#line(`${head} {`);
+    this.#indent += '  ';
+    for (const option of owner ? this.#options(owner) : []) this.#line(`option ${option};`);
     body();
-    this.indent = this.indent.slice(2);
-    this.line('}');
+    this.#indent = this.#indent.slice(2);
+    this.#line('}');
   }
 
-  private message(
+  #message(
     message: pb.DescriptorProto,
     head = `${VISIBILITIES[message.visibility]}message ${message.name}`,
   ): void {
-    const { scope } = this;
-    this.scope = joined(scope, message.name);
-    this.block(head, message, () => {
-      this.reserved(message, FIELD_NUMBER_MAX, 1);
-      for (const range of this.sorted(message.extensionRange, ({ start }) => start)) {
-        this.line(
-          `extensions ${rangeText(range.start, range.end - 1, FIELD_NUMBER_MAX)}${this.brackets(range)};`,
+    const scope = this.#scope;
+    this.#scope = joined(scope, message.name);
+    this.#block(head, message, () => {
+      this.#reserved(message, FIELD_NUMBER_MAX, 1);
+      for (const range of this.#sorted(message.extensionRange, ({ start }) => start)) {
+        this.#line(
+          `extensions ${rangeText(range.start, range.end - 1, FIELD_NUMBER_MAX)}${this.#brackets(range)};`,
         );
       }
-      this.members(message);
-      this.enumsAndExtensions(message);
+      this.#members(message);
+      this.#enumsAndExtensions(message);
     });
-    this.scope = scope;
+    this.#scope = scope;
   }
 
-  private members({ field: fields, nestedType, oneofDecl }: pb.DescriptorProto): void {
-    const indexes = new Map(nestedType.map(({ name }, index) => [`.${this.scope}.${name}`, index]));
+  #members({ field: fields, nestedType, oneofDecl }: pb.DescriptorProto): void {
+    const indexes = new Map(
+      nestedType.map(({ name }, index) => [`.${this.#scope}.${name}`, index]),
+    );
     // The order of the map entries after the last real message changes no index of a record.
     const fixedCount = nestedType.findLastIndex(({ options }) => !options?.mapEntry) + 1;
     const unprinted = new Set(nestedType);
     const declaredBy = (field: pb.FieldDescriptorProto): number => {
       const index = indexes.get(field.typeName) ?? -1;
       const nested = nestedType[index];
-      return nested && unprinted.has(nested) && this.declares(field, nested) ? index : -1;
+      return nested && unprinted.has(nested) && this.#declares(field, nested) ? index : -1;
     };
     let next = 0;
     const printNestedBefore = (end: number): void => {
       for (; next < end; next++) {
         const nested = nestedType[next];
-        if (nested && unprinted.delete(nested)) this.message(nested);
+        if (nested && unprinted.delete(nested)) this.#message(nested);
       }
     };
     const print = (field: pb.FieldDescriptorProto): void => {
@@ -156,10 +158,10 @@ export class Printer {
       printNestedBefore(Math.min(index, fixedCount));
       const nested = nestedType[index];
       if (nested) unprinted.delete(nested);
-      this.field(field, nested);
+      this.#field(field, nested);
     };
     const isOrderFixed = fields.map(declaredBy).some((index) => index >= 0 && index < fixedCount);
-    const ordered = isOrderFixed ? fields : this.sorted(fields, ({ number }) => number);
+    const ordered = isOrderFixed ? fields : this.#sorted(fields, ({ number }) => number);
     const oneofs = oneofDecl.map((): pb.FieldDescriptorProto[] => []);
     for (const field of ordered.filter(isInOneof)) oneofs[field.oneofIndex]?.push(field);
     for (const field of ordered) {
@@ -168,29 +170,29 @@ export class Printer {
       else if (members?.[0] === field) {
         const oneof = oneofDecl[field.oneofIndex];
         printNestedBefore(members.map(declaredBy).find((index) => index >= 0) ?? 0);
-        this.block(`oneof ${oneof?.name}`, oneof, () => members.forEach(print));
+        this.#block(`oneof ${oneof?.name}`, oneof, () => members.forEach(print));
       }
     }
     printNestedBefore(nestedType.length);
   }
 
   /** Returns whether the syntax of a map or group says all that there is to say about the nested message. */
-  private declares(field: pb.FieldDescriptorProto, nested: pb.DescriptorProto): boolean {
+  #declares(field: pb.FieldDescriptorProto, nested: pb.DescriptorProto): boolean {
     if (field.type === Type.GROUP) return nested.name.toLowerCase() === field.name;
     if (!nested.options?.mapEntry || nested.name !== mapEntryName(field.name)) return false;
     // protoc copies the features of a map to its key and value.
     const implied = [
       'map_entry = true',
-      ...this.options(field).filter((text) => text.startsWith('features ')),
+      ...this.#options(field).filter((text) => text.startsWith('features ')),
     ];
     return [nested, ...nested.field].every(
       (part) =>
         !Object.hasOwn(part, 'defaultValue') &&
-        this.options(part).every((text) => implied.includes(text)),
+        this.#options(part).every((text) => implied.includes(text)),
     );
   }
 
-  private field(field: pb.FieldDescriptorProto, nested?: pb.DescriptorProto): void {
+  #field(field: pb.FieldDescriptorProto, nested?: pb.DescriptorProto): void {
     const { name, type, defaultValue, jsonName } = field;
     const first = [];
     if (has(field, 'defaultValue'))
@@ -198,51 +200,47 @@ export class Printer {
         `default = ${type === Type.STRING ? quoted(defaultValue) : type === Type.BYTES ? `"${defaultValue}"` : defaultValue}`,
       );
     if (jsonName !== protoCamelCase(name)) first.push(`json_name = ${quoted(jsonName)}`);
-    const rest = `= ${field.number}${this.brackets(field, first)}`;
+    const rest = `= ${field.number}${this.#brackets(field, first)}`;
     const hasLabel =
       field.label !== Label.OPTIONAL ||
       field.proto3Optional ||
-      (this.compiled.file.proto.syntax === '' && !isInOneof(field));
+      (this.#compiled.file.proto.syntax === '' && !isInOneof(field));
     const label = hasLabel ? `${Label[field.label].toLowerCase()} ` : '';
     if (type === Type.GROUP) {
       if (nested === undefined)
         throw new SchemaError(
           `the group ${name} is not supported: it is an extension, or its message is declared elsewhere`,
         );
-      this.message(nested, `${label}group ${nested.name} ${rest}`);
-    } else if (nested === undefined) this.line(`${label}${typeText(field)} ${name} ${rest};`);
-    else this.line(`map<${nested.field.map(typeText).join(', ')}> ${name} ${rest};`);
+      this.#message(nested, `${label}group ${nested.name} ${rest}`);
+    } else if (nested === undefined) this.#line(`${label}${typeText(field)} ${name} ${rest};`);
+    else this.#line(`map<${nested.field.map(typeText).join(', ')}> ${name} ${rest};`);
   }
 
-  private enumsAndExtensions(parent: pb.FileDescriptorProto | pb.DescriptorProto): void {
-    for (const declared of this.sorted(parent.enumType, ({ name }) => name)) {
-      this.block(`${VISIBILITIES[declared.visibility]}enum ${declared.name}`, declared, () => {
-        this.reserved(declared, 2 ** 31 - 1, 0);
+  #enumsAndExtensions(parent: pb.FileDescriptorProto | pb.DescriptorProto): void {
+    for (const declared of this.#sorted(parent.enumType, ({ name }) => name)) {
+      this.#block(`${VISIBILITIES[declared.visibility]}enum ${declared.name}`, declared, () => {
+        this.#reserved(declared, 2 ** 31 - 1, 0);
         // The first value is the default, so it stays first.
-        for (const value of this.sorted(declared.value, (each) =>
+        for (const value of this.#sorted(declared.value, (each) =>
           each === declared.value[0] ? -Infinity : each.number,
         )) {
-          this.line(`${value.name} = ${value.number}${this.brackets(value)};`);
+          this.#line(`${value.name} = ${value.number}${this.#brackets(value)};`);
         }
       });
     }
-    for (const field of this.sorted(parent.extension, ({ name }) => name))
-      this.block(`extend ${field.extendee}`, undefined, () => this.field(field));
+    for (const field of this.#sorted(parent.extension, ({ name }) => name))
+      this.#block(`extend ${field.extendee}`, undefined, () => this.#field(field));
   }
 
-  private reserved(
-    owner: pb.DescriptorProto | pb.EnumDescriptorProto,
-    max: number,
-    past: number,
-  ): void {
-    const ranges = this.sorted([...owner.reservedRange], ({ start }) => start).map(
+  #reserved(owner: pb.DescriptorProto | pb.EnumDescriptorProto, max: number, past: number): void {
+    const ranges = this.#sorted([...owner.reservedRange], ({ start }) => start).map(
       ({ start, end }) => rangeText(start, end - past, max),
     );
-    const isBare = this.compiled.file.proto.syntax === 'editions';
-    const names = this.sorted(owner.reservedName, String).map((name) =>
+    const isBare = this.#compiled.file.proto.syntax === 'editions';
+    const names = this.#sorted(owner.reservedName, String).map((name) =>
       isBare && IDENTIFIER.test(name) ? name : quoted(name),
     );
     for (const list of [ranges, names])
-      if (list.length > 0) this.line(`reserved ${list.join(', ')};`);
+      if (list.length > 0) this.#line(`reserved ${list.join(', ')};`);
   }
 }

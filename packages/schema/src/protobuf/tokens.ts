@@ -20,10 +20,10 @@ export class Tokens {
   protected at = 0;
   protected readonly failAt: FailAt;
   protected readonly spend: Spend;
-  private readonly text: string;
+  readonly #text: string;
 
   constructor(text: string, spend: Spend, failAt: FailAt) {
-    this.text = text;
+    this.#text = text;
     this.spend = spend;
     this.failAt = failAt;
     this.next();
@@ -32,9 +32,9 @@ export class Tokens {
   protected next(): string {
     const taken = this.token;
     SPACE.lastIndex = this.at += taken.length;
-    while (SPACE.test(this.text)) this.at = SPACE.lastIndex;
+    while (SPACE.test(this.#text)) this.at = SPACE.lastIndex;
     TOKEN.lastIndex = this.at;
-    this.token = TOKEN.exec(this.text)?.[0] ?? '';
+    this.token = TOKEN.exec(this.#text)?.[0] ?? '';
     this.spend(1);
     if (this.token === '/*') this.fail('the comment has no end');
     if (this.token === '"' || this.token === "'") this.fail('the string has no end');
