@@ -66,6 +66,13 @@ message A {
     );
   });
 
+  test('a standard feature holds beside a custom one', () => {
+    const schema =
+      parse(`edition = "2023"; import "google/protobuf/java_features.proto"; message A { int32 a = 1; }
+      option features.field_presence = IMPLICIT; option features.(pb.java).legacy_closed_enum = true;`);
+    expect(schema.toJson(payload(''))).toBe('{"a":0}');
+  });
+
   test('normalizing sorts fields, but keeps the message indexes', () => {
     const normalized = (fields: string) =>
       parse(`${P3}message B { ${fields} } message A {}`).normalized();

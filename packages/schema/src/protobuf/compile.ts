@@ -22,8 +22,8 @@ import type { FailAt } from './tokens.ts';
 import { budget } from './values.ts';
 import type { Spend } from './values.ts';
 
-/** A step is about the work for one token. A plain field has five. */
-const STEPS_MAX = 80_000;
+/** A step is about the work for one token. A plain field takes eleven. */
+const STEPS_MAX = 60_000;
 /** A schema has no file name. Confluent's registry gives it this one. */
 const ROOT = 'default';
 
@@ -37,7 +37,7 @@ export const schemaBudget = (): Spend =>
     STEPS_MAX,
     () =>
       new SchemaError(
-        `the schema is too large: with its imports, it may have about ${STEPS_MAX} tokens`,
+        'the schema is too large: with its imports, it may have about 5000 plain fields',
       ),
   );
 

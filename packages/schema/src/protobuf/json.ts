@@ -17,7 +17,7 @@ import type { Json, JsonObject } from '../exact-json.ts';
 import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 import { WELL_KNOWN_FILES } from './built-in.ts';
-import { checkPayload, Walk } from './check.ts';
+import { checkPayload } from './check.ts';
 import { enumNumber, isList, joined, typeNameOf } from './layout.ts';
 import type { Field, Layout, Layouts } from './layout.ts';
 import { integerOf, isWellFormed, numberText } from './scalars.ts';
@@ -35,7 +35,7 @@ import {
 } from './values.ts';
 import type { Spend } from './values.ts';
 
-const VALUES_MAX = 200_000;
+const VALUES_MAX = 100_000;
 const NULL_VALUE = 'google.protobuf.NullValue';
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 const STRING_FORMS = new Map<string, DescMessage>(
@@ -70,13 +70,6 @@ class Conversion {
 
   protected packedType(url: string): Layout | undefined {
     return this.#layouts.get(url.slice(url.lastIndexOf('/') + 1));
-  }
-
-  protected checkPacked(layout: Layout, bytes: Uint8Array, path: string): void {
-    this.spend(bytes.length / 64);
-    const finding = new Walk(bytes, 'writer').check(layout);
-    if (finding !== undefined)
-      fail(finding.path ? joined(path, finding.path) : path, finding.message);
   }
 }
 
@@ -165,7 +158,10 @@ export class JsonDecoder extends Conversion {
     const head = `{"@type":${JSON.stringify(typeUrl)}`;
     const layout = this.packedType(typeUrl);
     if (layout === undefined) return `${head},"@bytes":"${Buffer.from(value).toString('base64')}"}`;
-    this.checkPacked(layout, value, path);
+    this.spend(value.length / 64);
+    const finding = checkPayload(layout, value, 'writer');
+    if (finding !== undefined)
+      fail(finding.path ? joined(path, finding.path) : path, finding.message);
     const text = this.message(layout, value, path, depth + 1);
     if (specialName(layout) !== undefined) return `${head},"value":${text}}`;
     return text === '{}' ? `${head}}` : `${head},${text.slice(1)}`;

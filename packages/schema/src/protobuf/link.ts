@@ -97,6 +97,7 @@ export class Linker {
   #define(scope: string, lists: Named[][], depth: number): void {
     const { definitions, spend } = this.#deps;
     for (const declared of lists.flat()) {
+      spend('typeName' in declared ? 6 : 'reservedName' in declared ? 16 : 1);
       const name = joined(scope, declared.name);
       if (!IDENTIFIER.test(declared.name)) this.#fail(declared, 'is no valid name');
       if (name.length >= NAME_LENGTH_MAX)
@@ -108,7 +109,6 @@ export class Linker {
       definitions.set(name, definition);
       this.#own.push(definition);
       if ('nestedType' in declared) {
-        spend(8);
         const { field, oneofDecl, nestedType, enumType, extension } = declared;
         this.#define(name, [field, oneofDecl, nestedType, enumType, extension], depth + 1);
       } else if ('method' in declared) this.#define(name, [declared.method], depth);

@@ -26,6 +26,15 @@ function optionsType(owner: Declaration, layouts: Layouts | undefined): [DescMes
 const isCustom = ({ isExtension, value }: Option): boolean =>
   isExtension || (Array.isArray(value) && value.some(isCustom));
 
+/** One value of `features` can hold both standard and custom features. */
+const singleFields = (option: Option): Option[] =>
+  option.name === 'features' &&
+  !option.isExtension &&
+  Array.isArray(option.value) &&
+  option.value.length > 1
+    ? option.value.map((field) => ({ ...option, value: [field] }))
+    : [option];
+
 /** Sets the custom options if `layouts` is given, and else the standard ones, on which the layouts depend. */
 export function setOptions(
   file: ParsedFile,
@@ -69,9 +78,12 @@ export function setOptions(
     }
   };
   for (const [owner, { scope, list }] of file.options) {
-    const chosen = list.filter((option) => isCustom(option) === (layouts !== undefined));
+    const chosen = list
+      .flatMap(singleFields)
+      .filter((option) => isCustom(option) === (layouts !== undefined));
     if (chosen.length === 0) continue;
     const [desc, layout] = optionsType(owner, layouts);
+    spend(4);
     write(layout, chosen, joined(file.proto.package, scope), new Map());
     const target: { options?: Message | undefined } = owner;
     mergeFromBinary(desc, (target.options ??= create(desc)), writer.finish());
@@ -121,6 +133,7 @@ export function optionTexts(
     });
   };
   const [desc, layout] = optionsType(owner, layouts);
+  spend(4);
   const bytes = toBinary(desc, owner.options);
   const finding = checkPayload(layout, bytes, 'writer');
   if (finding !== undefined) fail(findingText(finding));

@@ -92,8 +92,8 @@ export const quoted = (text: string): string =>
     .replaceAll('\n', '\\n')
     .replace(/[^ -\uffff]/g, octal)}"`;
 
-const octal = (character: string): string =>
-  `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`;
+const OCTALS = Array.from({ length: 256 }, (_, code) => `\\${code.toString(8).padStart(3, '0')}`);
+const octal = (character: string): string => OCTALS[character.charCodeAt(0)] ?? character;
 
 const ESCAPE =
   /\\(?:([0-7]{1,3})|[xX]([\da-fA-F]{1,2})|((?:u[dD][89abAB][\da-fA-F]{2}\\)?u[\da-fA-F]{4}|U00(?:0[\da-fA-F]|10)[\da-fA-F]{4})|(.?))/g;

@@ -83,7 +83,7 @@ export class Tokens {
   protected literal(): Literal {
     const parts = [];
     for (; this.isString(); this.next()) {
-      this.spend(this.token.split('\\').length / 4);
+      this.spend(this.token.split('\\').length / 2);
       parts.push(
         unescaped(this.token.slice(1, -1)) ?? this.fail('the string has an invalid escape'),
       );
