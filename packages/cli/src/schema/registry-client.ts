@@ -92,6 +92,8 @@ async function getJson(origin: string, options: RequestOptions, attempt = 0): Pr
   for await (const chunk of answer.setEncoding('utf8'))
     if ((text += chunk).length > ANSWER_BYTES_MAX) throw new Error('the answer is too large');
   const { statusCode: status = 0, headers } = answer;
+  if (status === 200 && /^\s*</.test(text))
+    throw new Error("the answer is a web page; give the URL of the registry's API");
   if (status === 200) return JSON.parse(text);
   if (status === 404) return undefined;
   const delayMs = BUSY_STATUSES.includes(status) ? RETRY_DELAYS_MS[attempt] : undefined;
