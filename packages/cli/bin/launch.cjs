@@ -4,6 +4,7 @@
  * module. This is CommonJS because V8's code cache cannot be used for ES modules on Node.js 20.
  */
 'use strict';
+const { isAscii } = require('node:buffer');
 const { spawnSync } = require('node:child_process');
 const {
   accessSync,
@@ -60,7 +61,10 @@ function isFresh() {
 /** The bundle has no import(): it would fail in a script that is loaded from the code cache. */
 function compile() {
   const cachedData = existsSync(CODE_CACHE) ? readFileSync(CODE_CACHE) : undefined;
-  return new Script(Module.wrap(readFileSync(PACK, 'utf8')), {
+  // Wrapped as bytes and decoded as Latin-1, the text is not copied into V8's heap.
+  const [head, tail] = Module.wrapper.map((text) => Buffer.from(text));
+  const bytes = Buffer.concat([head, readFileSync(PACK), tail]);
+  return new Script(bytes.toString(isAscii(bytes) ? 'latin1' : 'utf8'), {
     filename: PACK,
     ...(cachedData !== undefined && { cachedData }),
   });
