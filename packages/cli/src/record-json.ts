@@ -30,7 +30,7 @@ export interface ShownRecord {
 }
 
 export const recordLine = (record: ShownRecord): string =>
-  (record.schemaIds === undefined ? JSON.stringify : jsonWithRaw)(recordJson(record));
+  record.schemaIds ? jsonWithRaw(recordJson(record)) : JSON.stringify(recordJson(record));
 
 /** The result for a decoded record must be written with `jsonWithRaw`. */
 export function recordJson(record: ShownRecord): Readonly<Record<string, unknown>> {
