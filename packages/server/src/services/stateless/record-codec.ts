@@ -8,7 +8,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { usesOf } from '@relevo/controller/schemas/lookups';
-import { SCHEMA_ID_HEADERS, framed, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import { SCHEMA_ID_HEADERS, framed, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { PayloadError } from '@relevo/schema/schema';
 import type { Payload, Schema } from '@relevo/schema/schema';
@@ -262,7 +262,7 @@ function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined
   const { id, subject, version, schema } = writer;
   try {
     const { type } = schema;
-    const payload = payloadOf(type, data, header);
+    const payload = located(payloadOf(type, data, header), schema);
     const json = schema.toJson(payload).trim();
     return {
       json,

@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { SCHEMAS_LEVEL } from '@relevo/controller/features';
 import type { CheckedInput, Output } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
+import { unlessNotFound } from '@relevo/schema/json-records';
 import type { Encoded } from '../../../services/stateless/keyed-sends.ts';
 import type { SchemaIds } from '../../../services/stateless/record-codec.ts';
 import { warningsField } from '../call.ts';
@@ -71,13 +72,7 @@ async function chooseSchemas(
   { topic, keySchemaId, valueSchemaId }: CheckedInput<'writeRecords'>,
 ): Promise<SchemaIds> {
   const latest = (part: string): Promise<number | undefined> =>
-    schemas.getText(caller, { subject: `${topic}-${part}` }).then(
-      ({ id }) => id,
-      (error: unknown) => {
-        if (error instanceof ApiError && error.code === 'RESOURCE_NOT_FOUND') return undefined;
-        throw error;
-      },
-    );
+    schemas.getText(caller, { subject: `${topic}-${part}` }).then(({ id }) => id, unlessNotFound);
   const [key, value] = await Promise.all([
     keySchemaId ?? latest('key'),
     valueSchemaId ?? latest('value'),
