@@ -277,6 +277,7 @@ test('the other views are accessible in the dark, and fit a narrow window', asyn
   for (const link of [
     'Cluster',
     'Topics',
+    'Schemas',
     'Groups',
     'Queues',
     'Streams',

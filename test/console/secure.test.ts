@@ -61,6 +61,7 @@ test('a user who may only read one topic sees it, and causes no refusals', async
   await untilLoaded(page);
   expect(await page.locator('nav a, tbody a').allTextContents()).toEqual([
     'Topics',
+    'Schemas',
     'Groups',
     'Queues',
     'Streams',

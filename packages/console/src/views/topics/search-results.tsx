@@ -27,8 +27,8 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
       {error && <Notice tone="bad">{error}</Notice>}
       {celErrors > 0 && (
         <Notice tone="warning">
-          The expression failed for {plural(celErrors, 'record')}, which do not match:{' '}
-          {found?.celError}
+          The {input.field ? 'filter' : 'expression'} failed for {plural(celErrors, 'record')},
+          which do not match: {found?.celError}
         </Notice>
       )}
       {decodeErrors > 0 && (

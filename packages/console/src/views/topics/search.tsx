@@ -58,7 +58,7 @@ export function Search({ topic }: { topic: string }): VNode {
             label="Key"
             name="key"
             defaultValue={param('key')}
-            placeholder="The whole key, integer or UUID"
+            placeholder="Whole key, integer or UUID"
           />
           <Field
             label="Field"
