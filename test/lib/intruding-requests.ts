@@ -12,7 +12,7 @@ export const OPEN = new Set([
   'Login.Authenticate',
 ]);
 /** These leave out what the caller may not see. */
-export const LISTINGS = /List(DeletedTopics|Groups|Queues|Transactions)$|DescribeArchive$/;
+export const LISTINGS = /List(DeletedTopics|Groups|Queues|Subjects|Transactions)$|DescribeArchive$/;
 export const REFUSAL =
   /_AUTHORIZATION_FAILED|(?:[eE]rror|[cC]ode): (?:29|30|31|53|135)\b|granted: \[ 135 /;
 
