@@ -48,6 +48,9 @@ export function valuesFor(topicId: string, receipt: string, { clock, crc32c }) {
     ...{ user: 'other', role: 'readers', principal: 'User:other', 'AclRule.host': '*' },
     ...named('read', 'AclRule.action', 'WantedRight.action'),
     ...named('topic', 'AclRule.type', 'WantedRight.type'),
+    ...{ subject: 'orders-value', 'NewSchema.type': 'AVRO', 'NewSchema.text': '["null","int"]' },
+    ...named(null, 'NewSchema.references', 'GetSchemaRequest.subject'),
+    ...{ 'GetSchemaRequest.id': 1, compatibility: 'NONE' },
   };
   const kafka = {
     ...common,
@@ -113,6 +116,12 @@ export async function createSecrets(relevo) {
     group: 'secret-queue',
     set: { 'share.delivery.count.limit': '3' },
   });
+  for (const subject of ['orders-value', 'secret-subject'])
+    await relevo.admin.schemas.register({
+      subject,
+      type: 'AVRO',
+      text: '{"type":"int","note":"secret"}',
+    });
   await relevo.admin.security.setPassword({ user: 'secret-user', password: 'any' });
   await relevo.admin.security.allow({ user: 'secret-user', consume: 'secret-topic' });
   await relevo.admin.security.setQuotas({

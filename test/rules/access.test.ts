@@ -2,6 +2,7 @@
  * Every RPC, Kafka API and MQTT request asks Access. Only the broker that the client is connected to refuses,
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
+import { loadFormats } from '@relevo/server/services/schemas/parsed-schemas';
 import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
@@ -19,6 +20,7 @@ import {
 } from '../lib/intruding-requests.ts';
 import { grpcSamples, kafkaSamples } from '../lib/sample-requests.ts';
 
+await loadFormats();
 const GRPC = await grpcSamples();
 const KAFKA = await kafkaSamples();
 const MESSAGE = { topic: 'doors/1', payload: 'intruder', retain: true };
@@ -195,6 +197,8 @@ test('the same requests read and change data when they are allowed', () =>
       'Fetch.Consume',
       'GroupAdmin.Consume',
       'ListGroups',
+      'Schemas.ListSubjects',
+      'Schemas.GetSchema',
       'MQTT subscribe # 1',
       'MqttAdmin.ListMqttClients',
       'MqttAdmin.DescribeMqttClient',
@@ -206,6 +210,7 @@ test('the same requests read and change data when they are allowed', () =>
       'Produce.Send',
       'OffsetCommit',
       'Admin.CreateTopic',
+      'Schemas.RegisterSchema',
       'MQTT publish 2',
       'MQTT will 1',
     ];
