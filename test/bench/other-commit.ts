@@ -25,6 +25,8 @@ export async function buildCommit(commit: string): Promise<string> {
   for (const name of readdirSync(join(root, 'packages'))) {
     const link = join(root, 'node_modules', '@relevo', name);
     if (!existsSync(link)) symlinkSync(join(root, 'packages', name), link);
+    const own = join(ROOT, 'packages', name, 'node_modules');
+    if (existsSync(own)) symlinkSync(own, join(root, 'packages', name, 'node_modules'));
   }
   await output('npm', ['run', 'build'], { cwd: root });
   rmSync(join(root, 'test'), { recursive: true });
