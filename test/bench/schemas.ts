@@ -194,7 +194,7 @@ async function killControllers({ cluster, relevo, admin }: System, share: number
   const [failovers, starts] = [[], []];
   for (const _ of upTo(sized(5 * share))) {
     await until('the preferred leaders', async () => {
-      await admin.electPreferredLeaders();
+      await admin.electLeaders();
       const { partitions } = await admin.describeTopic('t');
       return partitions.every(
         ({ leader, replicas, isr }) => leader === replicas[0] && isr.length === 3,
