@@ -73,6 +73,16 @@ message A {
     expect(schema.toJson(payload(''))).toBe('{"a":0}');
   });
 
+  test('an index behind a map is read as the bytes say, and is never guessed', () => {
+    const schema = parse(
+      `${P3}message A { map<bool, bool> m = 1; message B { int32 b = 1; } message C { int32 c = 1; int32 d = 2; } }`,
+    );
+    const json = (...bytes: number[]) =>
+      schema.toJson({ bytes: new Uint8Array(bytes), message: [0, 1] });
+    expect(json(0x10, 7)).toBe('{"c":0,"d":7}');
+    expect(() => json(0x08, 7)).toThrow('could be A.B or A.C');
+  });
+
   test('normalizing sorts fields, but keeps the message indexes', () => {
     const normalized = (fields: string) =>
       parse(`${P3}message B { ${fields} } message A {}`).normalized();

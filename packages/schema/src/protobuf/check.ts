@@ -196,3 +196,10 @@ export class Walk {
     return at === end || isUtf8(new Uint8Array(bytes.buffer, bytes.byteOffset + at, end - at));
   }
 }
+
+/** Leaves out the messages that the bytes cannot be, unless none would remain. */
+export function likelyMessages(candidates: Layout[], bytes: Uint8Array): Layout[] {
+  if (candidates.length < 2) return candidates;
+  const fitting = candidates.filter((one) => checkPayload(one, bytes, 'writer') === undefined);
+  return fitting.length > 0 ? fitting : candidates.slice(0, 1);
+}

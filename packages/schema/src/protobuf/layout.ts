@@ -150,17 +150,20 @@ export const indexesOf = ({ parent, file, proto }: DescMessage): number[] =>
     ? [file.proto.messageType.indexOf(proto)]
     : [...indexesOf(parent), parent.proto.nestedType.indexOf(proto)];
 
-/** Some serializers do not count map entries, so an index that points at an entry is read their way. */
-export function messageAt(
-  file: DescFile,
-  layouts: Layouts,
-  indexes: readonly number[],
-): Layout | undefined {
-  let desc = file.messages[indexes[0] ?? 0];
-  for (let at = 1; at < indexes.length && desc !== undefined; at++) {
-    const index = indexes[at] ?? 0;
-    const name = `${desc.typeName}.${desc.proto.nestedType[index]?.name ?? ''}`;
-    desc = layouts.get(name)?.desc ?? desc.nestedMessages[index];
+/** The messages that indexes can mean. There may be two, because some serializers count map entries and others do not. */
+export function messagesAt(file: DescFile, layouts: Layouts, indexes: readonly number[]): Layout[] {
+  let counted = file.messages[indexes[0] ?? 0];
+  let uncounted = counted;
+  for (const index of indexes.slice(1)) {
+    counted &&= layouts.get(
+      `${counted.typeName}.${counted.proto.nestedType[index]?.name ?? ''}`,
+    )?.desc;
+    uncounted = uncounted?.nestedMessages[index];
   }
-  return desc && layouts.get(desc.typeName);
+  const found = [];
+  for (const desc of counted === uncounted ? [counted] : [counted, uncounted]) {
+    const layout = desc && layouts.get(desc.typeName);
+    if (layout !== undefined) found.push(layout);
+  }
+  return found;
 }

@@ -4,12 +4,12 @@ import { located } from '../framing.ts';
 import { SCHEMA_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
-import { checkPayload } from './check.ts';
+import { checkPayload, likelyMessages } from './check.ts';
 import { Comparison } from './compatibility.ts';
 import { compile, messageNamed, serialize } from './compile.ts';
 import type { Compiled } from './compile.ts';
 import { JsonDecoder, JsonEncoder } from './json.ts';
-import { indexesOf, messageAt } from './layout.ts';
+import { indexesOf, messagesAt } from './layout.ts';
 import type { Layout } from './layout.ts';
 import { Printer } from './print.ts';
 import { fail } from './values.ts';
@@ -54,7 +54,7 @@ class ProtobufSchema implements Schema {
   }
 
   recordName(message: readonly number[]): string | undefined {
-    return this.#layout(message)?.name;
+    return this.#messages(message)[0]?.name;
   }
 
   incompatibilities(writer: Schema): Finding[] {
@@ -67,12 +67,13 @@ class ProtobufSchema implements Schema {
 
   check(payload: Payload): Finding | undefined {
     const { bytes, message } = located(payload, this);
-    return checkPayload(this.#layout(message), bytes, 'writer');
+    return checkPayload(likelyMessages(this.#messages(message), bytes)[0], bytes, 'writer');
   }
 
   checkRead(payload: Payload, writer: Schema): Finding | undefined {
     const { bytes, message } = located(payload, writer);
-    const name = writer.recordName(message);
+    assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
+    const name = likelyMessages(writer.#messages(message), bytes)[0]?.name;
     const layout = this.#compiled.layouts.get(name ?? '');
     if (name !== undefined && layout === undefined)
       return { path: '', message: `the reader lacks the message ${name}` };
@@ -83,8 +84,13 @@ class ProtobufSchema implements Schema {
     const finding = this.check(payload);
     if (finding !== undefined) throw new PayloadError(finding);
     const { bytes, message } = located(payload, this);
-    const layout = this.#layout(message);
+    const [layout, other] = likelyMessages(this.#messages(message), bytes);
     assert(layout !== undefined, 'a valid payload names a message');
+    if (other !== undefined)
+      fail(
+        '',
+        `it could be ${layout.name} or ${other.name}, because serializers differ in how they count maps: declare nested messages before maps`,
+      );
     return new JsonDecoder(this.#compiled.layouts, options?.asRow === true).message(layout, bytes);
   }
 
@@ -98,8 +104,8 @@ class ProtobufSchema implements Schema {
     };
   }
 
-  #layout(message: readonly number[]): Layout | undefined {
-    return messageAt(this.#compiled.file, this.#compiled.layouts, message);
+  #messages(message: readonly number[]): Layout[] {
+    return messagesAt(this.#compiled.file, this.#compiled.layouts, message);
   }
 
   #compare(writer: Schema): Comparison {

@@ -13,10 +13,10 @@ import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
 import { BUILT_IN_TEXTS, WELL_KNOWN_FILES } from './built-in.ts';
-import { checkPayload } from './check.ts';
+import { checkPayload, likelyMessages } from './check.ts';
 import { compile, compileDefinition, messageNamed, serialize } from './compile.ts';
 import type { Compiled } from './compile.ts';
-import { indexesOf, layoutsOf, messageAt } from './layout.ts';
+import { indexesOf, layoutsOf, messagesAt } from './layout.ts';
 import type { Layouts } from './layout.ts';
 import { validateMessage } from './shapes.ts';
 import { fail } from './values.ts';
@@ -92,18 +92,22 @@ function typed(
     },
     reader(source) {
       const writer = source && compile(source);
-      const layoutAt = (message: readonly number[]) =>
-        writer && messageAt(writer.file, writer.layouts, message);
-      const names = { recordName: (message: readonly number[]) => layoutAt(message)?.name };
+      const layoutsAt = (message: readonly number[]) =>
+        writer ? messagesAt(writer.file, writer.layouts, message) : [];
+      const names = { recordName: (message: readonly number[]) => layoutsAt(message)[0]?.name };
       return (payload) => {
         if (writer === undefined) fail('', 'the data names no schema');
         const { bytes, message } = located(payload, names);
         // Without indexes the data could be another message, whose fields a reader would skip.
         const finding =
-          message !== payload.message && checkPayload(layoutAt(message), bytes, 'writer');
+          message !== payload.message && checkPayload(layoutsAt(message)[0], bytes, 'writer');
         if (finding) throw new PayloadError(finding);
-        const name = names.recordName(message) ?? 'no message of its schema';
-        if (name !== desc.typeName) fail('', `expected ${desc.typeName}, but the data is ${name}`);
+        const likely = likelyMessages(layoutsAt(message), bytes);
+        if (!likely.some(({ name }) => name === desc.typeName))
+          fail(
+            '',
+            `expected ${desc.typeName}, but the data is ${likely[0]?.name ?? 'no message of its schema'}`,
+          );
         checked(bytes, 'reader');
         return inLibrary(() =>
           fromBinary(desc, bytes, { readUnknownFields, recursionLimit: DEPTH_MAX }),
