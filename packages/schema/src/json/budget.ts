@@ -11,10 +11,16 @@ export class BudgetError extends Error {
 export class Budget {
   spent = 0;
   #nesting = 0;
+  readonly #stepsMax: number;
+
+  constructor(stepsMax: number = STEPS_MAX) {
+    this.#stepsMax = stepsMax;
+  }
 
   spend(steps: number): void {
     this.spent += steps;
-    if (this.spent > STEPS_MAX) throw new BudgetError(`it takes more than ${STEPS_MAX} steps`);
+    if (this.spent > this.#stepsMax)
+      throw new BudgetError(`it takes more than ${this.#stepsMax} steps`);
   }
 
   enter(levels: number): void {

@@ -8,6 +8,7 @@ import { titleOf } from './node.ts';
 import type { Node } from './node.ts';
 import { compilePattern } from './pattern.ts';
 import { decode, payloadOfText } from './payload.ts';
+import { isSurelyValid } from './scan.ts';
 import { check } from './validate.ts';
 import { warnings } from './warnings.ts';
 
@@ -46,6 +47,7 @@ class JsonSchema implements Schema {
   }
 
   check(payload: Payload): Finding | undefined {
+    if (isSurelyValid(this.#root, payload.bytes)) return undefined;
     try {
       return check(this.#root, decode(payload).value);
     } catch (error) {

@@ -138,7 +138,7 @@ function literal(value: Json): string {
     .join('; ')} }`;
 }
 
-/** The text can neither end the comment nor be a directive such as `@ts-ignore`. */
+/** The text can neither end the comment nor be a directive for the compiler. */
 function comment({ raw: { description } }: Node, indent: string): string {
   if (typeof description !== 'string') return '';
   return `${indent}/** ${description.replace(/\s+/g, ' ').replaceAll('*/', '*\\/').replaceAll('@', '\\@')} */\n`;
