@@ -29,7 +29,7 @@ const PARTITIONS_AT_ONCE = 4;
 /** Partitions are read at this rate, so that producers do not notice; faster if all would take longer than `SPREAD_S`. */
 const PARTITIONS_PER_S = 50;
 const SPREAD_S = 10;
-/** So many need no pause. */
+/** This number of partitions is uploaded without a pause. */
 const UNPACED = 32;
 /** How long a deletion of records waits for the point. After that, the point fails. */
 const YIELD_MS = 2000;
@@ -53,7 +53,7 @@ interface Attempt {
 
 interface EarlierTail extends PartitionBackup {
   readonly pointId: string;
-  /** Of the pointer. */
+  /** The version of the pointer. */
   readonly version: number;
   readonly removedBelow: number;
 }
@@ -157,7 +157,7 @@ export class PointUploads {
       if (partition.leader?.replica.released() === true) partition.watermarkMoved();
   }
 
-  /** Of all partitions that the image gives to this broker. */
+  /** Marks all partitions that the image gives to this broker. */
   #marks(): Map<Partition, Mark> {
     const { image, table, localId } = this.#parts;
     const marks = new Map<Partition, Mark>();
@@ -195,11 +195,13 @@ export class PointUploads {
     // Only a point in the metadata keeps its blocks from garbage collection.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
-    const goesOn =
+    const isContinued =
       earlier?.version === version &&
       earlier.removedBelow === removedBelow &&
       earlier.manifest?.key === manifest?.key;
-    const usable = goesOn ? earlier.tail.filter(({ endOffset }) => endOffset > manifestEnd) : [];
+    const usable = isContinued
+      ? earlier.tail.filter(({ endOffset }) => endOffset > manifestEnd)
+      : [];
     const tail = reusedBlocks(usable, end);
     const from = Math.max(tail.at(-1)?.endOffset ?? manifestEnd, log.logStartOffset);
     for (let offset = from; offset < end; check()) {

@@ -1,5 +1,6 @@
 /** Sends the new pointers of all partitions to the controller, many in one request, until their outcome is known. */
-import type { Timers } from '@relevo/base/ports';
+import { messageOf } from '@relevo/base/errors';
+import type { Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommitPointersRequest,
@@ -14,6 +15,7 @@ const IMAGE_POLL_MS = 2;
 
 export interface PointerCommitsDeps {
   readonly timers: Timers;
+  readonly logger: Logger;
   readonly image: () => ClusterImage;
   /** Rejects if the outcome is unknown. */
   readonly commitPointers: (request: CommitPointersRequest) => Promise<CommitPointersResponse>;
@@ -41,11 +43,15 @@ export class PointerCommits {
   }
 
   async #send(): Promise<void> {
-    const { timers, image, commitPointers } = this.#deps;
+    const { timers, image, commitPointers, logger } = this.#deps;
+    let lastReason = '';
     while (this.#queue.length > 0 && !this.#closed) {
       const proposals = this.#queue.slice(0, REQUEST_PROPOSALS_MAX).map(({ proposal }) => proposal);
-      // The broker's session reports a controller that is away.
-      const answer = await commitPointers({ proposals }).catch(() => undefined);
+      const answer = await commitPointers({ proposals }).catch((error: unknown) => {
+        const reason = messageOf(error);
+        if (reason !== lastReason) logger.warn('uploads wait for the controller', { reason });
+        lastReason = reason;
+      });
       if (answer === undefined) {
         await sleep(timers, RETRY_MS);
         continue;

@@ -36,7 +36,7 @@ export interface RestorePoint {
   /** Without the internal ones. */
   readonly topics: number;
   readonly partitions: number;
-  /** Of all its records. Most are shared with other points. */
+  /** The size of all its records. Most are shared with other points. */
   readonly bytes: number;
 }
 
@@ -499,7 +499,7 @@ function readListPointsRequest(decoder: Decoder, end: number): ListPointsRequest
 export interface ListPointsResponse {
   /** Oldest first. */
   readonly points: readonly RestorePoint[];
-  /** Of this cluster. */
+  /** The generation of this cluster. */
   readonly generation: string;
   /** Names the points that cannot be read. */
   readonly problems: readonly string[];

@@ -496,7 +496,7 @@ export interface PartitionBackup {
   readonly manifest: Extent | undefined;
   readonly manifestEnd: number;
   readonly manifestBytes: number;
-  /** Of the manifest's last batch. */
+  /** The leader epoch of the manifest's last batch. */
   readonly manifestEpoch: number;
   /** The blocks between the manifest and the end. */
   readonly tail: readonly ManifestEntry[];
