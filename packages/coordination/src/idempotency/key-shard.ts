@@ -20,8 +20,10 @@ const EXPIRIES_PER_SWEEP = 5_000;
 const ENTRY_BYTES = 200;
 
 export interface KeyCalls {
-  /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards, or an empty text. */
-  swap: [{ readonly key: string; readonly expected?: string; readonly value?: string }, string];
+  /** Stores `value` if the key is new or has `expected`. Returns what the key has afterwards. */
+  swap: [{ readonly key: string; readonly expected?: string; readonly value: string }, string];
+  /** An unknown key has the empty text. It needs metadata.version 14. */
+  get: [{ readonly key: string }, string];
 }
 
 export interface KeyShardOptions {
@@ -42,11 +44,12 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     this.#options = options;
   }
 
-  handle({ request: { key, expected, value } }: RequestOf<KeyCalls>, to: CallId): KeyDecision {
-    const present = this.#entries.get(key)?.value;
-    if (value === undefined || (present !== undefined && present !== expected)) {
+  handle(call: RequestOf<KeyCalls>, to: CallId): KeyDecision {
+    const present = this.#entries.get(call.request.key)?.value;
+    if (call.kind === 'get' || (present !== undefined && present !== call.request.expected)) {
       return { ...NOTHING, replies: [{ to, outcome: { response: present ?? '' } }] };
     }
+    const { key, expected, value } = call.request;
     if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =
         'there is no room for more idempotency keys: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';

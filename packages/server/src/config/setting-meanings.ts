@@ -281,6 +281,11 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
 export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'cleanup.policy':
     '`delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key. `compact,delete`: both. Empty: neither, so all records are kept.',
+  'confluent.key.schema.validation': "Confluent's name for `key.schema.validation=refuse`.",
+  'confluent.key.subject.name.strategy': 'Like `confluent.value.subject.name.strategy`, for keys.',
+  'confluent.value.schema.validation': "Confluent's name for `value.schema.validation=refuse`.",
+  'confluent.value.subject.name.strategy':
+    "The subject that must have the schema of a value. `TopicNameStrategy`: `TOPIC-value`. `RecordNameStrategy`: the record's full name. `TopicRecordNameStrategy`: `TOPIC-NAME`. Java's class names work too.",
   'delete.retention.ms':
     'Compaction keeps tombstones (records without a value) for this long, so that consumers learn of the deletion.',
   'flush.mode':
@@ -294,6 +299,7 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'group.protects.retention.ms':
     'Records that are older than this are deleted even if a group has not read them; -1 for no limit.',
   'index.interval.bytes': 'Log bytes between two entries of the offset index.',
+  'key.schema.validation': 'Like `value.schema.validation`, for keys.',
   'leader.replication.throttled.replicas':
     'The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or `PARTITION:BROKER` with commas between them.',
   'local.retention.bytes':
@@ -323,9 +329,12 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Old records leave the disks, and are read from `archive.store`. Without a store it has no effect.',
   'retention.bytes': 'Maximum size of a partition; -1 for no limit.',
   'retention.ms': 'Maximum age of records; -1 to keep them forever.',
+  'schema.id.required': 'Checked keys and values must name their schema, so plain JSON is invalid.',
   'segment.bytes': 'A new segment starts when the current one has this size.',
   'segment.ms':
     'A new segment starts when the current one has this age. Less than 1,000 means 1,000.',
   'unclean.leader.election.enable':
     'Allows a replica that is not in sync to lead if there is no other.',
+  'value.schema.validation':
+    "Checks values against the topic's schemas. `count` writes the invalid ones and notes their producers; `refuse` does not write them.",
 };

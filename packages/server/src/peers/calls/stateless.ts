@@ -61,5 +61,6 @@ export const UNTIL_METADATA: Call<number, void> = {
 };
 
 export const KEY_SHARDS: ShardCall<KeyCalls> = shardCall('__relevo_idempotency', {
-  swap: [object({ key: string, expected: optional(string), value: optional(string) }), string],
+  swap: [object({ key: string, expected: optional(string), value: string }), string],
+  get: [object({ key: string }), string],
 });

@@ -103,9 +103,10 @@ export class PayloadChecks {
       };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
+      if (rules.some(({ refuses }) => refuses)) return () => error;
       // A topic that only counts never fails a write.
-      return () =>
-        rules.some(({ refuses }) => refuses) ? error : void violations.missed(topic, error);
+      violations.missed(topic, error);
+      return undefined;
     }
   }
 

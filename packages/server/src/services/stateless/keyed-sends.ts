@@ -15,6 +15,7 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
+import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
@@ -137,7 +138,9 @@ export class KeyedSends {
   }
 
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
-    const stored = await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', { key }));
+    // An older coordinator does not know the call. No plan can have schemas yet.
+    if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
+    const stored = await patiently(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
     if (stored === '') return undefined;
     const plan = JSON.parse(stored) as Plan;
     checkDigest(plan, digest);
