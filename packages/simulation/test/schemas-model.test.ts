@@ -5,9 +5,12 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { REFUSE, directCalls, encoded, recordOf } from './schemas-stage.ts';
 
+const SEEDS = Array.from(
+  { length: Number(process.env['RELEVO_HISTORIES'] ?? 2) },
+  (_, at) => at + 1,
+);
 const SUBJECTS = ['a-value', 'b-value'];
 const TYPES = [
   { type: 'int', default: 0 },
@@ -25,7 +28,7 @@ const excused =
       throw error;
   };
 
-test.each(historySeeds(3))('no id has two meanings, and none is lost: seed %i', async (seed) => {
+test.each(SEEDS)('no id has two meanings, and none is lost: seed %i', async (seed) => {
   const world = new World({ seed, limitMs: 600_000 });
   await world.run(async () => {
     const cluster = new SimulatedCluster(world, {

@@ -8,9 +8,9 @@ import { standardSchema } from '@relevo/schema/json/standard';
 import { jsonSchema } from '@relevo/schema/json/typed';
 import { generateJsonSchema } from '@relevo/schema/json/typescript';
 import { PayloadError, SchemaError } from '@relevo/schema/schema';
-import { ROOT } from '../../../test/lib/paths.ts';
-import { inUsersProject } from '../../../test/rules/compiler.ts';
-import { parsed, payload } from './json-generators.ts';
+import { ROOT } from './lib/paths.ts';
+import { inUsersProject } from './rules/compiler.ts';
+import { parsed, payload } from '../packages/schema/test/json-generators.ts';
 
 /** Writes a value, lets the broker's check see it, and reads it. */
 function roundTrip(
@@ -145,7 +145,7 @@ describe('jsonSchema', () => {
   const order = jsonSchema<{ cents: number; tags?: string[] }>(
     {
       type: 'object',
-      description: '*/ throw 1; /*\n@ts-nocheck',
+      description: '*/ throw 1; /*\n@ts-expect-error',
       properties: {
         cents: { $ref: 'cents.json' },
         tags: { type: 'array', items: { enum: ['a', '"`${b}\u2028'] }, default: [] },
