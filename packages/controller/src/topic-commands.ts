@@ -404,7 +404,8 @@ function checkedSettings(
 
 function levelNeeded(name: string, value: string): number {
   // An older leader would let all records pass.
-  if (name.endsWith('.schema.validation')) return SCHEMAS_LEVEL;
+  if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
+    return SCHEMAS_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;
   if (name !== CLEANUP_POLICY || value === 'delete') return 0;
   // A broker that does not know the policy would delete old segments.

@@ -14,6 +14,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
+import { createSchemas } from '#compiled/services/schemas/create-schemas';
 
 export const plainDeps = (
   world: PartitionWorld,
@@ -26,6 +27,7 @@ export const plainDeps = (
   leaders: oldLeaders(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
   image: () => world.image,
   untilCurrent: () => Promise.resolve(),
+  payloadChecks: createSchemas({ ...ports, image: () => world.image }).payloadChecks,
   topicDefaults: TOPIC_DEFAULTS,
   newProducer: () => world.broker(1).producerIds.take(),
 });
