@@ -94,6 +94,13 @@ export const VALUES: Readonly<Record<string, readonly string[]>> = {
   'group.protects.retention': ['true'],
   'group.protects.retention.bytes': ['1'],
   'group.protects.retention.ms': ['1'],
+  'key.schema.validation': ['count'],
+  'confluent.key.schema.validation': ['true'],
+  'confluent.key.subject.name.strategy': ['RecordNameStrategy'],
+  'value.schema.validation': ['count'],
+  'confluent.value.schema.validation': ['true'],
+  'confluent.value.subject.name.strategy': ['RecordNameStrategy'],
+  'schema.id.required': ['true'],
 };
 
 const DETAILS = ['resourceType', 'resourceName', 'name', 'readOnly', 'isSensitive'];
