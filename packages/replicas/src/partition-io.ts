@@ -56,6 +56,8 @@ export interface LedPartition {
   readonly shortage?: Shortage | undefined;
 }
 
+export type FollowedPartition = Pick<LedPartition, 'held' | 'highWatermark' | 'lastStableOffset'>;
+
 export interface Shortage {
   /** On the monotonic clock. */
   readonly sinceMs: number;
@@ -188,7 +190,17 @@ export type AppendOutcome = Appended | AppendRefusal;
 /** How far a client reads: to the last stable offset (read_committed), or to the high watermark. */
 export type ReadEnd = 'stable' | 'committed';
 
+/** Where a client runs that can read from followers (KIP-392). */
+export interface ClientZone {
+  /** The rack is never empty. */
+  readonly rack: string;
+  /** The client can reach only brokers with a listener of this name. */
+  readonly listener: string;
+}
+
 export interface ReadOptions {
+  /** A follower in this zone may serve the read, and the leader may name one. Default: only the leader serves it. */
+  readonly zone?: ClientZone | undefined;
   readonly offset: number;
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
@@ -225,6 +237,8 @@ export interface ReadRecords {
   /** The aborted transactions that overlap the batches, for a `BatchFilter`. Empty unless `upTo` is `stable`. */
   readonly aborted: readonly AbortedTransaction[];
   readonly logStartOffset: Offset;
+  /** The leader returns no batches, because the client is to read from this follower. */
+  readonly readReplica?: BrokerId;
 }
 
 /** Records that the client has read were truncated from the log. */
@@ -349,6 +363,10 @@ export interface PartitionWatcher {
    * topic was deleted. Pending appends were refused before this call.
    */
   lost?(partition: HeldPartition): void;
+  /** This is `committed` for a follower that serves clients. */
+  readonly followerCommitted?: PartitionWatcher['committed'];
+  /** A follower may have stopped serving clients, or has more records of unknown size. */
+  followerChanged?(partition: HeldPartition): void;
 }
 
 export interface PartitionIo {
@@ -363,6 +381,9 @@ export interface PartitionIo {
 
   /** Undefined: this broker does not lead the partition. */
   led(at: PartitionAddress): LedPartition | undefined;
+
+  /** Returns undefined unless this broker follows the partition, and may serve clients. */
+  followed(at: PartitionAddress): FollowedPartition | undefined;
 
   /** Like `led`, but also for a hidden topic, whose open transactions must still end. */
   ledForMarkers(at: PartitionAddress): LedPartition | undefined;

@@ -43,6 +43,7 @@ import { DamageChecks } from './integrity/damage-checks.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
 import { FloorReports } from './cleanup/floor-reports.ts';
+import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
 import type {
   AppendOptions,
@@ -50,6 +51,7 @@ import type {
   DeletionOutcome,
   EpochOutcome,
   EpochQuery,
+  FollowedPartition,
   KnownProducer,
   LedPartition,
   OffsetOutcome,
@@ -121,6 +123,8 @@ export interface PartitionManagerOptions {
   readonly topicDefaults: TopicSettings;
   /** `replica.lag.time.max.ms`. */
   readonly replicaLagMs: number;
+  /** Whether `replica.selector.class` lets clients read from followers. Default: false. */
+  readonly hasFollowerReads?: boolean;
   /** `log.retention.check.interval.ms`. */
   readonly retentionCheckMs: number;
   /** `producer.id.expiration.ms`. */
@@ -169,6 +173,7 @@ export class PartitionManager implements PartitionIo {
   readonly #archive: BrokerArchive;
   readonly #appends: Appends;
   readonly #reads: Reads;
+  readonly #followerReads: FollowerReads | undefined;
   readonly #deletions: RecordDeletions;
   readonly #watchers = new Watchers();
   readonly #server: ReplicationServer;
@@ -207,9 +212,17 @@ export class PartitionManager implements PartitionIo {
     );
     this.#archive = archive;
     this.#deletions = new RecordDeletions({ ...deps, table, localId, topicDefaults, archive });
+    if (options.hasFollowerReads === true) {
+      this.#followerReads = new FollowerReads({
+        ...{ ...deps, turn, table, localId, watchers: this.#watchers },
+        acknowledge: (followed) => this.#client.synced(followed),
+        readableAt: (follower, led) => this.#server.readableAt(follower, led),
+      });
+    }
     const shared = {
       ...{ ...deps, turn, metrics, table, localId, clusterId, image, reviewIsr, checks },
       deletions: this.#deletions,
+      followerReads: this.#followerReads,
       starts: new LogStarts(deps),
       latency: new ClientLatency(),
       ...{ settingsOf, archive, remote: archive.reads, refills: archive.refills },
@@ -302,6 +315,7 @@ export class PartitionManager implements PartitionIo {
     this.#strays.start();
     this.#scrubber.start();
     this.#cleaner.start();
+    this.#followerReads?.start();
     this.#archive.imageChanged();
   }
 
@@ -354,6 +368,10 @@ export class PartitionManager implements PartitionIo {
   led(at: PartitionAddress): LedPartition | undefined {
     const led = this.#reads.led(at);
     return led?.held.isHidden === true ? undefined : led;
+  }
+
+  followed(at: PartitionAddress): FollowedPartition | undefined {
+    return this.#reads.followed(at);
   }
 
   ledForMarkers(at: PartitionAddress): LedPartition | undefined {
@@ -489,6 +507,7 @@ export class PartitionManager implements PartitionIo {
     this.#strays.close();
     this.#scrubber.close();
     this.#cleaner.close();
+    this.#followerReads?.close();
     this.#repairs.close();
     this.#client.close();
     for (const partition of this.#table.values()) partition.becomeIdle('SHUTTING_DOWN');
@@ -503,7 +522,9 @@ export class PartitionManager implements PartitionIo {
       committed: (partition, bytes) => this.#watchers.committed(partition, bytes),
       reviewIsr: (partition) => this.#reviewIsr(partition),
       followerSynced: (partition) => this.#client.synced(partition),
+      followerMoved: (partition) => this.#followerReads?.changed(partition),
       roleChanged: (partition) => {
+        this.#followerReads?.changed(partition);
         this.#client.roleChanged(partition, this.#deps.image());
         this.#server.roleChanged(partition);
         this.#watchers.roleChanged(partition);

@@ -50,6 +50,8 @@ export interface PartitionEvents {
   reviewIsr(partition: Partition): void;
   /** As follower: more of the log is durable. */
   followerSynced(partition: Partition): void;
+  /** As follower: the phase or the high watermark may have changed. */
+  followerMoved(partition: Partition): void;
   /** The role has changed: fetches and waiting subscriptions must check again. */
   roleChanged(partition: Partition): void;
   /** The replica may not lead, and the controller may have to be told. */
@@ -443,6 +445,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     if (this.#follower !== role) return;
     this.#highWatermark = role.replica.highWatermark;
     this.log.transactions.noteHighWatermark(this.#highWatermark);
+    this.#deps.events.followerMoved(this);
     if (!role.replica.hasAnswer) return;
     this.state.followed(role.replica.isConfirmed);
     if (!this.state.mayLead && role.replica.progress === 'caughtUp')

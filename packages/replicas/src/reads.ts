@@ -1,8 +1,8 @@
 /**
- * Reads on the leader: slices of the log below the high watermark, as stored on disk (P7). Only
+ * Reads return slices of the log below the high watermark, as stored on disk (P7). Only
  * coordinators, which load their state, read further. A leader serves reads only under a valid
  * lease, checked when the response is ready. Responses about the ends of its log ("latest", "out of
- * range") need a stronger lease: see `Lease`.
+ * range") need a stronger lease: see `Lease`. For reads at followers, see `follower-reads.ts`.
  */
 import { untilLoaded } from '@relevo/archive/extent-cache';
 import { ApiError } from '@relevo/base/errors';
@@ -27,12 +27,14 @@ import type { RemoteReads } from './archive/remote-reads.ts';
 import type { DamageChecks } from './integrity/damage-checks.ts';
 import { withoutEmpty } from './empty-batches.ts';
 import type { FurtherReads } from './empty-batches.ts';
+import type { FollowerReads } from './follower-reads.ts';
 import { knownProducers } from './known-producers.ts';
 import { leaseRefusal } from './lease.ts';
 import type { Lease } from './lease.ts';
 import type {
   EpochOutcome,
   EpochQuery,
+  FollowedPartition,
   FoundOffset,
   KnownProducer,
   LedPartition,
@@ -42,13 +44,14 @@ import type {
   PartitionAddress,
   ReadOptions,
   ReadOutcome,
+  ReadRecords,
   ReadRefusal,
   Refusal,
 } from './partition-io.ts';
 import type { LeaderRole } from './leader-role.ts';
-import type { Partition } from './partition.ts';
+import type { FollowerRole, Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { refusalOf } from './refusals.ts';
+import { notLeaderRefusal, refusalOf } from './refusals.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 /** Answered per event-loop turn. */
@@ -61,6 +64,7 @@ type Led<Answer> = Answer & { readonly kind: 'found'; readonly leaderEpoch: Lead
 /** The state of a partition at the start of a read. The whole answer is based on it. */
 interface ReadStart {
   readonly leader: LeaderRole | undefined;
+  readonly follower: FollowerRole | undefined;
   readonly highWatermark: Offset;
   readonly lastStableOffset: Offset;
 }
@@ -75,6 +79,7 @@ export interface ReadsDeps {
   readonly latency: ClientLatency;
   readonly logger: Logger;
   readonly remote: RemoteReads;
+  readonly followerReads: FollowerReads | undefined;
 }
 
 export class Reads {
@@ -106,15 +111,38 @@ export class Reads {
     };
   }
 
+  /** See `PartitionIo.followed`. */
+  followed({ topicId, partition }: PartitionAddress): FollowedPartition | undefined {
+    const held = this.#deps.table.find(topicId, partition);
+    if (!held || this.#deps.followerReads?.readableFrom(held) === undefined) return undefined;
+    return { held, highWatermark: held.highWatermark, lastStableOffset: held.lastStableOffset };
+  }
+
   /** See `PartitionIo.read`. */
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
     const partition = this.#deps.table.find(at.topicId, at.partition);
-    const refusal = this.#refusal(at, options.leaderEpoch, partition);
+    const isAtFollower = options.zone !== undefined && partition?.follower !== undefined;
+    const outcome = this.#read(at, options, partition);
+    if (!isAtFollower) return outcome;
+    const recordsOnly = (read: ReadOutcome): ReadOutcome => {
+      if (read.kind === 'records') return read;
+      this.#deps.followerReads?.changed(partition);
+      return refused(notLeaderRefusal(this.#deps.image(), at, partition));
+    };
+    return outcome instanceof Promise ? outcome.then(recordsOnly) : recordsOnly(outcome);
+  }
+
+  #read(
+    at: PartitionAddress,
+    options: ReadOptions,
+    partition: Partition | undefined,
+  ): ReadOutcome | Promise<ReadOutcome> {
+    const refusal = this.#readRefusal(at, options, partition);
     if (refusal !== undefined || partition === undefined) {
       return refused(refusal ?? NOT_EXPLAINED);
     }
-    const { leader, highWatermark, lastStableOffset } = partition;
-    const start = { leader, highWatermark, lastStableOffset };
+    const { leader, follower, highWatermark, lastStableOffset } = partition;
+    const start = { leader, follower, highWatermark, lastStableOffset };
     const offset = options.offset as Offset;
     try {
       const from = this.#divergence(partition, options);
@@ -133,6 +161,8 @@ export class Reads {
         };
       }
       this.#checkRange(partition, offset);
+      const readReplica = this.#deps.followerReads?.select(partition, options);
+      if (readReplica !== undefined) return { ...recordsOf(partition, start), readReplica };
       const readsAgain =
         isMutated('watermark-read-twice') && options.upTo === 'stable' && offset < lastStableOffset;
       const end = endOf(partition, readsAgain ? 'committed' : options.upTo);
@@ -187,7 +217,13 @@ export class Reads {
       ? withoutEmpty(block.batches, { skipsEmpty, end, read: () => NOTHING })
       : block.batches;
     if (batches instanceof Promise || (batches.length === 0 && next < end))
-      return this.read(at, { ...options, offset: next, lastEpoch: undefined });
+      // A redirect would be for the next offset, not for the one that the client has asked for.
+      return this.read(at, {
+        ...options,
+        offset: next,
+        lastEpoch: undefined,
+        zone: partition.follower && options.zone,
+      });
     const aborted = isMutated('remote-aborts-from-local-log')
       ? abortedIn(partition, offset, batches)
       : block.aborted;
@@ -206,7 +242,9 @@ export class Reads {
   }
 
   /** All clients retry this code at the same offset. Kafka's do not get the message. */
-  #storeFailed({ name }: Partition, { message }: StoreError): ReadRefusal {
+  #storeFailed(partition: Partition, { message }: StoreError): ReadRefusal {
+    const { name } = partition;
+    this.#deps.followerReads?.storeFailed(partition);
     this.#deps.logger.warn('could not read from the store', { partition: name, why: message });
     return {
       kind: 'refused',
@@ -301,17 +339,20 @@ export class Reads {
 
   #records(
     at: PartitionAddress,
-    { leaderEpoch, offset, upTo }: ReadOptions,
+    options: ReadOptions,
     partition: Partition,
     start: ReadStart,
     batches: Uint8Array,
   ): ReadOutcome {
     // Leadership may have changed during the read, and the log may have been truncated.
-    const refusal = this.#refusal(at, leaderEpoch, partition);
+    const refusal = this.#readRefusal(at, options, partition);
     if (refusal !== undefined) return refused(refusal);
+    const { offset, upTo } = options;
     const { logStartOffset, name } = partition;
     // The index of aborted transactions must still describe the batches that were read.
-    if (upTo === 'stable' && (partition.leader !== start.leader || offset < logStartOffset)) {
+    const mayLackAborts =
+      upTo === 'stable' && (partition.leader !== start.leader || offset < logStartOffset);
+    if (mayLackAborts || partition.follower !== start.follower) {
       const message = `the log of ${name} has changed during the read: try again`;
       return refused({ code: 'OFFSET_NOT_AVAILABLE', message });
     }
@@ -319,7 +360,17 @@ export class Reads {
     return recordsOf(partition, start, batches, aborted);
   }
 
-  /** Why this broker cannot serve the partition now. */
+  #readRefusal(
+    at: PartitionAddress,
+    options: ReadOptions,
+    partition: Partition | undefined,
+  ): Refusal | undefined {
+    if (partition?.follower && this.#deps.followerReads?.serves(partition, options))
+      return undefined;
+    return this.#refusal(at, options.leaderEpoch, partition);
+  }
+
+  /** Why this broker cannot serve the partition as its leader now. */
   #refusal(
     at: PartitionAddress,
     leaderEpoch: number,
@@ -352,7 +403,7 @@ export class Reads {
   ): EpochEnd | undefined | Promise<void> {
     if (lastEpoch === undefined || lastEpoch < 0 || isMutated('truncation-untold'))
       return undefined;
-    const epoch = partition.leader?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
+    const epoch = (partition.leader ?? partition.follower)?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
     if (lastEpoch > epoch) {
       const message =
         `the client has read ${partition.name} at leader epoch ${lastEpoch}, but this broker ` +
@@ -399,7 +450,7 @@ const recordsOf = (
   { highWatermark, lastStableOffset }: ReadStart,
   batches: Uint8Array = NOTHING,
   aborted: readonly AbortedTransaction[] = NONE_ABORTED,
-): ReadOutcome => ({
+): ReadRecords => ({
   kind: 'records',
   held,
   batches,

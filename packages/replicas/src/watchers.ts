@@ -21,6 +21,17 @@ export class Watchers {
     }
   }
 
+  followerCommitted(partition: Partition, bytes: number): void {
+    const { highWatermark, lastStableOffset } = partition;
+    for (const watcher of this.#watchers) {
+      watcher.followerCommitted?.(partition, highWatermark, bytes, lastStableOffset);
+    }
+  }
+
+  followerChanged(partition: Partition): void {
+    for (const watcher of this.#watchers) watcher.followerChanged?.(partition);
+  }
+
   /** Must be called when the role of a replica changes. */
   roleChanged(partition: Partition): void {
     const before = this.#led.get(partition);

@@ -81,6 +81,11 @@ export interface ReadingOptions<Key, Value> {
   readonly from?: StartPosition;
   /** Whether records of open and aborted transactions are returned. Default: read_committed, which hides them. */
   readonly isolation?: Isolation;
+  /**
+   * The `broker.rack` of the zone where this process runs. If the brokers have a `replica.selector.class`, records come
+   * from a replica there. A group prefers partitions with such a replica. Default: records come from the leaders.
+   */
+  readonly rack?: string;
   /** Maximum size of prefetched records, in bytes, 64 KiB to 1 GiB. Default: 16 MiB. */
   readonly bufferBytes?: number;
   /** Maximum size of one partition's records in one answer, in bytes. Default: 1 MiB. */
@@ -142,6 +147,7 @@ export type DefaultData = Buffer | null;
 export interface ConsumerSettings {
   readonly from: StartPosition;
   readonly isolation: Isolation;
+  readonly rack: string;
   readonly bufferBytes: number;
   /** Default: half of `bufferBytes`. */
   readonly partitionBufferBytes?: number;
@@ -159,6 +165,7 @@ const MIB = 1024 * KIB;
 export const READING_NAMES: NamesOf<ReadingOptions<never, never>> = {
   from: true,
   isolation: true,
+  rack: true,
   bufferBytes: true,
   fetchBytes: true,
   maxWaitMs: true,
@@ -213,6 +220,7 @@ export function readingSettings<Key, Value>(
   return {
     from: checkedStart(options.from ?? 'latest'),
     isolation: checkedIsolation(options.isolation ?? 'read_committed'),
+    rack: options.rack === undefined ? '' : text('rack', options.rack),
     bufferBytes: wholeWithin('bufferBytes', bufferBytes, 64 * KIB, 1024 * MIB),
     fetchBytes: wholeWithin('fetchBytes', fetchBytes, KIB, 256 * MIB),
     maxWaitMs: wholeWithin('maxWaitMs', maxWaitMs, 0, 60_000),

@@ -2,9 +2,13 @@
  * Fetches records for the readers from the partitions' leaders while the buffer has room, and handles
  * errors in the answers. The next request for a partition is sent as soon as the last answer has arrived,
  * before its records are read.
+ *
+ * With a rack, a leader may name a follower to read from. After any failure there, the leader serves the partition for a
+ * while, and then names a follower again.
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
+import { brokerId } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
@@ -57,6 +61,9 @@ const GATHER_MS = 2;
 /** When an unreadable partition is reported first, and how often it is reported again. */
 const STALL_REPORT_MS = 5_000;
 const STALL_REPEAT_MS = 30_000;
+/** The leader serves a partition for this long after its follower has failed. The time doubles with each failure in a row. */
+const LEADER_ONLY_MS = 1_000;
+const LEADER_ONLY_MS_MAX = 30_000;
 
 interface LedReader {
   readonly reader: PartitionReader;
@@ -93,6 +100,7 @@ export class Fetcher {
     this.#isRunning = true;
     this.#stopListening = this.#deps.metadata.onChange((change) => {
       for (const view of change.partitions) this.#onLeader(view);
+      for (const view of change.inSync) this.#onInSync(view);
       if (change.partitions.length > 0 || change.brokersChanged) this.pump();
     });
   }
@@ -115,6 +123,7 @@ export class Fetcher {
   fetchAgain(reader: PartitionReader, error: RelevoError): boolean {
     const attempt = reader.refetch();
     if (attempt === undefined) return false;
+    if (reader.follower !== undefined) this.#leaveFollower(reader, error.message);
     const { logger, random } = this.#deps.ports;
     const facts = { partition: reader.name, why: error.message, attempt: attempt + 1 };
     logger.warn('fetched records are corrupt, fetching them again', facts);
@@ -153,13 +162,29 @@ export class Fetcher {
     if (offset === undefined || reader.isFetching || reader.isPaused) return undefined;
     if (reader.retryTimer !== undefined || offset >= reader.until) return undefined;
     const view = metadata.view.partition(reader.topicId, reader.partition);
-    const address = view === undefined ? undefined : metadata.leaderAddress(view);
+    const address = view && (this.#followerAddress(reader) ?? metadata.leaderAddress(view));
     if (view === undefined || address === undefined) {
       this.stalled(reader, 'LEADER_NOT_AVAILABLE', view === undefined ? '' : whyNoLeader(view));
       this.#retryLater(reader);
       return undefined;
     }
     return this.#channel(address).isReady ? { reader, view, offset, address } : undefined;
+  }
+
+  #followerAddress(reader: PartitionReader): string | undefined {
+    if (reader.follower === undefined) return undefined;
+    const address = this.#deps.metadata.view.addressOf(reader.follower);
+    if (address === undefined) this.#leaveFollower(reader, 'its address is unknown');
+    return address;
+  }
+
+  #leaveFollower(reader: PartitionReader, why: string): void {
+    const { clock, logger } = this.#deps.ports;
+    const { name: partition, follower } = reader;
+    logger.debug('leaving a follower for the leader', { partition, follower, why });
+    const forMs = LEADER_ONLY_MS * 2 ** reader.followerFailuresInARow++;
+    reader.leaderOnlyUntilMs = clock.monotonicMs() + Math.min(forMs, LEADER_ONLY_MS_MAX);
+    reader.follower = undefined;
   }
 
   #send(address: string, group: readonly LedReader[], room: number): void {
@@ -177,6 +202,7 @@ export class Fetcher {
     for (const { reader } of group) reader.isFetching = true;
     channel.send(sent, {
       isolation: wireIsolation(this.#settings.isolation),
+      rack: this.#settings.rack,
       minBytes: 1,
       maxBytes,
       receiveBytesMax: RPC_MESSAGE_BYTES_MAX,
@@ -188,6 +214,7 @@ export class Fetcher {
         lastEpoch: reader.lastEpoch,
         maxBytes: Math.min(fetchBytes, maxBytes),
         damaged: reader.takeDamage(),
+        leaderOnly: sent.sentMs < reader.leaderOnlyUntilMs,
       })),
     });
   }
@@ -245,6 +272,8 @@ export class Fetcher {
     const code = errorCodeOf(answer.error);
     if (code === 'NONE') {
       reader.failedInARow = 0;
+      if (reader.follower !== undefined) reader.followerFailuresInARow = 0;
+      if (answer.readReplica !== undefined) reader.follower = brokerId(answer.readReplica);
       this.#readsAgain(reader);
       if (answer.diverging !== undefined) {
         this.#events.onDiverging(reader, answer.diverging);
@@ -256,6 +285,8 @@ export class Fetcher {
       this.#deps.figures.bytesFetched += answer.batches.length;
       reader.push(answer.batches, answer.aborted);
       this.#events.onData(reader);
+    } else if (reader.follower !== undefined) {
+      this.#leaveFollower(reader, code);
     } else if (code === 'OFFSET_OUT_OF_RANGE') {
       const { logStartOffset, highWatermark } = answer;
       const message =
@@ -290,7 +321,8 @@ export class Fetcher {
     for (const { reader, generation } of sent.flatMap(({ readers }) => readers)) {
       if (reader.generation !== generation) continue;
       if (!isMutated('fetch-waits-for-ever')) reader.isFetching = false;
-      if (isLoginRefusal(error) && this.#isRunning)
+      if (reader.follower !== undefined) this.#leaveFollower(reader, 'it cannot be reached');
+      else if (isLoginRefusal(error) && this.#isRunning)
         this.#events.onFailed(reader, callError(reader.name, error));
       else this.stalled(reader, 'LEADER_NOT_AVAILABLE', 'the leader cannot be reached');
     }
@@ -298,11 +330,22 @@ export class Fetcher {
     this.pump();
   }
 
+  /** A follower that is cut off cannot say that it has left the in-sync set. */
+  #onInSync({ topicId, partition, isr }: PartitionView): void {
+    const reader = this.#readers.get(keyOf(topicId, partition));
+    if (reader?.follower === undefined || isr.includes(reader.follower)) return;
+    reader.abandonFetch();
+    this.#leaveFollower(reader, 'it is out of sync');
+    this.#pumpTogether();
+  }
+
   #onLeader(view: PartitionView): void {
     const reader = this.#readers.get(keyOf(view.topicId, view.partition));
     if (reader === undefined) return;
     if (!isMutated('fetch-waits-for-ever')) reader.abandonFetch();
     reader.failedInARow = 0;
+    reader.follower = undefined;
+    reader.leaderOnlyUntilMs = -Infinity;
     const address = this.#deps.metadata.leaderAddress(view);
     if (address !== undefined) this.#channels.get(address)?.hurry();
   }

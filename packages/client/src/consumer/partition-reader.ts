@@ -10,6 +10,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { partitionName } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Crc32c, TimerHandle } from '@relevo/base/ports';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -83,6 +84,11 @@ export class PartitionReader {
   isQueued = false;
   retryTimer: TimerHandle | undefined;
   failedInARow = 0;
+  /** The leader has named this follower to read from (KIP-392). */
+  follower: BrokerId | undefined;
+  followerFailuresInARow = 0;
+  /** The leader is asked not to name a follower before this time, in monotonic ms. */
+  leaderOnlyUntilMs: number = -Infinity;
   /** Since when the partition cannot be read, and when to report that next, monotonic ms. */
   stall: { readonly sinceMs: number; tellMs: number; isTold: boolean } | undefined;
   /** From the leader's last answer: the last stable offset, or the high watermark with read_uncommitted. */

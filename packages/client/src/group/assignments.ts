@@ -78,7 +78,8 @@ export class Assignments<Key, Value> {
     this.#deps = deps;
     this.#partitions = partitions;
     this.#events = events;
-    const { group, memberId, instanceId, rack, rebalanceTimeoutMs, assignor } = settings;
+    const { group, memberId, instanceId, rebalanceTimeoutMs, assignor } = settings;
+    const { rack } = settings.reading;
     const { topics, topicPattern } = settings;
     const subscription = { topics, topicPattern };
     this.membership = new Membership(

@@ -80,8 +80,6 @@ export interface GroupConsumerOptions<Key, Value> extends ReadingOptions<Key, Va
    * the others keep theirs. Each instance needs an id of its own, for example the name of its pod.
    */
   readonly instanceId?: string;
-  /** Where this process runs. The group prefers partitions with a replica there. */
-  readonly rack?: string;
   /** `uniform`: the same number of partitions for each member. `range`: the same partitions of all topics. Default: uniform. */
   readonly assignor?: 'uniform' | 'range';
   /**
@@ -111,7 +109,6 @@ export interface GroupSettings {
   readonly autoCommit: boolean;
   readonly autoCommitIntervalMs: number;
   readonly instanceId: string | undefined;
-  readonly rack: string;
   readonly assignor: 'uniform' | 'range';
   readonly rebalanceTimeoutMs: number;
   readonly reading: ConsumerSettings;
@@ -130,7 +127,6 @@ const NAMES: NamesOf<GroupConsumerOptions<never, never>> = {
   autoCommit: true,
   autoCommitIntervalMs: true,
   instanceId: true,
-  rack: true,
   assignor: true,
   rebalanceTimeoutMs: true,
   onAssigned: true,
@@ -171,7 +167,7 @@ export function groupSettings<Key, Value>(
   checkFunction('onRevoked', options.onRevoked);
   checkFunction('onLost', options.onLost);
   const { autoCommit = true, autoCommitIntervalMs = 1_000, rebalanceTimeoutMs = 300_000 } = options;
-  const { instanceId, rack, assignor = 'uniform' } = options;
+  const { instanceId, assignor = 'uniform' } = options;
   const { onOutOfRange = 'earliest', onTruncation = 'seek' } = options;
   return {
     group,
@@ -180,7 +176,6 @@ export function groupSettings<Key, Value>(
     autoCommit: flag('autoCommit', autoCommit),
     autoCommitIntervalMs: wholeWithin('autoCommitIntervalMs', autoCommitIntervalMs, 10, HOUR_MS),
     instanceId: instanceId === undefined ? undefined : text('instanceId', instanceId),
-    rack: rack === undefined ? '' : text('rack', rack),
     assignor: oneOf('assignor', assignor, ['uniform', 'range']),
     rebalanceTimeoutMs: wholeWithin('rebalanceTimeoutMs', rebalanceTimeoutMs, 1_000, HOUR_MS),
     reading: readingSettings({ ...options, onOutOfRange, onTruncation }, reads),

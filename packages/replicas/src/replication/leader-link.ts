@@ -6,7 +6,7 @@
  *
  * Batches are appended as they arrive, synced when the event-loop turn ends, and acknowledged once
  * durable: one message for all partitions of a turn. An idle stream carries only the leader's
- * keep-alives.
+ * keep-alives, and the answers of a follower that serves clients.
  */
 import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
@@ -55,9 +55,10 @@ import {
   mayLackTombstones,
 } from './leader-parts.ts';
 import type { LogStarts } from './log-starts.ts';
+import type { FollowerReads } from '../follower-reads.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
-import { ALIVE_INTERVAL_MS } from './replication-session.ts';
+import { SILENCE_MAX_MS } from './replication-session.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
 /** How many bytes of batches the leader may send ahead of the appends here. */
@@ -68,8 +69,6 @@ const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
 const POSITIONS_MAX = 1_000;
 /** Delay before fetching batches again for which the disk had no room. */
 export const DISK_FULL_RETRY_MS = 5_000;
-/** A connection to a leader that was silent for this long is replaced. */
-export const SILENCE_MAX_MS: number = 3 * ALIVE_INTERVAL_MS;
 
 export interface LeaderLinkDeps extends LocalHealthDeps {
   readonly clock: Clock;
@@ -85,6 +84,7 @@ export interface LeaderLinkDeps extends LocalHealthDeps {
   readonly starts: LogStarts;
   readonly latency: ClientLatency;
   readonly space: Fullness;
+  readonly followerReads: FollowerReads | undefined;
 }
 
 interface Followed {
@@ -130,6 +130,7 @@ export class LeaderLink {
   #unsubscribe: PartitionKey[] = [];
   #damaged: DamagedPart[] = [];
   #credit = 0;
+  #answersKeepAlive = false;
 
   constructor(leaderId: BrokerId, address: string, deps: LeaderLinkDeps) {
     this.leaderId = leaderId;
@@ -346,7 +347,8 @@ export class LeaderLink {
   #receive(message: LeaderMessage): void {
     this.#lastMessageMs = this.#deps.clock.monotonicMs();
     if (message.hello !== undefined) this.#attempts = 0;
-    if (this.#hasDiskNews) this.#deps.turn.atEnd(this.#flush);
+    this.#answersKeepAlive ||= message.parts.length === 0 && this.#deps.followerReads !== undefined;
+    if (this.#hasDiskNews || this.#answersKeepAlive) this.#deps.turn.atEnd(this.#flush);
     if (message.pace > 0) {
       this.#isPaced = true;
       this.#deps.metrics.moveBytesIn.add(bytesOf(message.parts));
@@ -453,6 +455,7 @@ export class LeaderLink {
       const { leaderEpoch } = role.replica;
       appendFromLeader(partition.log, part.batches, this.#deps.clock.wallMs(), leaderEpoch);
       partition.groupCommit.request();
+      this.#deps.followerReads?.appended(partition, role, part.batches.length);
       followed.isDiskFull = false;
       followed.gotDamage = false;
     } catch (error) {
@@ -586,10 +589,16 @@ export class LeaderLink {
       syncedEndOffset: position.endOffset,
       lastEpoch: position.lastEpoch,
       hadCleanEnd: partition.state.hadCleanEnd,
-      logStartOffset: this.#deps.starts.saved(partition),
+      ...this.#startsOf(partition, role),
     });
     this.#deps.turn.atEnd(this.#flush);
     this.#retryAt(role.replica.deadlineMs);
+  }
+
+  #startsOf(partition: Partition, role: FollowerRole): ReturnType<FollowerReads['report']> {
+    const logStartOffset = this.#deps.starts.saved(partition);
+    const reported = this.#deps.followerReads?.report(partition, role, logStartOffset);
+    return reported ?? { logStartOffset, readableFrom: undefined };
   }
 
   readonly #flush = (): void => {
@@ -603,7 +612,7 @@ export class LeaderLink {
           syncedEndOffset: isMutated('follower-reports-unsynced')
             ? partition.logEndOffset
             : role.replica.syncedEndOffset,
-          logStartOffset: this.#deps.starts.saved(partition),
+          ...this.#startsOf(partition, role),
         }),
       );
     }
@@ -613,7 +622,8 @@ export class LeaderLink {
     const damaged = this.#damaged;
     const creditBytes = this.#credit;
     const isIdle = positions.length === 0 && unsubscribe.length === 0 && damaged.length === 0;
-    if (isIdle && creditBytes === 0 && !this.#hasDiskNews) return;
+    if (isIdle && creditBytes === 0 && !this.#hasDiskNews && !this.#answersKeepAlive) return;
+    this.#answersKeepAlive = false;
     const { isDiskFull, isReserveUsed } = this.#deps.space;
     this.#fullness = { isDiskFull, isReserveUsed };
     this.#positions = [];

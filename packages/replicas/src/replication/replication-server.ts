@@ -82,6 +82,11 @@ export class ReplicationServer {
     return this.#sessions.get(follower)?.sentOf(partition);
   }
 
+  /** See `ReplicationSession.readableFrom`. */
+  readableAt(follower: BrokerId, partition: Partition): number | undefined {
+    return this.#sessions.get(follower)?.readableFrom(partition);
+  }
+
   fullnessOf(follower: BrokerId): Fullness | undefined {
     return this.#sessions.get(follower);
   }
@@ -211,6 +216,7 @@ export class ReplicationServer {
 
   #receive(session: ReplicationSession, message: FollowerMessage): void {
     if (this.#sessions.get(session.brokerId) !== session) return;
+    session.heardMs = this.#deps.clock.monotonicMs();
     const flaw = message.positions.map(checkPosition).find((each) => each !== undefined);
     if (flaw !== undefined) {
       session.cancel(flaw);
@@ -248,6 +254,7 @@ export class ReplicationServer {
       session.cancel(`${subscription.partition.name}: acknowledged more than was sent`);
       return;
     }
+    subscription.readableFrom = position.readableFrom;
     this.#report(session, subscription.partition, subscription.role, position.syncedEndOffset);
     this.#deps.deletions.followerStarts(
       subscription.partition,

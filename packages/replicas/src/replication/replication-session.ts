@@ -8,9 +8,9 @@
  * credit and the transport's back-pressure limit what is sent. The new replicas of moves first wait
  * in `PacedCopies`.
  *
- * High watermarks and log starts are sent with batches. Without batches they are sent alone, a little
- * later: nobody reads from a follower, and after a failover the new leader finds out itself
- * what was committed.
+ * High watermarks and log starts are sent with batches. Without batches they are sent alone: at once
+ * to a follower that serves clients, and otherwise a little later, because after a failover the new
+ * leader finds out itself what was committed.
  */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -45,7 +45,9 @@ const WATERMARK_DELAY_MS = 5;
 const WATERMARK_DELAY_MS_EACH = 10;
 const WATERMARK_DELAY_MS_MAX = 200;
 /** Interval of keep-alives on an idle stream. */
-export const ALIVE_INTERVAL_MS = 1_000;
+const ALIVE_INTERVAL_MS = 1_000;
+/** After a silence of this length, a follower connects again, and a leader sends it no more clients. */
+export const SILENCE_MAX_MS: number = 3 * ALIVE_INTERVAL_MS;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 const NO_GAPS = 0;
@@ -68,6 +70,8 @@ export class Subscription implements Subscriber, PacedCopy {
   watermarkSent = -1;
   startSent = -1;
   verifiedSent = false;
+  /** See `FollowerPosition`. */
+  readableFrom: number | undefined;
   hasEnded = false;
   earnedBytes = 0;
   pieceBytes: number | undefined;
@@ -115,6 +119,8 @@ export class ReplicationSession {
   /** The follower's `Fullness`, as it has last told it. */
   isDiskFull = false;
   isReserveUsed = false;
+  /** The follower's last message arrived at this time. */
+  heardMs = 0;
   readonly #deps: SessionDeps;
   readonly #subscriptions = new Map<number, Subscription>();
   readonly #byPartition = new Map<Partition, Subscription>();
@@ -154,6 +160,12 @@ export class ReplicationSession {
   /** The end of what was sent of the partition; undefined: the follower has not subscribed. */
   sentOf(partition: Partition): Offset | undefined {
     return this.#byPartition.get(partition)?.sent;
+  }
+
+  /** Returns the first offset that the follower serves to clients, or undefined if it serves none or is silent. */
+  readableFrom(partition: Partition): number | undefined {
+    const isHeard = this.#deps.clock.monotonicMs() - this.heardMs < SILENCE_MAX_MS;
+    return isHeard ? this.#byPartition.get(partition)?.readableFrom : undefined;
   }
 
   /** The follower's log is a prefix of this one: sends everything from its end on. */
@@ -389,6 +401,8 @@ export class ReplicationSession {
   // -------------------------------------------------------------- high watermarks, keep-alives
 
   boundsMoved(subscription: Subscription): void {
+    if (subscription.readableFrom !== undefined && !this.#blocked)
+      return this.#queue(subscription, NOTHING);
     this.#watermarks.add(subscription);
     this.#watermarkMoves++;
     if (this.#watermarkTimer !== undefined) return;

@@ -93,6 +93,7 @@ const servers = list(
   SERVER_ERROR,
 );
 
+const KAFKA_RACK_SELECTOR = 'org.apache.kafka.common.replica.RackAwareReplicaSelector';
 const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
 
 /** All keys, with their ranges and defaults. */
@@ -104,6 +105,7 @@ const fields = {
   'node.id': integer(0, 2 ** 31 - 1),
   'process.roles': roles.default(['broker', 'controller']),
   'broker.rack': text().default(''),
+  'replica.selector.class': oneOf('none', 'rack-aware', KAFKA_RACK_SELECTOR).default('none'),
   'log.dir': z.string({ error: 'must be the path of a directory' }).min(1, 'must not be empty'),
   'listener.grpc': namedAddresses.default([
     { listener: DEFAULT_LISTENER, address: '127.0.0.1:9093' },
@@ -204,6 +206,8 @@ export interface NodeConfig
   readonly 'process.roles': readonly Role[];
   /** The rack of this node. The replicas of a partition are spread over racks. Default: no rack. */
   readonly 'broker.rack': string;
+  /** With `rack-aware`, or Kafka's class name for it, consumers read from a replica in their rack. Default: none. */
+  readonly 'replica.selector.class': 'none' | 'rack-aware' | typeof KAFKA_RACK_SELECTOR;
   /**
    * The data directory, used by this node only. In a file it is relative to the file, elsewhere to
    * the working directory. No default.

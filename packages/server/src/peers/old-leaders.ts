@@ -29,9 +29,10 @@ export function oldLeaders(calls: BrokerCalls): Leaders {
       const message = {
         ...request,
         minBytes: 1,
+        rack: '',
         isolation: ISOLATIONS[request.upTo],
         receiveBytesMax: RPC_MESSAGE_BYTES_MAX,
-        partitions: request.partitions.map((at) => ({ ...at, leaderEpoch: -1 })),
+        partitions: request.partitions.map((at) => ({ ...at, leaderEpoch: -1, leaderOnly: false })),
       };
       const answer = await fetches.call(
         leader,

@@ -53,6 +53,11 @@ export interface FetchRequest {
    * Batches have up to 32 MiB, and 40 MiB is always enough. 0: 16 MiB, or 8 MiB and 64 KiB without `isolation`.
    */
   readonly receiveBytesMax: number;
+  /**
+   * The `broker.rack` of the caller's zone. A leader may then answer with `read_replica`, and followers in that rack
+   * serve the caller (KIP-392). Empty: only leaders do.
+   */
+  readonly rack: string;
 }
 
 /** Creates a FetchRequest. Missing fields get proto3's default. */
@@ -64,6 +69,7 @@ export const fetchRequest = (init: Partial<FetchRequest> = {}): FetchRequest => 
   partitions: init.partitions ?? [],
   isolation: init.isolation ?? 0,
   receiveBytesMax: init.receiveBytesMax ?? 0,
+  rack: init.rack ?? '',
 });
 
 export const FetchRequestCodec: MessageCodec<FetchRequest> = messageCodec(
@@ -82,6 +88,7 @@ function sizeFetchRequest(message: FetchRequest, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeFetchPartition(item, encoder));
   if (message.isolation !== 0) size += 1 + int32Size(message.isolation);
   if (message.receiveBytesMax !== 0) size += 1 + uint32Size(message.receiveBytesMax);
+  if (message.rack !== '') size += 1 + encoder.stringSize(message.rack);
   return size;
 }
 
@@ -115,6 +122,10 @@ function writeFetchRequest(message: FetchRequest, encoder: Encoder): void {
     encoder.byte(56);
     encoder.uint32(message.receiveBytesMax);
   }
+  if (message.rack !== '') {
+    encoder.byte(66);
+    encoder.string(message.rack);
+  }
 }
 
 function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
@@ -125,6 +136,7 @@ function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
   const partitions: FetchPartition[] = [];
   let isolation: number = 0;
   let receiveBytesMax: number = 0;
+  let rack: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -149,12 +161,24 @@ function readFetchRequest(decoder: Decoder, end: number): FetchRequest {
       case 56:
         receiveBytesMax = decoder.uint32();
         break;
+      case 66:
+        rack = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { correlationId, maxWaitMs, minBytes, maxBytes, partitions, isolation, receiveBytesMax };
+  return {
+    correlationId,
+    maxWaitMs,
+    minBytes,
+    maxBytes,
+    partitions,
+    isolation,
+    receiveBytesMax,
+    rack,
+  };
 }
 
 export interface FetchPartition {
@@ -174,6 +198,10 @@ export interface FetchPartition {
    * there. The answer is the same as without it.
    */
   readonly damaged: boolean;
+  /**
+   * Ignore `rack` for this partition, for example because the caller cannot reach the follower.
+   */
+  readonly leaderOnly: boolean;
 }
 
 /** Creates a FetchPartition. Missing fields get proto3's default. */
@@ -185,6 +213,7 @@ export const fetchPartition = (init: Partial<FetchPartition> = {}): FetchPartiti
   maxBytes: init.maxBytes ?? 0,
   lastEpoch: init.lastEpoch,
   damaged: init.damaged ?? false,
+  leaderOnly: init.leaderOnly ?? false,
 });
 
 export const FetchPartitionCodec: MessageCodec<FetchPartition> = messageCodec(
@@ -202,6 +231,7 @@ function sizeFetchPartition(message: FetchPartition, encoder: Encoder): number {
   if (message.maxBytes !== 0) size += 1 + uint32Size(message.maxBytes);
   if (message.lastEpoch !== undefined) size += 1 + sint32Size(message.lastEpoch);
   if (message.damaged) size += 1 + 1;
+  if (message.leaderOnly) size += 1 + 1;
   return size;
 }
 
@@ -234,6 +264,10 @@ function writeFetchPartition(message: FetchPartition, encoder: Encoder): void {
     encoder.byte(56);
     encoder.bool(message.damaged);
   }
+  if (message.leaderOnly) {
+    encoder.byte(64);
+    encoder.bool(message.leaderOnly);
+  }
 }
 
 function readFetchPartition(decoder: Decoder, end: number): FetchPartition {
@@ -244,6 +278,7 @@ function readFetchPartition(decoder: Decoder, end: number): FetchPartition {
   let maxBytes: number = 0;
   let lastEpoch: number | undefined = undefined;
   let damaged: boolean = false;
+  let leaderOnly: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -268,12 +303,15 @@ function readFetchPartition(decoder: Decoder, end: number): FetchPartition {
       case 56:
         damaged = decoder.bool();
         break;
+      case 64:
+        leaderOnly = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, partition, leaderEpoch, offset, maxBytes, lastEpoch, damaged };
+  return { topicId, partition, leaderEpoch, offset, maxBytes, lastEpoch, damaged, leaderOnly };
 }
 
 /** The end of an epoch in the leader's log. */
@@ -492,6 +530,10 @@ export interface FetchedPartition {
    */
   readonly aborted: readonly AbortedTransaction[];
   /**
+   * The leader returns no records, and names the follower to fetch from. After any error there, ask the leader again.
+   */
+  readonly readReplica: number | undefined;
+  /**
    * Whole batches; the first may begin before the requested offset. The caller must skip control batches.
    */
   readonly batches: Uint8Array;
@@ -509,6 +551,7 @@ export const fetchedPartition = (init: Partial<FetchedPartition> = {}): FetchedP
   diverging: init.diverging,
   lastStableOffset: init.lastStableOffset ?? 0,
   aborted: init.aborted ?? [],
+  readReplica: init.readReplica,
   batches: init.batches ?? NO_BYTES,
 });
 
@@ -534,6 +577,7 @@ function sizeFetchedPartition(message: FetchedPartition, encoder: Encoder): numb
   if (message.lastStableOffset !== 0) size += 1 + int64Size(message.lastStableOffset);
   for (const item of message.aborted)
     size += 1 + encoder.close(encoder.open(), sizeAbortedTransaction(item, encoder));
+  if (message.readReplica !== undefined) size += 1 + int32Size(message.readReplica);
   if (message.batches.length > 0) size += 1 + bytesSize(message.batches);
   return size;
 }
@@ -582,6 +626,10 @@ function writeFetchedPartition(message: FetchedPartition, encoder: Encoder): voi
     encoder.nested();
     writeAbortedTransaction(item, encoder);
   }
+  if (message.readReplica !== undefined) {
+    encoder.byte(88);
+    encoder.int32(message.readReplica);
+  }
   if (message.batches.length > 0) {
     encoder.byte(122);
     encoder.bytes(message.batches);
@@ -599,6 +647,7 @@ function readFetchedPartition(decoder: Decoder, end: number): FetchedPartition {
   let diverging: EpochEnd | undefined = undefined;
   let lastStableOffset: number = 0;
   const aborted: AbortedTransaction[] = [];
+  let readReplica: number | undefined = undefined;
   let batches: Uint8Array = NO_BYTES;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -633,6 +682,9 @@ function readFetchedPartition(decoder: Decoder, end: number): FetchedPartition {
       case 82:
         aborted.push(readAbortedTransaction(decoder, decoder.end()));
         break;
+      case 88:
+        readReplica = decoder.int32();
+        break;
       case 122:
         batches = decoder.bytes();
         break;
@@ -652,6 +704,7 @@ function readFetchedPartition(decoder: Decoder, end: number): FetchedPartition {
     diverging,
     lastStableOffset,
     aborted,
+    readReplica,
     batches,
   };
 }

@@ -392,6 +392,8 @@ export interface FollowerPosition {
   readonly logStartOffset: number;
   /** Only when subscribing: the log was opened at the end that a clean stop had recorded. */
   readonly hadCleanEnd: boolean;
+  /** The follower serves clients of its rack from this offset on. Absent: it serves none. */
+  readonly readableFrom: number | undefined;
 }
 
 /** Creates a FollowerPosition. Missing fields get proto3's default. */
@@ -403,6 +405,7 @@ export const followerPosition = (init: Partial<FollowerPosition> = {}): Follower
   lastEpoch: init.lastEpoch ?? 0,
   logStartOffset: init.logStartOffset ?? 0,
   hadCleanEnd: init.hadCleanEnd ?? false,
+  readableFrom: init.readableFrom,
 });
 
 export const FollowerPositionCodec: MessageCodec<FollowerPosition> = messageCodec(
@@ -421,6 +424,7 @@ function sizeFollowerPosition(message: FollowerPosition, encoder: Encoder): numb
   if (message.lastEpoch !== 0) size += 1 + sint32Size(message.lastEpoch);
   if (message.logStartOffset !== 0) size += 1 + int64Size(message.logStartOffset);
   if (message.hadCleanEnd) size += 1 + 1;
+  if (message.readableFrom !== undefined) size += 1 + int64Size(message.readableFrom);
   return size;
 }
 
@@ -454,6 +458,10 @@ function writeFollowerPosition(message: FollowerPosition, encoder: Encoder): voi
     encoder.byte(56);
     encoder.bool(message.hadCleanEnd);
   }
+  if (message.readableFrom !== undefined) {
+    encoder.byte(64);
+    encoder.int64(message.readableFrom);
+  }
 }
 
 function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
@@ -464,6 +472,7 @@ function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
   let lastEpoch: number = 0;
   let logStartOffset: number = 0;
   let hadCleanEnd: boolean = false;
+  let readableFrom: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -488,6 +497,9 @@ function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
       case 56:
         hadCleanEnd = decoder.bool();
         break;
+      case 64:
+        readableFrom = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -501,11 +513,13 @@ function readFollowerPosition(decoder: Decoder, end: number): FollowerPosition {
     lastEpoch,
     logStartOffset,
     hadCleanEnd,
+    readableFrom,
   };
 }
 
 /**
  * When idle, the leader sends an empty message every second, so that the follower can detect that it is gone.
+ * A follower that serves clients answers it.
  */
 export interface LeaderMessage {
   /** The leader's broker epoch; only in the first message of the stream. */

@@ -144,6 +144,7 @@ export class FetchDoor {
         diverging: undefined,
         lastStableOffset: outcome.lastStableOffset,
         aborted: outcome.aborted,
+        readReplica: outcome.readReplica,
         batches: outcome.batches,
       };
     }

@@ -26,6 +26,7 @@ import type {
   HeldPartition,
   LedPartition,
   PartitionIo,
+  PartitionWatcher,
   ReadEnd,
   ReadOptions,
   ReadOutcome,
@@ -76,6 +77,8 @@ export interface FetchTarget extends ClientPartition {
   readonly maxBytes: number;
   /** The last data from this offset arrived damaged. */
   readonly damaged?: boolean;
+  /** The rack of the request does not apply to this partition. */
+  readonly leaderOnly?: boolean;
 }
 
 export interface FetchRequest {
@@ -90,6 +93,8 @@ export interface FetchRequest {
   readonly skipsEmpty?: ReadOptions['skipsEmpty'];
   /** The caller asks again after an empty response, so a load from the store neither delays nor fails the request. */
   readonly isPoll?: boolean;
+  /** The client runs in this rack, and follows `readReplica` (KIP-392). Default or empty: only leaders serve it. */
+  readonly rack?: string;
 }
 
 /** The offsets are -1 unless this broker leads the partition and the caller may read it. */
@@ -163,7 +168,7 @@ interface Gathered {
   bytes: number;
   /** The size of the lists of aborted transactions. */
   abortedBytes: number;
-  /** An error or a divergence, which is returned at once. */
+  /** An error, a divergence or a redirect, which is returned at once. */
   mustRespond: boolean;
   /** The memory that the batches are in. */
   readonly memory: Uint8Array[];
@@ -210,6 +215,7 @@ export class Fetches {
   readonly #heldAt = new WeakMap<HeldPartition, number>();
   readonly #requests: Counter;
   readonly #bytes: Counter;
+  readonly #followerBytes: Counter;
   readonly #unwatch: () => void;
   #count = 0;
   #timer: TimerHandle | undefined;
@@ -227,24 +233,36 @@ export class Fetches {
       'relevo_fetch_bytes_total',
       'Bytes of batches sent to consumers.',
     );
+    this.#followerBytes = metrics.counter(
+      'relevo_follower_fetch_bytes_total',
+      'Bytes of batches sent to consumers as a follower.',
+    );
     const { committed, stable } = this.#purgatories;
     const wake = (partition: HeldPartition): void => {
       this.#heldAt.set(partition, -1);
       committed.wake(partition, this.#serve);
       stable.wake(partition, this.#serve);
     };
+    const advanced: PartitionWatcher['committed'] = (
+      partition,
+      highWatermark,
+      bytes,
+      lastStableOffset,
+    ) => {
+      const before = this.#heldAt.get(partition);
+      if (lastStableOffset < highWatermark) this.#heldAt.set(partition, lastStableOffset);
+      else if (before !== undefined) this.#heldAt.delete(partition);
+      committed.advanced(partition, bytes, this.#serve);
+      if (before === undefined) stable.advanced(partition, bytes, this.#serve);
+      // The size of the records that were held back is not known.
+      else if (before !== lastStableOffset) stable.wake(partition, this.#serve);
+    };
     this.#unwatch = deps.partitions.watch({
       led: wake,
       lost: wake,
-      committed: (partition, highWatermark, bytes, lastStableOffset) => {
-        const before = this.#heldAt.get(partition);
-        if (lastStableOffset < highWatermark) this.#heldAt.set(partition, lastStableOffset);
-        else if (before !== undefined) this.#heldAt.delete(partition);
-        committed.advanced(partition, bytes, this.#serve);
-        if (before === undefined) stable.advanced(partition, bytes, this.#serve);
-        // The size of the records that were held back is not known.
-        else if (before !== lastStableOffset) stable.wake(partition, this.#serve);
-      },
+      committed: advanced,
+      followerCommitted: advanced,
+      followerChanged: wake,
     });
   }
 
@@ -343,8 +361,11 @@ export class Fetches {
     const isLate = fetch.isStarved || this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
-      for (const { outcome } of found.parts) {
-        if (outcome.kind === 'records') outcome.held.traffic.fetched(outcome.batches);
+      for (const { target, outcome } of found.parts) {
+        if (outcome.kind !== 'records') continue;
+        outcome.held.traffic.fetched(outcome.batches);
+        if (request.rack && this.#deps.partitions.followed(target))
+          this.#followerBytes.add(outcome.batches.length);
       }
       try {
         fetch.reply(awaited ? this.#refusing(awaited, found.parts) : found.parts, release);
@@ -389,8 +410,9 @@ export class Fetches {
 
   #hasMoved(request: FetchRequest, { target, outcome }: FetchedPart): boolean {
     if (outcome.kind !== 'records') return false;
-    const led = this.#deps.partitions.led(target);
-    return led?.held !== outcome.held || endFor(request, led) !== endFor(request, outcome);
+    const { partitions } = this.#deps;
+    const now = partitions.led(target) ?? (request.rack ? partitions.followed(target) : undefined);
+    return now?.held !== outcome.held || endFor(request, now) !== endFor(request, outcome);
   }
 
   /**
@@ -441,10 +463,10 @@ export class Fetches {
   }
 
   #readLog(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
-    const { request, claim } = fetch;
+    const { request, claim, caller } = fetch;
     const { bytes, abortedBytes, memory } = found;
     const mayRead = found.lackedBytes === 0 && !fetch.isStarved;
-    const { upTo = 'committed', skipsEmpty } = request;
+    const { upTo = 'committed', skipsEmpty, rack } = request;
     const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
     // 0 means no preference.
     const left = mayRead ? Math.min(request.maxBytes || limit, limit, found.bytesMax) - bytes : 0;
@@ -472,6 +494,7 @@ export class Fetches {
       upTo,
       skipsEmpty,
       allocate,
+      zone: rack && !target.leaderOnly ? { rack, listener: caller.listener } : undefined,
       onLoading: (loaded: Promise<void>) => void (found.loading ??= new Map()).set(target, loaded),
     };
     return this.#deps.partitions.read(target, options);
@@ -530,6 +553,7 @@ function add(found: Gathered, target: FetchTarget, outcome: FetchOutcome): void 
   if (outcome.kind === 'records') {
     found.bytes += outcome.batches.length;
     found.abortedBytes += outcome.aborted.length * ABORTED_BYTES;
+    found.mustRespond ||= outcome.readReplica !== undefined;
   } else if (outcome.kind === 'refused' && outcome.isOfStore) found.hasStoreError = true;
   else found.mustRespond = true;
 }

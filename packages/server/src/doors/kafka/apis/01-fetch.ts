@@ -33,12 +33,15 @@ export function fetch(deps: ApiDeps): KafkaApi {
         return;
       }
       const { minBytes, maxBytes } = request;
+      // Behind `kafka.proxy`, a client cannot follow a redirect. A request that was forwarded from there has no listener.
+      const { onlyBroker, listener } = call.client;
+      const rack = onlyBroker === undefined && listener !== '' ? request.rackId : '';
       const upTo = readEndOf(request.isolationLevel);
       const skipsEmpty = deps.workarounds.skippedEmpty(call);
       const read = (maxWaitMs: number): (() => void) =>
         deps.fetches.fetch(
           call.caller,
-          { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty },
+          { partitions: asked.partitions, maxWaitMs, minBytes, maxBytes, upTo, skipsEmpty, rack },
           (parts, release) => respond(responseOf(deps, request, call, asked, parts), release),
         );
       let cancel = read(minBytes > 0 ? request.maxWaitMs : 0);
@@ -86,10 +89,10 @@ function responseOf(
   });
 }
 
-/** True: the client must be told, also in a session. An error is repeated until it is gone. */
+/** True: the client must be told, also in a session. An error or a redirect is repeated until it is gone. */
 function tell(target: ReadPartition, data: PartitionData): boolean {
   const { errorCode, highWatermark, logStartOffset, divergingEpoch, records } = data;
-  if (errorCode !== 0) {
+  if (errorCode !== 0 || data.preferredReadReplica >= 0) {
     target.tell(-1, -1);
     return true;
   }
@@ -124,7 +127,10 @@ function dataOf(
       records: NO_RECORDS,
     });
   }
-  if (outcome.kind === 'records') return partitionData({ records: outcome.batches, ...known });
+  if (outcome.kind === 'records') {
+    const { batches: records, readReplica: preferredReadReplica = -1 } = outcome;
+    return partitionData({ records, preferredReadReplica, ...known });
+  }
   const { epoch, endOffset } = outcome.from;
   return partitionData({ ...known, divergingEpoch: { epoch, endOffset }, records: NO_RECORDS });
 }

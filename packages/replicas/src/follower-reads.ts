@@ -1,0 +1,180 @@
+/**
+ * Reads in the client's zone (KIP-392): when a follower may serve them, and to which follower a leader sends a client.
+ *
+ *     follower ──"I serve from this offset on"──> leader ──"read from that follower"──> client
+ *
+ * A follower answers only with records. In every other case it sends the client back, so only a leader says that an
+ * offset is out of range, or that a log diverges. Kafka's clients obey each redirect, and would go back and forth for
+ * ever if the follower kept refusing. So a leader redirects only on the follower's own, recent word.
+ */
+import type { BrokerId, Offset } from '@relevo/base/ids';
+import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
+import { ProducePurgatory } from '@relevo/broker/purgatory';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { FollowerPosition } from '@relevo/rpc/gen/cluster/replication';
+import type { Lease } from './lease.ts';
+import type { LoopTurn } from './loop-turn.ts';
+import type { FollowerRole, Partition } from './partition.ts';
+import type { ReadOptions } from './partition-io.ts';
+import type { PartitionTable } from './partition-table.ts';
+import type { Watchers } from './watchers.ts';
+
+/** Changes without an event, such as the end of the lease, are noticed within this time. */
+const REVIEW_INTERVAL_MS = 500;
+/** After an error of the store, a follower leaves the records there to its leader for this long. */
+const STORE_PAUSE_MS = 10_000;
+
+interface FollowerReadsDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly turn: LoopTurn;
+  readonly localId: BrokerId;
+  readonly table: PartitionTable;
+  readonly image: () => ClusterImage;
+  readonly lease: Lease;
+  readonly watchers: Watchers;
+  /** Sends the position of a follower on this broker to its leader. */
+  readonly acknowledge: (partition: Partition) => void;
+  /** See `ReplicationSession.readableFrom`. */
+  readonly readableAt: (follower: BrokerId, partition: Partition) => number | undefined;
+}
+
+class FollowerState {
+  /** The leader was last told these two offsets. */
+  readableFrom: Offset | undefined;
+  firstOffset = -1;
+  /** Waiting fetches were last told this high watermark. */
+  highWatermark = -1;
+  storePausedUntilMs = -Infinity;
+  /** These are the sizes of the batches above the high watermark. */
+  readonly uncommitted = new ProducePurgatory<number>();
+}
+
+export class FollowerReads {
+  readonly #deps: FollowerReadsDeps;
+  readonly #states = new WeakMap<FollowerRole, FollowerState>();
+  readonly #changed = new Set<Partition>();
+  #timer: TimerHandle | undefined;
+
+  constructor(deps: FollowerReadsDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#timer = this.#deps.timers.after(REVIEW_INTERVAL_MS, () => {
+      this.start();
+      for (const partition of this.#deps.table.values())
+        if (partition.follower !== undefined) this.#review(partition);
+    });
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  // ---------------------------------------------------------------------------------- as leader
+
+  /** Returns the follower that is to serve a valid read, or undefined if this broker serves it. */
+  select(
+    partition: Partition,
+    { zone, offset, lastEpoch = -1 }: ReadOptions,
+  ): BrokerId | undefined {
+    const { image, localId, readableAt } = this.#deps;
+    const { leader, highWatermark, logStartOffset } = partition;
+    const { brokers } = image();
+    if (!zone || !leader || offset > highWatermark || brokers.get(localId)?.rack === zone.rack)
+      return undefined;
+    // A follower knows only epochs with records, so it may take such a position for diverging.
+    if (offset > logStartOffset && lastEpoch > partition.epochAt(offset - 1)) return undefined;
+    return leader.replica.isr.find((id) => {
+      const broker = brokers.get(id);
+      if (broker?.rack !== zone.rack || broker.fenced || broker.shuttingDown) return false;
+      const isReachable = broker.listeners.some(({ listener }) => listener === zone.listener);
+      return isReachable && offset >= (readableAt(id, partition) ?? Infinity);
+    });
+  }
+
+  // -------------------------------------------------------------------------------- as follower
+
+  /** Returns the first offset that this replica may serve as a follower, or undefined if it may serve none (P8). */
+  readableFrom(partition: Partition): Offset | undefined {
+    const { clock, image, lease, localId } = this.#deps;
+    const { follower: role, topicId, number } = partition;
+    if (role === undefined || partition.isDamagedInPart || !lease.isValid()) return undefined;
+    const { leaderEpoch, isConfirmed, hasCommitted } = role.replica;
+    const known = image().topicsById.get(topicId)?.partitions[number];
+    const isInSync = known?.leaderEpoch === leaderEpoch && known.isr.includes(localId);
+    if (!isInSync || !isConfirmed || !hasCommitted) return undefined;
+    const { firstOffset, logStartOffset, pointer } = partition;
+    if (firstOffset >= logStartOffset) return firstOffset;
+    // The leader's new log start may arrive before the image that has the upload.
+    const hasGap = pointer.endOffset < logStartOffset;
+    const isPaused = clock.monotonicMs() < this.#stateOf(role).storePausedUntilMs;
+    return hasGap || isPaused ? logStartOffset : firstOffset;
+  }
+
+  serves(partition: Partition, { zone, offset, leaderEpoch }: ReadOptions): boolean {
+    const { image, localId } = this.#deps;
+    if (zone === undefined || image().brokers.get(localId)?.rack !== zone.rack) return false;
+    if (leaderEpoch >= 0 && leaderEpoch !== partition.follower?.replica.leaderEpoch) return false;
+    return offset >= (this.readableFrom(partition) ?? Infinity);
+  }
+
+  /** Returns the fields of a position that is about to be sent. `savedStart` is the durable start of the local log. */
+  report(
+    partition: Partition,
+    role: FollowerRole,
+    savedStart: Offset,
+  ): Pick<FollowerPosition, 'logStartOffset' | 'readableFrom'> {
+    const state = this.#stateOf(role);
+    state.readableFrom = this.readableFrom(partition);
+    state.firstOffset = partition.firstOffset;
+    // A deletion of records waits for this start, so it also waits until this broker stops reading them from the store.
+    const logStartOffset = Math.min(savedStart, state.firstOffset);
+    return { logStartOffset, readableFrom: state.readableFrom };
+  }
+
+  appended({ logEndOffset }: Partition, role: FollowerRole, bytes: number): void {
+    this.#stateOf(role).uncommitted.add(logEndOffset, Infinity, bytes);
+  }
+
+  storeFailed({ follower }: Partition): void {
+    if (follower === undefined) return;
+    this.#stateOf(follower).storePausedUntilMs = this.#deps.clock.monotonicMs() + STORE_PAUSE_MS;
+  }
+
+  /** The replica may have changed. It is reviewed at the end of the turn, when the leader's whole message is applied. */
+  changed(partition: Partition): void {
+    this.#changed.add(partition);
+    this.#deps.turn.atEnd(this.#reviewChanged);
+  }
+
+  readonly #reviewChanged = (): void => {
+    const changed = [...this.#changed];
+    this.#changed.clear();
+    for (const partition of changed) this.#review(partition);
+  };
+
+  #review(partition: Partition): void {
+    const { watchers, acknowledge } = this.#deps;
+    const { follower: role, highWatermark } = partition;
+    if (role === undefined) return watchers.followerChanged(partition);
+    const state = this.#stateOf(role);
+    const from = this.readableFrom(partition);
+    const hasNews = from !== state.readableFrom || partition.firstOffset !== state.firstOffset;
+    if (hasNews && role.replica.hasAnswer) acknowledge(partition);
+    const hasMoved = highWatermark !== state.highWatermark;
+    state.highWatermark = highWatermark;
+    let bytes = 0;
+    state.uncommitted.reach(highWatermark, (size) => (bytes += size));
+    // The size is not known for batches from before this role, or for a part of those that arrived together.
+    if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
+    else if (hasMoved) watchers.followerCommitted(partition, bytes);
+  }
+
+  #stateOf(role: FollowerRole): FollowerState {
+    let state = this.#states.get(role);
+    if (state === undefined) this.#states.set(role, (state = new FollowerState()));
+    return state;
+  }
+}

@@ -1,0 +1,144 @@
+/** Reads in the client's zone. Broker 0 leads, and the readers are in the zone of broker 1. */
+import { FetchApi } from '@relevo/kafka/gen/apis';
+import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka/gen/fetch-request';
+import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-request';
+import {
+  KAFKA_SETTINGS,
+  KafkaClients,
+  proxySettings,
+} from '@relevo/simulation/kafka/kafka-clients';
+import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { World } from '@relevo/simulation/world';
+import { expect, test } from 'vitest';
+import { Stage, TIERED, numbers } from './archive-stage.ts';
+
+const OUT_OF_RANGE = { errorCode: 1 };
+const SENT_BACK = { errorCode: 6 };
+const REDIRECTED = { errorCode: 0, preferredReadReplica: 1, records: { length: 0 } };
+const SERVED = { errorCode: 0, preferredReadReplica: -1 };
+
+async function start(world: World, config: object, settingsOf: (id: number) => object) {
+  const stage = new Stage(world, new SimulatedStore(world), KAFKA_SETTINGS, 'broker');
+  for (const id of stage.cluster.ids) {
+    const zone = { 'broker.rack': 'abc'[id], 'replica.selector.class': 'rack-aware' };
+    Object.assign(stage.settings, zone, settingsOf(id));
+    stage.cluster.reconfigure(id);
+  }
+  await stage.start();
+  await stage.create('t', { ...config });
+  await stage.write('t', 0, 10);
+  const versions = new Map([[FetchApi.key, [12, 12] as const]]);
+  const clients = await KafkaClients.start(world);
+  const kafka = clients.connect('reader', { versions, requestTimeoutsMs: [5000] });
+  await kafka.refresh(['t']);
+  const fetch = async (
+    node: number,
+    at: Partial<FetchPartition> = {},
+    more: Partial<FetchRequest> = {},
+  ) => {
+    const topics = [fetchTopic({ topic: 't', partitions: [fetchPartition(at)] })];
+    const request = fetchRequest({ topics, rackId: 'b', minBytes: 1, maxWaitMs: 30_000, ...more });
+    const { sessionId, responses } = await kafka.call(node, FetchApi, request);
+    return { sessionId, ...responses[0]?.partitions[0] };
+  };
+  return { world, stage, fetch, kafka };
+}
+
+function inZones(
+  run: (rig: Awaited<ReturnType<typeof start>>) => Promise<void>,
+  config = {},
+  settingsOf: (id: number) => object = () => ({}),
+) {
+  const world = new World({ seed: 1, limitMs: 120_000 });
+  return world.run(async () => run(await start(world, config, settingsOf)));
+}
+
+test('a follower gives the same records as its leader, promptly, and leaves all else to it', () =>
+  inZones(async ({ world, stage, fetch }) => {
+    const { sessionId } = await fetch(0, {}, { sessionEpoch: 0 });
+    expect(await fetch(0, {}, { sessionId, sessionEpoch: 1 })).toMatchObject(REDIRECTED);
+    for (const rackId of ['', 'a', 'elsewhere']) {
+      expect(await fetch(0, {}, { rackId })).toEqual(await fetch(1));
+      expect(await fetch(1, {}, { rackId })).toMatchObject(SENT_BACK);
+    }
+    for (const fetchOffset of numbers(10, 15)) {
+      const waiting = fetch(1, { fetchOffset }, { isolationLevel: fetchOffset % 2 });
+      await stage.write('t', 0, 1);
+      expect(await world.within('the record', 4, waiting)).toMatchObject(SERVED);
+    }
+    const diverging = { fetchOffset: 99, lastFetchedEpoch: 0 };
+    expect(await fetch(1, diverging)).toMatchObject(SENT_BACK);
+    expect(await fetch(0, diverging)).toMatchObject({ divergingEpoch: { endOffset: 15 } });
+    await stage.admin.deleteRecords({ topic: 't', before: 7 });
+    for (const fetchOffset of [6, 99]) {
+      expect(await fetch(1, { fetchOffset })).toMatchObject(SENT_BACK);
+      expect(await fetch(0, { fetchOffset })).toMatchObject(OUT_OF_RANGE);
+    }
+
+    const waiting = fetch(1, { fetchOffset: 15 });
+    const mend = stage.cluster.cut(1, { out: true, into: true }, []);
+    expect(await waiting).toMatchObject(SENT_BACK);
+    await world.sleep(2000);
+    expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(SERVED);
+    mend();
+    await world.sleep(8000);
+    expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(REDIRECTED);
+  }));
+
+test('a follower serves tiered records, unless its store fails or they are deleted', () =>
+  inZones(async ({ world, stage, fetch }) => {
+    await stage.untilRemote('t');
+    const mend = stage.store.outage({ host: 'broker-1' });
+    while ((await fetch(1)).errorCode !== SENT_BACK.errorCode) await world.sleep(100);
+    await world.sleep(10);
+    const atLeader = await fetch(0);
+    expect(atLeader).toMatchObject(SERVED);
+    mend();
+    await world.sleep(11_000);
+    expect(await fetch(0)).toMatchObject(REDIRECTED);
+    expect(await fetch(1)).toEqual(atLeader);
+    await stage.admin.deleteRecords({ topic: 't', before: 5 });
+    expect(await fetch(1)).toMatchObject(SENT_BACK);
+    expect(await fetch(1, { fetchOffset: 5 })).toMatchObject({ ...SERVED, logStartOffset: 5 });
+  }, TIERED));
+
+test.each([
+  [
+    'to a follower without the setting',
+    (id: number) => (id === 1 ? { 'replica.selector.class': 'none' } : {}),
+  ],
+  ['behind a proxy', () => proxySettings(2)],
+])('no client is redirected %s', (_, settingsOf) =>
+  inZones(
+    async ({ fetch, kafka }) => {
+      expect(await fetch(kafka.leaders('t').get(0)?.node ?? -1)).toMatchObject(SERVED);
+    },
+    {},
+    settingsOf,
+  ),
+);
+
+test('the SDK reads in its zone, at the leader while it cannot, and then in its zone again', () =>
+  inZones(async ({ world, stage }) => {
+    const served = (id: number, name = 'relevo_fetch_bytes_total') =>
+      stage.cluster.process(id).metrics.values.get(name) ?? 0;
+    const read: number[] = [];
+    const consumer = stage.relevo.consumer({ topics: ['t'], from: 'earliest', rack: 'b' });
+    void (async () => {
+      for await (const { offset } of consumer) read.push(offset);
+    })();
+    const bytesOfLeader = async (end: number) => {
+      const before = served(0);
+      await stage.write('t', end - 1, end);
+      await world.until('all is read', () => read.length === end, 7000);
+      return served(0) - before;
+    };
+    expect(await bytesOfLeader(11)).toBe(0);
+    expect(served(1, 'relevo_follower_fetch_bytes_total')).toBeGreaterThan(2200);
+    const mend = world.cut('client-broker', ['broker-1']);
+    expect(await bytesOfLeader(12)).toBeGreaterThan(0);
+    mend();
+    await world.sleep(5000);
+    expect(await bytesOfLeader(13)).toBe(0);
+    expect(read).toEqual(numbers(0, 13));
+  }));
