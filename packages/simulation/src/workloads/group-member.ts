@@ -103,6 +103,7 @@ export class GroupMember implements GroupInstance {
     const epochs = new Map<number, number>();
     const style = this.#prng.pick(this.#options.isGentle ? STYLES.slice(0, 2) : STYLES);
     const consumer = client.consumer({
+      ...this.#world.drawRack(),
       ...{ group, topics: [topic], from: 'earliest', serializers: TEXT, maxWaitMs: 200 },
       autoCommit: style !== 'commits itself',
       autoCommitIntervalMs: this.#prng.integer(10, 2_000),

@@ -30,6 +30,7 @@ export class RewindingReader {
     this.#rig = rig;
     this.#topic = topic;
     this.#consumer = rig.client.consumer({
+      ...rig.world.drawRack(),
       topics: [topic],
       from: 'earliest',
       maxWaitMs: prng.pick([50, 500]),

@@ -80,7 +80,8 @@ export async function readUntil(
   visit: (record: ConsumedRecord<DefaultData, DefaultData>) => boolean,
 ): Promise<void> {
   const read = async (): Promise<void> => {
-    for await (const record of client.consumer(options)) if (visit(record)) return;
+    for await (const record of client.consumer({ ...world.drawRack(), ...options }))
+      if (visit(record)) return;
   };
   await world.within('everything that was acknowledged is read (P6)', WITHIN_MS, read());
 }

@@ -377,6 +377,7 @@ class Reader {
   #open(): Consumer {
     const { client, world } = this.#options;
     return client.consumer({
+      ...world.drawRack(),
       topics: [this.#topic.name],
       from: 'earliest',
       maxWaitMs: 500,

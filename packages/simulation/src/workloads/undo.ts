@@ -344,6 +344,7 @@ export class UndoWorkload {
     const { name, group } = topic;
     if (hasSeenAll(topic, group)) return;
     const consumer = this.#rig.client.consumer({
+      ...this.#rig.world.drawRack(),
       group: 'undo-readers',
       topics: [name],
       from: 'earliest',

@@ -111,6 +111,8 @@ export class World {
   };
   /** How often each fault was injected and each state was reached. */
   readonly coverage: Record<string, number> = {};
+  /** Readers name one of these racks, and so may read from followers. */
+  readerRacks: readonly string[] = [];
   readonly #options: WorldOptions;
   readonly #processes: Map<string, SimulatedProcess> = new Map();
   #failure: SimulationFailure | undefined;
@@ -127,6 +129,11 @@ export class World {
       prng: this.prng.split('network'),
       onBug: (error) => this.fail(error),
     });
+  }
+
+  /** Returns the option `rack` for a new reader. Without `readerRacks`, it draws no random number. */
+  drawRack(): { readonly rack?: string } {
+    return this.readerRacks.length === 0 ? {} : { rack: this.prng.pick(this.readerRacks) };
   }
 
   get nowMs(): number {

@@ -47,6 +47,7 @@ export async function readOldRecords(
 
   const found: PlainRecord[] = [];
   const consumer = client.consumer({
+    ...world.drawRack(),
     partitions: [{ topic, partition, from: { offset: from } }],
     isolation: 'read_committed',
     onOutOfRange: 'error',

@@ -32,6 +32,8 @@ export interface KafkaClientOptions {
   readonly prng: Prng;
   readonly bootstrap: readonly string[];
   readonly clientId: string;
+  /** This is `client.rack`. Default: none. */
+  readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: Account | undefined;
   /** One of these is drawn. Default: 1, 5 or 30 s. */
@@ -75,6 +77,10 @@ export class KafkaClient {
 
   get ports(): Ports {
     return this.#options.ports;
+  }
+
+  get rack(): string {
+    return this.#options.rack ?? '';
   }
 
   get prng(): Prng {

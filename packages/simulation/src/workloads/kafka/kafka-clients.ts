@@ -47,6 +47,7 @@ export class KafkaClients {
       requestTimeoutsMs: this.#hasProxies ? [5_000, 30_000] : undefined,
       onWrong: (error) => this.#world.fail(error),
       prng: this.#world.prng.split(`kafka/${clientId}`),
+      ...this.#world.drawRack(),
       ...options,
     });
   }

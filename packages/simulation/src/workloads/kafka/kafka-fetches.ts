@@ -68,11 +68,19 @@ export class KafkaFetches {
   readonly #options: KafkaFetchesOptions;
   readonly #hasSessions: boolean;
   readonly #sessions = new Map<number, Session>();
+  /** Like Java's client, it stays with the follower that a leader has named for a partition until a fetch fails. */
+  readonly #followers = new Map<number, number>();
 
   constructor(client: KafkaClient, options: KafkaFetchesOptions) {
     this.#client = client;
     this.#options = options;
     this.#hasSessions = client.prng.chance(0.6);
+  }
+
+  /** Returns the broker to fetch the partition from, or -1 if none is known. */
+  sourceOf(partition: number): number {
+    const leader = this.#client.leaders(this.#options.topic).get(partition);
+    return this.#followers.get(partition) ?? leader?.node ?? -1;
   }
 
   /** Partitions without news may be missing in the result. Rejects with a KafkaDisconnected. */
@@ -83,7 +91,14 @@ export class KafkaFetches {
     const session = this.#sessions.get(node) ?? { id: 0, epoch: 0, known: new Map() };
     // If anything goes wrong, the next request begins a new session.
     this.#sessions.delete(node);
-    const response = await this.#client.call(node, FetchApi, this.#request(session, wanted));
+    const request = { ...this.#request(session, wanted), rackId: this.#client.rack };
+    let response: FetchResponse;
+    try {
+      response = await this.#client.call(node, FetchApi, request);
+    } catch (error) {
+      for (const partition of wanted.keys()) this.#followers.delete(partition);
+      throw error;
+    }
     if (SESSION_ERRORS.includes(response.errorCode)) return [];
     if (this.#hasSessions && response.sessionId > 0) {
       this.#sessions.set(node, { ...session, id: response.sessionId, epoch: session.epoch + 1 });
@@ -135,6 +150,9 @@ export class KafkaFetches {
           `Fetch: the response has ${topic}-${data.partitionIndex}, which is not wanted`,
         );
       }
+      if (data.errorCode !== 0) this.#followers.delete(data.partitionIndex);
+      else if (data.preferredReadReplica >= 0)
+        this.#followers.set(data.partitionIndex, data.preferredReadReplica);
       if (data.errorCode === 0) fetched.push(await this.#readPartition(data, from));
       else if (data.errorCode === OUT_OF_RANGE) {
         const nothing = { partition: data.partitionIndex, records: [], next: from };

@@ -134,12 +134,12 @@ export class KafkaMember implements GroupInstance {
     positions: Map<number, Position>,
   ): Promise<readonly KafkaRecord[]> {
     const { topic } = this.#options;
-    const leaders = client.leaders(topic);
-    const nodes = [...new Set([...positions.keys()].map((at) => leaders.get(at)?.node ?? -1))];
+    const sources = new Map([...positions.keys()].map((at) => [at, fetches.sourceOf(at)]));
+    const nodes = [...new Set(sources.values())];
     if (nodes.length === 0 || nodes.includes(-1)) await client.refresh([topic]);
     const records: KafkaRecord[] = [];
     for (const node of nodes.filter((each) => each >= 0)) {
-      const wanted = new Map([...positions].filter(([at]) => leaders.get(at)?.node === node));
+      const wanted = new Map([...positions].filter(([at]) => sources.get(at) === node));
       try {
         for (const fetched of await fetches.fetch(node, wanted)) {
           if (fetched.isOutOfRange) throw new Error(`${topic}-${fetched.partition}: out of range`);

@@ -56,11 +56,12 @@ export class KafkaReader {
     const { topic } = this.#options;
     while (!this.#isClosed) {
       const leaders = this.#client.leaders(topic);
+      const sources = new Map([...leaders.keys()].map((at) => [at, this.#fetches.sourceOf(at)]));
       if (leaders.size < Math.max(1, this.#client.partitions(topic).length))
         await this.#client.refresh([topic]);
-      for (const node of new Set([...leaders.values()].map((leader) => leader.node))) {
+      for (const node of new Set(sources.values())) {
         if (this.#asked.has(node)) continue;
-        const led = [...leaders].filter(([, leader]) => leader.node === node);
+        const led = [...sources].filter(([, source]) => source === node);
         const start: Position = { offset: 0, epoch: -1 };
         const wanted = new Map(led.map(([at]) => [at, this.#positions.get(at) ?? start] as const));
         this.#asked.add(node);

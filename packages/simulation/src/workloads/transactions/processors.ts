@@ -21,6 +21,7 @@ async function processWithSdk(actor: Actor): Promise<void> {
   const { stage, prng } = actor;
   const client = await connectSdk(actor);
   const processor = client.processor({
+    ...stage.world.drawRack(),
     group: GROUP,
     topics: [INPUT],
     by: prng.pick(['partition', 'key'] as const),

@@ -27,7 +27,12 @@ export const readOf = (
 export async function readWithSdk(actor: Actor, reads: Read[]): Promise<void> {
   const client = await connectSdk(actor);
   const topics = [...PARTITIONS.keys()];
-  const consumer = client.consumer({ topics, from: 'earliest', isolation: 'read_committed' });
+  const consumer = client.consumer({
+    ...actor.stage.world.drawRack(),
+    topics,
+    from: 'earliest',
+    isolation: 'read_committed',
+  });
   for await (const record of consumer) reads.push(readOf(actor, record.topic, record));
 }
 
@@ -69,7 +74,7 @@ export class PartitionReader {
   /** Returns nothing if the leader does not answer. */
   async poll(): Promise<readonly KafkaRecord[]> {
     const { topic, partition } = this.#at;
-    const node = this.#client.leaders(topic).get(partition)?.node ?? -1;
+    const node = this.#fetches.sourceOf(partition);
     try {
       const [fetched] = await this.#fetches.fetch(node, new Map([[partition, this.#position]]));
       if (fetched === undefined) return [];
