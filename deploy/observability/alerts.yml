@@ -88,7 +88,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions of {{ $labels.job }} reject writes with acks=all'
           description: >-
-            {{ $value }} partitions have fewer in-sync replicas than min.insync.replicas. Start the
+            {{ $value }} partitions are below min.insync.replicas or min.insync.racks. Start the
             missing brokers. `relevo topic describe` shows which replicas are out of sync.
 
       - alert: RelevoUnderReplicated

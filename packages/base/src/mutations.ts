@@ -37,6 +37,7 @@ export type Mutation =
   | 'deleted-log-is-lost'
   | 'directory-names-collide'
   | 'directory-unsynced'
+  | 'eligible-leaders-ignore-racks'
   | 'expiry-ignores-markers'
   | 'failed-write-forgotten'
   | 'failover-ends-sessions'
@@ -57,6 +58,9 @@ export type Mutation =
   | 'keys-cut-short'
   | 'late-end-ends-next'
   | 'late-grant-applied'
+  | 'leader-ignores-racks'
+  | 'move-ignores-racks'
+  | 'preferred-racks-ignored'
   | 'vacant-vote-forgotten'
   | 'former-leader-removed'
   | 'leader-removed-unasked'
@@ -246,6 +250,8 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'directory-names-collide':
     'topics that differ only in case share a directory on a disk that ignores case',
   'directory-unsynced': 'the directory of a log is not synced after a new segment',
+  'eligible-leaders-ignore-racks':
+    'the last in-sync replica of a needed rack does not become an eligible leader',
   'expiry-ignores-markers': 'a partition forgets a producer though its last marker is recent',
   'failed-write-forgotten':
     'a log is trusted at the next start though a write or sync of it has failed',
@@ -275,8 +281,12 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'late-end-ends-next': 'a late request to end a transaction ends the next one',
   'late-change-lands':
     'a delayed admin change is carried out after a later change of the same thing',
+  'leader-ignores-racks':
+    'the high watermark advances with in-sync replicas in fewer racks than min.insync.racks',
   'leader-removed-unasked': 'a move removes a live leader that has not handed over',
   'former-leader-removed': 'a move removes a former leader that does not know of its successor',
+  'move-ignores-racks': 'a move may leave a partition in fewer racks than min.insync.racks',
+  'preferred-racks-ignored': 'existing partitions do not follow leader.preferred.racks',
   'vacant-vote-forgotten': 'a vote that no node could take at a decommission is lost for good',
   'late-grant-applied':
     'a delayed copy of a change of rights is applied again, after later changes',

@@ -21,6 +21,8 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
+import { isEnoughInSync } from '@relevo/base/in-sync';
+import type { RackRule } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
 
 /**
@@ -71,6 +73,8 @@ export interface LeaderStart {
   readonly state: PartitionState;
   /** `min.insync.replicas`; limited to the number of replicas. */
   readonly minIsr: number;
+  /** Default: racks do not matter. */
+  readonly racks?: RackRule;
   /** End of the log when this leader epoch began. */
   readonly epochStartOffset: Offset;
   readonly syncedEndOffset: Offset;
@@ -174,6 +178,7 @@ export class LeaderReplica {
   /** Members of earlier proposals that may still be applied at this partition epoch. */
   readonly #doubtful = new Set<BrokerId>();
   #minIsr: number;
+  #racks: RackRule | undefined;
   #logEnd: Offset;
   #syncedEnd: Offset;
   #highWatermark: Offset;
@@ -196,6 +201,7 @@ export class LeaderReplica {
     this.#offline = start.state.offline;
     this.#move = start.state.move;
     this.#minIsr = start.minIsr;
+    this.#racks = start.racks;
     this.#logEnd = start.epochStartOffset;
     this.#syncedEnd = start.syncedEndOffset;
     this.#highWatermark = start.highWatermark;
@@ -234,13 +240,21 @@ export class LeaderReplica {
   get minIsr(): number {
     return Math.min(this.#minIsr, this.#replicas.length);
   }
+  get racks(): RackRule | undefined {
+    return this.#racks;
+  }
+  /** Whether these replicas alone could acknowledge records. */
+  areEnough(ids: readonly BrokerId[]): boolean {
+    const racks = isMutated('leader-ignores-racks') ? undefined : this.#racks;
+    return isEnoughInSync(ids, Math.max(1, this.minIsr), racks);
+  }
   /** If false, refuse acks=all before the append (NOT_ENOUGH_REPLICAS). */
   get hasEnoughInSync(): boolean {
-    return this.#isr.length >= this.minIsr && this.#elr.length === 0;
+    return this.areEnough(this.#isr) && this.#elr.length === 0;
   }
   /** True if the other in-sync replicas are enough to acknowledge records without this one. */
   get isDispensable(): boolean {
-    return this.#isr.length > Math.max(1, this.minIsr);
+    return this.areEnough(this.#isr.filter((id) => id !== this.#options.localId));
   }
   /** If false, the end of the committed records is not known yet (OFFSET_NOT_AVAILABLE). */
   get knowsLatest(): boolean {
@@ -437,12 +451,13 @@ export class LeaderReplica {
    * Applies a new image of the same leader epoch or new settings. Returns true if the high
    * watermark advanced.
    */
-  applyState(state: PartitionState, minIsr: number, nowMs: number): boolean {
+  applyState(state: PartitionState, minIsr: number, nowMs: number, racks?: RackRule): boolean {
     assert(state.leaderEpoch === this.leaderEpoch, 'a new leader epoch needs a new LeaderReplica', {
       is: this.leaderEpoch,
       image: state.leaderEpoch,
     });
     this.#minIsr = minIsr;
+    this.#racks = racks;
     if (state.partitionEpoch > this.#partitionEpoch) {
       this.#replicas = state.replicas;
       this.#alignFollowers(nowMs);

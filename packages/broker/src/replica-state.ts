@@ -31,6 +31,8 @@
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
+import { isEnoughInSync } from '@relevo/base/in-sync';
+import type { RackRule } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
 import { isAhead } from './divergence.ts';
 import type { StatedPosition } from './divergence.ts';
@@ -118,6 +120,7 @@ export interface Situation {
     readonly leader: BrokerId;
   };
   readonly minIsr: number;
+  readonly racks?: RackRule;
   /** `unclean.leader.election.enable`. */
   readonly uncleanAllowed: boolean;
   /** Whether the broker is neither fenced nor shutting down. */
@@ -252,16 +255,18 @@ export class ReplicaState {
    *     follows, the others can never be enough   none: it would wait for ever
    *     follows, too few others are in sync       follows: new records are intact here
    */
-  needOf({ placement, minIsr, isLive }: Situation): Need {
+  needOf({ placement, minIsr, racks, isLive }: Situation): Need {
     const localId = this.#localId;
     const { isr, elr, offline, leader, replicas } = placement;
     if (isMutated('damaged-replica-leaves')) return 'none';
     if (!isr.includes(localId) || offline.includes(localId)) return 'none';
     if (isMutated('damaged-replica-stays')) return leader === localId ? 'leads' : 'follows';
     const isFit = (id: BrokerId): boolean => id !== localId && isLive(id) && !offline.includes(id);
-    const others = isr.filter(isFit).length;
-    if (leader === localId) return others === 0 && !elr.some(isFit) ? 'leads' : 'none';
-    return others < minIsr && replicas.length > minIsr ? 'follows' : 'none';
+    const others = isr.filter(isFit);
+    if (leader === localId) return others.length === 0 && !elr.some(isFit) ? 'leads' : 'none';
+    if (isEnoughInSync(others, minIsr, racks)) return 'none';
+    const possible = replicas.filter((id) => id !== localId);
+    return isEnoughInSync(possible, minIsr, racks) ? 'follows' : 'none';
   }
 
   // ------------------------------------------------------------------------- events in any role

@@ -88,7 +88,10 @@ export function decideRegistration(
   const brokerEpoch: BrokerEpoch = image.nextBrokerEpoch;
   const otherDisk = known !== undefined && known.directoryId !== directoryId;
   const isCrash = known !== undefined && !command.wasCleanShutdown;
-  const changes = returned(image, defaults, { brokerId, otherDisk, isCrash });
+  // Another rack changes which in-sync sets are enough, and which replicas are preferred.
+  const brokers = new Map(image.brokers);
+  if (known !== undefined) brokers.set(brokerId, { ...known, rack: command.rack });
+  const changes = returned({ ...image, brokers }, defaults, { brokerId, otherDisk, isCrash });
   if (isCrash && !otherDisk) changes.push(...doubts(image, brokerId, changes, defaults));
   const { clientAddress, peerAddress, rack, listeners } = command;
   return {

@@ -6,9 +6,11 @@ import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
 import type { BrokerSettingRecord } from './parts/broker-settings.ts';
+import { checkRackSettings } from './racks.ts';
 import type { MetadataRecord } from './records.ts';
 import { replay } from './replay.ts';
-import { electionsAfter } from './topic-commands.ts';
+import { checkedSettings, electionsAfter } from './topic-commands.ts';
+import { topicSettings } from './topic-config.ts';
 
 /** Throws UNSUPPORTED_VERSION while some nodes cannot read such settings. */
 export function checkBrokerSettingsLevel({ features }: ClusterImage): void {
@@ -41,8 +43,13 @@ export function decideAlterBrokerSettings(
     }));
   const after = replay(image, records, image).image;
   command.check(image, after);
+  const next = defaults.at?.(after) ?? defaults;
+  if ([...wanted.keys()].some((name) => name.endsWith('.racks'))) {
+    checkedSettings(image, new Map([...set].filter(([name]) => name.endsWith('.racks'))));
+    checkRackDefaults(image, defaults, next);
+  }
   if (command.validateOnly) return { records: [], atomic: true, response: {} };
-  const elections = electionsUnder(image, defaults, defaults.at?.(after) ?? defaults);
+  const elections = electionsUnder(image, defaults, next);
   // Those of a whole cluster may not fit into one entry. The next controller completes them (`activation.ts`).
   return { records: [...records, ...elections], atomic: elections.length === 0, response: {} };
 }
@@ -56,6 +63,19 @@ function checkKnown(image: ClusterImage, { brokerId, controllers }: AlterBrokerS
   );
 }
 
+function checkRackDefaults(
+  image: ClusterImage,
+  { topic: before }: ClusterDefaults,
+  { topic: after }: ClusterDefaults,
+): void {
+  checkRackSettings(image, { before, after });
+  for (const topic of image.topicsById.values()) {
+    const { config } = topic;
+    const change = { before: topicSettings(config, before), after: topicSettings(config, after) };
+    checkRackSettings(image, change, topic);
+  }
+}
+
 /** As if every topic had changed its own settings. */
 function electionsUnder(
   image: ClusterImage,
@@ -64,6 +84,8 @@ function electionsUnder(
 ): readonly MetadataRecord[] {
   const isSame =
     before.minInsyncReplicas === after.minInsyncReplicas &&
+    before.minInsyncRacks === after.minInsyncRacks &&
+    before.leaderPreferredRacks === after.leaderPreferredRacks &&
     before.uncleanLeaderElectionEnable === after.uncleanLeaderElectionEnable;
   if (isSame) return [];
   return [...image.storedTopics.values()].flatMap((topic) =>

@@ -16,7 +16,7 @@
  * registered, not fenced, not shutting down, and this partition's log is not offline.
  *
  * An election from `elr` is clean. A replica enters `elr` when it leaves an in-sync set that falls
- * below min.insync.replicas. The leader advances its high watermark only while the in-sync set is
+ * below min.insync.replicas or min.insync.racks. The leader advances its high watermark only while the in-sync set is
  * large enough and `elr` is empty, and it waits for the replica until it has seen it leave. So the
  * replica has fsynced every record that was acknowledged with acks=all. A replica that may have
  * lost records (another disk, a damaged log, a crash with flush.mode=os) leaves both sets at once.
@@ -24,14 +24,17 @@
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { isEnoughInSync, keepsMinRacks } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
 import { HAND_OVER_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import { preferredLeader } from './image.ts';
-import { afterMove, isMoveDone, minInSyncOf, removingOf } from './moves.ts';
+import { afterMove, isMoveDone, minInSyncOf, removingOf, targetOf } from './moves.ts';
 import { assignmentOf } from './parts/assignment.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
+import { handBackTarget, inPreferredOrder, rackPolicyOf } from './racks.ts';
+import type { RackPolicy } from './racks.ts';
 import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
@@ -71,6 +74,8 @@ export interface Candidacy {
   readonly uncleanAllowed: boolean;
   /** Elect the preferred replica if possible. */
   readonly wantPreferred?: boolean;
+  /** With `wantPreferred`, a replica in a better rack also takes over. Default: all racks are equal. */
+  readonly racks?: RackPolicy;
 }
 
 export interface Elected {
@@ -86,10 +91,11 @@ export function electLeader(candidacy: Candidacy): Elected {
   const clean = (id: BrokerId): Elected => ({ leader: id, alone: false, unclean: false });
   const isFit = (id: BrokerId): boolean => conditions(id) === 'eligible' && !offline.includes(id);
   const may = (id: BrokerId): boolean => isr.includes(id) && isFit(id);
-  const [preferred] = replicas;
-  assert(preferred !== undefined, 'a partition has replicas');
-  if ((candidacy.wantPreferred === true || isMutated('hand-back-at-once')) && may(preferred))
-    return clean(preferred);
+  assert(replicas.length > 0, 'a partition has replicas');
+  if (candidacy.wantPreferred === true || isMutated('hand-back-at-once')) {
+    const preferred = handBackTarget(candidacy, may, candidacy.racks);
+    if (preferred !== undefined) return clean(preferred);
+  }
   if (leader !== NO_BROKER && may(leader)) return clean(leader);
   const first = replicas.find(may);
   if (first !== undefined) return clean(first);
@@ -114,12 +120,13 @@ export interface ElectionRules {
   readonly uncleanAllowed: boolean;
   /** The number of in-sync replicas that acks=all needs. */
   minIsr(partition: Assignment): number;
+  readonly racks: RackPolicy;
   /** All brokers know how to end a move with a proposal. */
   readonly handsOver: boolean;
 }
 
 export function rulesOf(
-  { features }: ClusterImage,
+  image: ClusterImage,
   config: ReadonlyMap<string, string>,
   defaults: TopicSettings,
 ): ElectionRules {
@@ -127,8 +134,9 @@ export function rulesOf(
   return {
     uncleanAllowed: settings.uncleanLeaderElectionEnable,
     minIsr: (partition) => minInSyncOf(settings, partition),
+    racks: rackPolicyOf(image, settings),
     handsOver:
-      levelOf(features, METADATA_VERSION) >= HAND_OVER_LEVEL &&
+      levelOf(image.features, METADATA_VERSION) >= HAND_OVER_LEVEL &&
       !isMutated('leader-removed-unasked'),
   };
 }
@@ -159,6 +167,7 @@ export interface PartitionChange {
 export function changePartition(change: PartitionChange): PartitionChangeRecord | undefined {
   const { image, conditions, rules, lost = [], wantPreferred = false } = change;
   const sure = [...image.isr, ...image.elr].filter((id) => !lost.includes(id));
+  const racks = isMutated('eligible-leaders-ignore-racks') ? undefined : rules.racks;
   const elect = (among: Assignment, members: readonly BrokerId[], leader: BrokerId): Election => {
     const { replicas } = among;
     const wanted = inAssignmentOrder(replicas, members);
@@ -167,17 +176,22 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
       replicas,
       oldReplicas: among.move?.from ?? replicas,
       isr: wanted,
-      elr: wanted.length < rules.minIsr(among) ? sure : [],
+      elr: isEnoughInSync(wanted, rules.minIsr(among), racks) ? [] : sure,
       offline,
       leader,
       conditions,
       uncleanAllowed: rules.uncleanAllowed,
       wantPreferred,
+      racks: rules.racks,
     });
     const isr = elected.alone ? [elected.leader] : wanted;
     return { assignment: among, isr, offline, leader: elected.leader, unclean: elected.unclean };
   };
-  const first = elect(change.assignment ?? image, change.isr ?? image.isr, image.leader);
+  const given = change.assignment ?? image;
+  const ordered = isMutated('preferred-racks-ignored')
+    ? given
+    : inPreferredOrder(given, rules.racks);
+  const first = elect(ordered, change.isr ?? image.isr, image.leader);
   const waits = (id: BrokerId): boolean => first.isr.includes(id) && mustHandOver(id, change);
   const isMoved =
     endsMove(first, sure, change) &&
@@ -188,7 +202,9 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const { replicas } = assignment;
   const { unclean } = first;
   const keepsElr =
-    isr.length < rules.minIsr(assignment) && !unclean && !isMutated('no-eligible-leaders');
+    !isEnoughInSync(isr, rules.minIsr(assignment), racks) &&
+    !unclean &&
+    !isMutated('no-eligible-leaders');
   const elr = keepsElr ? inAssignmentOrder(replicas, sure).filter((id) => !isr.includes(id)) : [];
   const isrChanged = !sameMembers(isr, image.isr);
   const elrChanged = !sameMembers(elr, image.elr);
@@ -240,6 +256,9 @@ function endsMove(
   const complete = assignment.replicas.filter(
     (id) => (isr.includes(id) || (sure.includes(id) && !unclean)) && !offline.includes(id),
   );
+  const staying = complete.filter((id) => targetOf(assignment).includes(id));
+  if (!keepsMinRacks(complete, staying, rules.racks) && !isMutated('move-ignores-racks'))
+    return false;
   const serving = complete.filter((id) => isr.includes(id) && conditions(id) === 'eligible');
   return isMoveDone(assignment, { complete, serving }, rules.minIsr(afterMove(assignment)));
 }

@@ -37,7 +37,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
  * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes; marks in redrive positions.
  * - 13: deleted topics are hidden, and can be restored; tiered storage and restore points.
- * - 14: the schema registry, rules for subjects, and checks of payloads.
+ * - 14: the schema registry, rules for subjects, and checks of payloads; `min.insync.racks` and `leader.preferred.racks`.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -117,6 +117,9 @@ export const ARCHIVE_LEVEL = 13;
 
 /** From this level on, the metadata has schemas, and all brokers check payloads. */
 export const SCHEMAS_LEVEL = 14;
+
+/** From this level on, all nodes know the settings for racks. An older leader would acknowledge within one rack. */
+export const ZONES_LEVEL = 14;
 
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([

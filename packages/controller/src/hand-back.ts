@@ -8,12 +8,15 @@
  * The schedule follows changes of the image and knows its next deadline, so nothing polls. The
  * command `handBack` does the elections.
  */
-import type { Uuid } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { ClusterImage, PartitionImage } from './image.ts';
-import { isEligible, preferredLeader } from './image.ts';
+import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import { isEligible } from './image.ts';
+import { handBackTarget, rackPolicyOf } from './racks.ts';
 import { fullDelta } from './replay.ts';
 import type { MetadataDelta } from './replay.ts';
+import { TOPIC_DEFAULTS, topicSettings } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
 
 export interface HandBackOptions {
   /** How long the preferred replica must be in sync first. Default: 2,000 ms. */
@@ -45,8 +48,13 @@ export class HandBackSchedule {
   /** By topic id and partition, oldest candidates first. */
   readonly #candidates = new Map<string, Candidate>();
   #nextRoundMs = Number.NEGATIVE_INFINITY;
+  readonly #defaults: TopicSettings;
+  /** The default of `leader.preferred.racks` at the last change. */
+  #defaultRacks = '';
 
-  constructor(options: HandBackOptions) {
+  /** `defaults` follows the settings of the cluster. */
+  constructor(options: HandBackOptions, defaults: TopicSettings = TOPIC_DEFAULTS) {
+    this.#defaults = defaults;
     this.#options = options;
   }
 
@@ -60,16 +68,20 @@ export class HandBackSchedule {
   /** Handles a change. `image` is the image after it. */
   observe(delta: MetadataDelta, image: ClusterImage, nowMs: number): void {
     for (const { topic, partition, after } of delta.partitions) {
-      this.#look(image, topic.id, partition, after, nowMs);
+      this.#look(image, topic, partition, after, nowMs);
     }
     // A broker that registers again stays in sync, and can lead again once it is unfenced.
     const changed = new Set(delta.brokers.map(({ after }) => after.id));
     for (const topic of changed.size === 0 ? [] : image.storedTopics.values()) {
       topic.partitions.forEach((partition, number) => {
-        if (!changed.has(preferredLeader(partition))) return;
-        this.#look(image, topic.id, number, partition, nowMs);
+        if (!partition.replicas.some((id) => changed.has(id))) return;
+        this.#look(image, topic, number, partition, nowMs);
       });
     }
+    const isDefaultNew = this.#defaultRacks !== this.#defaults.leaderPreferredRacks;
+    this.#defaultRacks = this.#defaults.leaderPreferredRacks;
+    for (const topic of isDefaultNew ? image.storedTopics.values() : delta.reconfiguredTopics)
+      topic.partitions.forEach((state, number) => this.#look(image, topic, number, state, nowMs));
     for (const topic of delta.purgedTopics) {
       topic.partitions.forEach((_, partition) =>
         this.#candidates.delete(`${topic.id} ${partition}`),
@@ -79,13 +91,22 @@ export class HandBackSchedule {
 
   #look(
     image: ClusterImage,
-    topicId: Uuid,
+    { id: topicId, config }: TopicImage,
     partition: number,
     state: PartitionImage,
     nowMs: number,
   ): void {
     const key = `${topicId} ${partition}`;
-    if (!isCandidate(image, state)) this.#candidates.delete(key);
+    const { leader, replicas, isr, offline } = state;
+    // The preferred replica's delay also runs while it is offline.
+    const mayLead = (id: BrokerId): boolean =>
+      isr.includes(id) && isEligible(image, id) && (id === replicas[0] || !offline.includes(id));
+    const isCandidate =
+      leader !== NO_BROKER &&
+      leader !== replicas[0] &&
+      handBackTarget(state, mayLead, rackPolicyOf(image, topicSettings(config, this.#defaults))) !==
+        undefined;
+    if (!isCandidate) this.#candidates.delete(key);
     else if (!this.#candidates.has(key)) {
       this.#candidates.set(key, { topicId, partition, sinceMs: nowMs });
     }
@@ -111,15 +132,4 @@ export class HandBackSchedule {
     if (first === undefined) return undefined;
     return Math.max(first.sinceMs + this.#options.delayMs, this.#nextRoundMs);
   }
-}
-
-/** True if another replica leads and the preferred one could. */
-function isCandidate(image: ClusterImage, partition: PartitionImage): boolean {
-  const preferred = preferredLeader(partition);
-  return (
-    partition.leader !== preferred &&
-    partition.leader !== NO_BROKER &&
-    partition.isr.includes(preferred) &&
-    isEligible(image, preferred)
-  );
 }

@@ -1,6 +1,7 @@
 /** Starts, redirects and cancels moves, for users and for the balancer. `moves.ts` has the rules. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, partitionName } from '@relevo/base/ids';
+import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
 import type {
   AlterMoves,
@@ -15,7 +16,7 @@ import type { ElectionRules } from './elections.ts';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
-import { afterMove, movingTo, replicationFactorOf } from './moves.ts';
+import { afterMove, movingTo, replicationFactorOf, targetOf } from './moves.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
@@ -93,6 +94,18 @@ function changeFor(
     target.replicas.length === 0
       ? cancelled(image, known, target, rules)
       : started(image, known, target, command);
+  const to = targetOf(assignment);
+  const from = known.move?.from ?? known.replicas;
+  if (
+    !keepsMinRacks([...from, ...known.isr, ...known.elr], to, rules.racks) &&
+    !isMutated('move-ignores-racks')
+  ) {
+    throw new ApiError(
+      'INVALID_REPLICA_ASSIGNMENT',
+      `${partitionName(topic.name, partition)} would span ${describeRackShortage(to, rules.racks)}: ` +
+        'choose brokers in more racks, or lower that setting first',
+    );
+  }
   if (isNeverLed(known)) {
     // There is nothing to copy.
     const moved = afterMove(assignment);
@@ -181,7 +194,8 @@ function cancelled(
   const complete = sure.filter((id) => !offline.includes(id));
   const kept = complete.filter((id) => move.from.includes(id));
   const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);
-  if (serves && kept.length >= Math.min(rules.minIsr(known), complete.length)) {
+  const isEnough = kept.length >= Math.min(rules.minIsr(known), complete.length);
+  if (serves && isEnough && keepsMinRacks(complete, kept, rules.racks)) {
     const circumstances = { image: known, conditions: conditionsOf(image), rules };
     return isr.some((id) => !move.from.includes(id) && mustHandOver(id, circumstances))
       ? movingTo(known, { to: move.from, reason: 'cancel', bytesPerSecond: 0, limitId: '' })

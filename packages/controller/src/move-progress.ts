@@ -1,12 +1,16 @@
 /** How far the running moves are, how long they will take, and what holds them up. */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
 import type { ClusterLoad, Obstacle } from './cluster-load.ts';
 import { isEligible } from './image.ts';
 import type { ClusterImage } from './image.ts';
 import { addingOf } from './moves.ts';
 import { movingPartitions } from './moving-partitions.ts';
 import type { MovingPartition } from './moving-partitions.ts';
+import { rackPolicyOf } from './racks.ts';
+import { topicSettings } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
 
 const UNKNOWN_MS = -1;
 /** A disk with less than this above its reserve cannot take the next piece. */
@@ -38,6 +42,7 @@ interface Backlog {
 export function progressOfMoves(
   image: ClusterImage,
   load: ClusterLoad,
+  defaults: TopicSettings,
   { waitingBytes = 0, topics = [] }: { waitingBytes?: number; topics?: readonly string[] } = {},
 ): MovesProgress {
   // The copies of a leader share what it can spare: when one is done, the others get faster.
@@ -58,7 +63,7 @@ export function progressOfMoves(
   const moves = measured
     .filter(({ moving }) => wanted.size === 0 || wanted.has(moving.topic.name))
     .map(({ moving, own, ofLeader, totalBytes = -1 }) => {
-      const stalled = stallOf(moving, image, load);
+      const stalled = stallOf(moving, image, load, defaults);
       const isKnown = stalled === '' && totalBytes >= 0;
       const leftMs = isKnown ? Math.min(timeFor(own), timeFor(ofLeader)) : Infinity;
       longestMs = Math.max(longestMs, leftMs);
@@ -96,7 +101,12 @@ function backlogOf(
   return { own, totalBytes: size * adding.length };
 }
 
-function stallOf(moving: MovingPartition, image: ClusterImage, load: ClusterLoad): string {
+function stallOf(
+  moving: MovingPartition,
+  image: ClusterImage,
+  load: ClusterLoad,
+  defaults: TopicSettings,
+): string {
   const { topic, partition, placement, move } = moving;
   const { leader, isr, elr, offline } = placement;
   if (leader === NO_BROKER) {
@@ -104,6 +114,9 @@ function stallOf(moving: MovingPartition, image: ClusterImage, load: ClusterLoad
     const which = (holders.length > 0 ? holders : move.from).join(' or ');
     return `the partition has no leader to copy from: start broker ${which}, or see "relevo doctor"`;
   }
+  const racks = rackPolicyOf(image, topicSettings(topic.config, defaults));
+  if (!keepsMinRacks([...isr, ...elr], move.to, racks))
+    return `the target spans ${describeRackShortage(move.to, racks)}: choose another, ${OR_CANCEL}`;
   const adding = addingOf(placement);
   const isServing = (id: BrokerId): boolean => isr.includes(id) && isEligible(image, id);
   // When the new replicas are in sync, the move waits for old ones that stay.

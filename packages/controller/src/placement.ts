@@ -8,6 +8,9 @@
  * 4. with the fewest leaders or replicas of all topics;
  * 5. at random, from the seed.
  *
+ * Before all that, the first replica goes to the best of `leader.preferred.racks`, and a topic with
+ * `min.insync.racks` avoids brokers without a rack.
+ *
  * Because the topic counts first, a new broker does not get all partitions of the next topic.
  * Because all topics count next, topics with a single partition are spread too. While the brokers
  * stay the same, their numbers of leaders differ by at most one, for each topic and in total.
@@ -16,6 +19,8 @@ import { assert, defined } from '@relevo/base/assert';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokerImage, ClusterImage, PartitionImage } from './image.ts';
 import { targetOf } from './moves.ts';
+import { leaderRank } from './racks.ts';
+import type { RackPolicy } from './racks.ts';
 
 export interface PlacementRequest {
   /** Number of partitions to place. */
@@ -28,11 +33,16 @@ export interface PlacementRequest {
   readonly existing: readonly PartitionImage[];
   /** Random, from the caller. The same image and seed give the same placement. */
   readonly seed: number;
+  /** Default: the topic has no settings for racks. */
+  readonly racks?: RackPolicy;
 }
 
 interface Load {
   readonly id: BrokerId;
   readonly rack: string;
+  readonly leaderRank: number;
+  /** It is 1 if the topic needs several racks and the broker has none, and else 0. */
+  readonly lacksRack: number;
   /** Position in the order given by the seed; breaks ties. */
   readonly rank: number;
   topicLeaders: number;
@@ -80,7 +90,10 @@ function nextFollower(loads: readonly Load[], chosen: readonly Load[]): Load {
   const left = loads.filter((load) => !chosen.includes(load));
   return best(
     left,
-    (a, b) => onRackOf(a, chosen) - onRackOf(b, chosen) || compareFollowers(leader, a, b),
+    (a, b) =>
+      a.lacksRack - b.lacksRack ||
+      onRackOf(a, chosen) - onRackOf(b, chosen) ||
+      compareFollowers(leader, a, b),
   );
 }
 
@@ -111,6 +124,7 @@ export function resizeReplicas(
         among,
         (a, b) =>
           serves(a) - serves(b) ||
+          b.lacksRack - a.lacksRack ||
           onRackOf(b, among) - onRackOf(a, among) ||
           Number(a === among[0]) - Number(b === among[0]) ||
           compareReplicas(b, a),
@@ -130,7 +144,11 @@ export function resizeReplicas(
 }
 
 const compareLeaders = (a: Load, b: Load): number =>
-  a.topicLeaders - b.topicLeaders || a.leaders - b.leaders || compareReplicas(a, b);
+  a.lacksRack - b.lacksRack ||
+  a.leaderRank - b.leaderRank ||
+  a.topicLeaders - b.topicLeaders ||
+  a.leaders - b.leaders ||
+  compareReplicas(a, b);
 
 const compareReplicas = (a: Load, b: Load): number =>
   a.topicReplicas - b.topicReplicas || a.replicas - b.replicas || a.rank - b.rank;
@@ -148,10 +166,13 @@ function best(loads: readonly Load[], compare: (a: Load, b: Load) => number): Lo
 }
 
 function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>): Load[] {
+  const { racks } = request;
   const loads = shuffled(request.brokers, request.seed).map(({ id, rack }, rank): Load => ({
     id,
     rack: rack === '' ? `broker ${id}` : `rack ${rack}`,
     rank,
+    leaderRank: racks === undefined ? 0 : leaderRank(id, racks),
+    lacksRack: Number(rack === '' && (racks?.minRacks ?? 1) > 1),
     topicLeaders: 0,
     topicReplicas: 0,
     leaders: 0,

@@ -15,6 +15,7 @@ import type { ClusterImage, TopicImage } from './image.ts';
 import { checkMovesLevel, decideAlterMoves } from './move-commands.ts';
 import { targetOf } from './moves.ts';
 import { resizeReplicas } from './placement.ts';
+import { rackPolicyOf } from './racks.ts';
 import { topicNamed } from './refusals.ts';
 import { REPLICATION_FACTOR_MAX, liveBrokers } from './topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
@@ -32,14 +33,19 @@ export function decideSetReplicationFactor(
   if (!command.force) checkMinInSync(topic, replicationFactor, defaults);
   const existing = topic.partitions;
   const reason = 'replication-factor';
-  const moves = resizeReplicas(image, { existing, replicationFactor, brokers, seed }).flatMap(
-    (to, partition) => {
-      const known = defined(existing[partition], 'a partition');
-      // The running moves of an earlier call get the limit of this one.
-      if (to.length === targetOf(known).length && known.move?.reason !== reason) return [];
-      return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
-    },
-  );
+  const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
+  const moves = resizeReplicas(image, {
+    existing,
+    replicationFactor,
+    brokers,
+    seed,
+    racks,
+  }).flatMap((to, partition) => {
+    const known = defined(existing[partition], 'a partition');
+    // The running moves of an earlier call get the limit of this one.
+    if (to.length === targetOf(known).length && known.move?.reason !== reason) return [];
+    return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
+  });
   const partitions = moves.map((move) => ({ ...move, replicas: move.to, reason }) as const);
   const decided = decideAlterMoves(image, { kind: 'alterMoves', partitions, limit }, defaults);
   const refused = decided.response.results.find(({ error }) => error !== 'NONE');

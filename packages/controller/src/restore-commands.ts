@@ -12,13 +12,21 @@ import { ApiError } from '@relevo/base/errors';
 import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { checkScope } from './archive-commands.ts';
-import type { Decision, Nothing, RestoreFromPoint, TopicFromPoint } from './commands.ts';
+import type {
+  ClusterDefaults,
+  Decision,
+  Nothing,
+  RestoreFromPoint,
+  TopicFromPoint,
+} from './commands.ts';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage, TopicImage } from './image.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
 import { sizeOf } from './parts/schemas.ts';
 import { placeReplicas } from './placement.ts';
+import { byLeaderRank, rackPolicyOf } from './racks.ts';
 import type { MetadataRecord, RecordKind } from './records.ts';
+import { replay } from './replay.ts';
 import { SCHEMA_ID_MAX } from './schemas/schema-commands.ts';
 import { imageToRecords } from './snapshot.ts';
 import {
@@ -29,6 +37,7 @@ import {
   newPartition,
   storageNameFor,
 } from './topic-commands.ts';
+import { topicSettings } from './topic-config.ts';
 import { checkTopicName } from './topic-names.ts';
 
 /** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
@@ -42,14 +51,18 @@ const RECORD_BYTES = 150;
 export function decideRestoreFromPoint(
   image: ClusterImage,
   { scope, topics, cluster, seed }: RestoreFromPoint,
+  defaults: ClusterDefaults,
 ): Decision<Nothing> {
   checkScope(image, scope);
   if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
   else checkEmpty(image);
   const replicas = placement(image, topics, seed);
+  const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source);
+  const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
+  const restoredDefaults = defaults.at?.(replay(image, settings, image).image) ?? defaults;
   const groups = topics
     .toSorted((a, b) => Number(a.source.internal) - Number(b.source.internal))
-    .map((topic) => topicRecords(image, topic, replicas));
+    .map((topic) => topicRecords(image, topic, replicas, restoredDefaults));
   if (cluster === undefined) return inEntries(groups);
 
   const { source, ...restored } = cluster;
@@ -59,7 +72,7 @@ export function decideRestoreFromPoint(
   return inEntries([
     levelOf(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL ? [{ kind: 'schemaIds', last }] : [],
     [{ kind: 'producerIds', next: producerId(next) }],
-    ...restoredRecords(image, source).map((record) => [record]),
+    ...inherited.map((record) => [record]),
     ...groups,
     [{ ...archive, ...restored }],
   ]);
@@ -160,6 +173,7 @@ function topicRecords(
   image: ClusterImage,
   topic: TopicFromPoint,
   placed: ReadonlyMap<number, BrokerId[][]>,
+  defaults: ClusterDefaults,
 ): MetadataRecord[] {
   const { source, topicId, name, pointers } = topic;
   const { internal, config, partitions } = source;
@@ -171,10 +185,15 @@ function topicRecords(
   ];
   for (const [setting, value] of config)
     records.push({ kind: 'topicSetting', topicId, name: setting, value });
+  const racks = rackPolicyOf(image, topicSettings(config, defaults.topic));
   const free = placed.get(restoredFactor(image, source));
   for (const [partition, before] of partitions.entries()) {
     const replicas = defined(free?.pop(), 'the replicas of a restored partition');
-    const created = newPartition(image, { topicId, partition, replicas });
+    const created = newPartition(image, {
+      topicId,
+      partition,
+      replicas: byLeaderRank(replicas, racks),
+    });
     records.push(
       { ...created, leaderEpoch: leaderEpoch(before.leaderEpoch + EPOCHS_PASSED) },
       { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },

@@ -16,7 +16,7 @@ export type SettingKind =
   | { readonly type: 'fraction'; readonly min: number; readonly max: number }
   | { readonly type: 'oneOf'; readonly values: readonly string[] }
   /** Items with commas between them, perhaps none. Without `values`, any items. */
-  | { readonly type: 'list'; readonly values?: readonly string[] }
+  | { readonly type: 'list'; readonly values?: readonly string[]; readonly isOrdered?: boolean }
   | { readonly type: 'text' };
 
 /** Numbers as Java reads them: +5, 007, 1.0E-4, 0.5d. */
@@ -60,7 +60,8 @@ export function meaningOf(kind: SettingKind, value: string): string | number | b
   if (kind.type === 'list') {
     const items = itemsOf(value);
     const isKnown = items.every((item) => kind.values?.includes(item) ?? true);
-    return isKnown ? items.toSorted().join(',') : undefined;
+    if (!isKnown) return undefined;
+    return (kind.isOrdered === true ? items : items.toSorted()).join(',');
   }
   if (kind.type === 'oneOf') {
     if (!kind.values.includes(value)) return undefined;

@@ -1,4 +1,4 @@
-/** Tells whoever sets a topic setting that it changes nothing. */
+/** Tells whoever sets a topic setting that it changes nothing, or less than it seems to. */
 import type { AlterTopicConfig } from './commands.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
 import { hasRetention, isCompacted, topicSettings } from './topic-config.ts';
@@ -24,6 +24,8 @@ export function settingWarnings(
   for (const [name, value] of set) after.set(name, value.replace(/\s/g, '').toLowerCase());
   const settings = topicSettings(after, defaults);
   return [...set].flatMap(([name, value]) => {
+    if (name === 'min.insync.racks' && settings.minInsyncRacks > defaults.minInsyncRacks)
+      return `${name} of a topic does not cover the state of groups, transactions and queues. Set it for the cluster too.`;
     const why =
       SETTINGS_WITHOUT_EFFECT.get(name)?.why ?? unmetNeed(name, value, settings, hasStore);
     return why === undefined ? [] : `${name} is accepted, but has no effect. ${why}`;

@@ -10,6 +10,7 @@ import {
   partitionEpoch,
 } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import { TOPIC_NAME_MAX } from '@relevo/base/topic-name';
@@ -33,6 +34,7 @@ import {
   METADATA_VERSION,
   MOVES_LEVEL,
   SCHEMAS_LEVEL,
+  ZONES_LEVEL,
   levelOf,
 } from './features.ts';
 import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
@@ -40,6 +42,8 @@ import { isEligible, isNeverLed } from './image.ts';
 import { targetOf } from './moves.ts';
 import { placeReplicas } from './placement.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
+import { byLeaderRank, checkRackSettings, rackPolicyOf } from './racks.ts';
+import type { RackPolicy } from './racks.ts';
 import type { MetadataRecord } from './records.ts';
 import { topicNamed } from './refusals.ts';
 import { changeTiering } from './tiering.ts';
@@ -87,10 +91,13 @@ export function decideCreateTopic(
   const after = topicSettings(config, defaults.topic);
   checkCompactionLags(after);
   changeTiering(image, topicId, { before: defaults.topic, after });
-  const assignment =
-    command.assignment.length > 0
-      ? checkedAssignment(image, command)
-      : chosenAssignment(image, command, defaults);
+  checkRackSettings(image, { before: defaults.topic, after });
+  const racks = rackPolicyOf(image, after);
+  const isGiven = command.assignment.length > 0;
+  const assignment = isGiven
+    ? checkedAssignment(image, command)
+    : chosenAssignment(image, command, defaults, racks);
+  checkSpan(name, { assignment, isGiven, racks });
   const replicationFactor = assignment[0]?.length ?? 0;
   const response = { topicId, partitions: assignment.length, replicationFactor };
   if (command.validateOnly) return { records: [], atomic: true, response };
@@ -100,8 +107,11 @@ export function decideCreateTopic(
     name: setting,
     value,
   }));
-  const isGiven = command.assignment.length > 0;
-  const partitions = newPartitions(image, { topicId, first: 0, assignment, isGiven }, defaults);
+  const partitions = newPartitions(
+    image,
+    { topicId, first: 0, assignment, isGiven, racks },
+    defaults,
+  );
   const records = [
     { kind: 'topicCreation', topicId, name, internal, ...storageNameFor(image, command) } as const,
     ...settings,
@@ -226,6 +236,7 @@ function chosenAssignment(
   image: ClusterImage,
   command: CreateTopic,
   defaults: ClusterDefaults,
+  racks: RackPolicy,
 ): BrokerId[][] {
   const asksForDefault = command.partitions === 0 || command.partitions === -1;
   const count = asksForDefault ? defaults.partitions : command.partitions;
@@ -235,7 +246,7 @@ function chosenAssignment(
   const brokers = liveBrokers(image);
   checkReplicationFactor(replicationFactor, brokers.length, given);
   const { seed } = command;
-  return placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed });
+  return placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed, racks });
 }
 
 function checkPartitionCount(count: number): void {
@@ -320,22 +331,35 @@ function checkReplicas(
   });
 }
 
+interface NewReplicas {
+  readonly assignment: readonly (readonly BrokerId[])[];
+  /** The caller has chosen the brokers. */
+  readonly isGiven: boolean;
+  readonly racks: RackPolicy;
+}
+
+/** A partition in too few racks could never acknowledge a record. */
+function checkSpan(name: string, { assignment, isGiven, racks }: NewReplicas): void {
+  const narrow = assignment.find((replicas) => !spansRacks(replicas, racks));
+  if (narrow === undefined) return;
+  throw new ApiError(
+    isGiven ? 'INVALID_REPLICA_ASSIGNMENT' : 'INVALID_REPLICATION_FACTOR',
+    `a partition of "${name}" would span ${describeRackShortage(narrow, racks)}: ` +
+      'give it replicas on live brokers in more racks, or lower that setting',
+  );
+}
+
 /**
  * Creates all partitions in one log entry. If there are many, the later ones get their leaders
  * afterwards.
  */
 function newPartitions(
   image: ClusterImage,
-  what: {
-    readonly topicId: Uuid;
-    readonly first: number;
-    readonly assignment: readonly (readonly BrokerId[])[];
-    /** The caller has chosen the brokers. */
-    readonly isGiven: boolean;
-  },
+  what: NewReplicas & { readonly topicId: Uuid; readonly first: number },
   defaults: ClusterDefaults,
 ): (PartitionCreationRecord | PartitionsCreationRecord)[] {
-  const { topicId, first, assignment } = what;
+  const { topicId, first, racks } = what;
+  const assignment = what.assignment.map((replicas) => byLeaderRank(replicas, racks));
   const isMarked = what.isGiven && levelOf(image.features, METADATA_VERSION) >= MOVES_LEVEL;
   const mark = isMarked ? { placedByHand: true } : {};
   const led = assignment.slice(0, defaults.firstElectionsPerEntry).map((replicas, offset) => ({
@@ -380,7 +404,7 @@ export function newPartition(
 }
 
 /** The texts to store, which all nodes must understand. */
-function checkedSettings(
+export function checkedSettings(
   image: ClusterImage,
   given: ReadonlyMap<string, string>,
 ): ReadonlyMap<string, string> {
@@ -405,6 +429,7 @@ function checkedSettings(
 function levelNeeded(name: string, value: string): number {
   // An older leader would let all records pass.
   if (name.endsWith('.schema.validation')) return SCHEMAS_LEVEL;
+  if (name.endsWith('.racks')) return ZONES_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;
   if (name !== CLEANUP_POLICY || value === 'delete') return 0;
   // A broker that does not know the policy would delete old segments.
@@ -455,14 +480,17 @@ export function decideCreatePartitions(
     );
   }
   const { assignment = [] } = command;
-  const placed = assignment.length > 0 ? assignment : chosenForNew(image, topic, command);
+  const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
+  const placed = assignment.length > 0 ? assignment : chosenForNew(image, topic, command, racks);
   if (assignment.length > 0) checkChosenForNew(image, topic, command, assignment);
   const what = {
     topicId: topic.id,
     first: had,
     assignment: placed,
     isGiven: assignment.length > 0,
+    racks,
   };
+  checkSpan(topic.name, what);
   const records = newPartitions(image, what, defaults);
   return { records, atomic: true, response: { partitions: command.partitions } };
 }
@@ -471,13 +499,14 @@ function chosenForNew(
   image: ClusterImage,
   topic: TopicImage,
   { partitions, seed }: CreatePartitions,
+  racks: RackPolicy,
 ): BrokerId[][] {
   const replicationFactor = factorOfTopic(topic);
   const brokers = liveBrokers(image);
   checkReplicationFactor(replicationFactor, brokers.length, true);
   const { partitions: existing } = topic;
   const count = partitions - existing.length;
-  return placeReplicas(image, { count, replicationFactor, brokers, existing, seed });
+  return placeReplicas(image, { count, replicationFactor, brokers, existing, seed, racks });
 }
 
 function checkChosenForNew(
@@ -527,6 +556,7 @@ export function decideAlterTopicConfig(
   const after = topicSettings(config, defaults.topic);
   const before = topicSettings(topic.config, defaults.topic);
   if (topic.internal) checkTakesWrites(topic.name, before, after);
+  checkRackSettings(image, { before, after }, topic);
   records.push(...changeTiering(image, topic.id, { before, after }));
   // Lags that an older version has accepted must not prevent other changes.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
@@ -537,7 +567,8 @@ export function decideAlterTopicConfig(
 
 /**
  * Elections after a change of settings: unclean elections may be allowed now. Also empties `elr` if
- * min.insync.replicas was lowered, before records are acknowledged without those replicas.
+ * a minimum was lowered, before records are acknowledged without those replicas, and sorts the
+ * replicas by leader.preferred.racks.
  */
 export function electionsAfter(
   image: ClusterImage,

@@ -70,6 +70,8 @@ export interface TopicSettings {
   readonly indexIntervalBytes: number;
   /** Like `value.schema.validation`, for keys. Default: off. */
   readonly keySchemaValidation: SchemaValidation;
+  /** The racks whose replicas should lead, the best first, with commas between them. Default: none. */
+  readonly leaderPreferredRacks: string;
   /**
    * The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or
    * `PARTITION:BROKER` with commas between them. Default: none.
@@ -105,6 +107,8 @@ export interface TopicSettings {
   readonly minCleanableDirtyRatio: number;
   /** Records younger than this are not compacted. Default: 0. */
   readonly minCompactionLagMs: number;
+  /** acks=all needs in-sync replicas in this many racks, also if the replicas span fewer. Default: 1. */
+  readonly minInsyncRacks: number;
   /** acks=all needs this many in-sync replicas, or all replicas if there are fewer. Default: 2. */
   readonly minInsyncReplicas: number;
   /** No more records leave the disks, but those in the store stay readable. Default: false. */
@@ -155,6 +159,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   groupProtectsRetentionMs: -1,
   indexIntervalBytes: 4 * KIB,
   keySchemaValidation: 'off',
+  leaderPreferredRacks: '',
   leaderReplicationThrottledReplicas: '',
   localRetentionBytes: -2,
   localRetentionMs: -2,
@@ -165,6 +170,7 @@ export const TOPIC_DEFAULTS: TopicSettings = {
   messageTimestampType: 'CreateTime',
   minCleanableDirtyRatio: 0.5,
   minCompactionLagMs: 0,
+  minInsyncRacks: 1,
   minInsyncReplicas: 2,
   remoteLogCopyDisable: false,
   remoteLogDeleteOnDisable: false,
@@ -231,6 +237,10 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['group.protects.retention.ms', integer('groupProtectsRetentionMs', -1, SAFE_MAX)],
   ['index.interval.bytes', integer('indexIntervalBytes', 0, INT32_MAX)],
   ['key.schema.validation', oneOf('keySchemaValidation', 'off', 'count', 'refuse')],
+  [
+    'leader.preferred.racks',
+    { field: 'leaderPreferredRacks', kind: { type: 'list', isOrdered: true } },
+  ],
   ['leader.replication.throttled.replicas', anyList('leaderReplicationThrottledReplicas')],
   ['local.retention.bytes', integer('localRetentionBytes', -2, SAFE_MAX)],
   ['local.retention.ms', integer('localRetentionMs', -2, SAFE_MAX)],
@@ -241,6 +251,7 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['message.timestamp.type', oneOf('messageTimestampType', 'CreateTime', 'LogAppendTime')],
   ['min.cleanable.dirty.ratio', fraction('minCleanableDirtyRatio')],
   ['min.compaction.lag.ms', integer('minCompactionLagMs', 0, SAFE_MAX)],
+  ['min.insync.racks', integer('minInsyncRacks', 1, INT32_MAX)],
   ['min.insync.replicas', integer('minInsyncReplicas', 1, INT32_MAX)],
   ['remote.log.copy.disable', oneOf('remoteLogCopyDisable', 'true', 'false')],
   ['remote.log.delete.on.disable', oneOf('remoteLogDeleteOnDisable', 'true', 'false')],

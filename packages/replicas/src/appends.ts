@@ -16,6 +16,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
+import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
@@ -411,7 +412,13 @@ export class Appends {
     }
     if (!isTooFew) throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (shortage !== undefined) throw new ApiError('NOT_ENOUGH_REPLICAS', shortage.message);
-    const { isr, minIsr } = replica;
+    const { isr, minIsr, replicas, racks } = replica;
+    if (racks !== undefined && !spansRacks(isr, racks)) {
+      const why = spansRacks(replicas, racks)
+        ? `is in sync in ${describeRackShortage(isr, racks)}: try again when more are back`
+        : `spans ${describeRackShortage(replicas, racks)}: move a replica to another rack, or lower that setting`;
+      throw new ApiError('NOT_ENOUGH_REPLICAS', `${name} ${why}`);
+    }
     const message =
       `${name} has ${isr.length} in-sync replicas, acks=all needs ${minIsr} ` +
       `(in sync: ${isr.join(', ')}): try again when more are back`;

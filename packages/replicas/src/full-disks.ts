@@ -24,8 +24,7 @@ export function reviewDisks(
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
   const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
   role.hasFullDisk &&= full.includes(localId);
-  const haveRoom =
-    replica.isr.filter((id) => !full.includes(id)).length >= Math.max(1, replica.minIsr);
+  const haveRoom = replica.areEnough(replica.isr.filter((id) => !full.includes(id)));
   // A full follower is in sync for a moment whenever it tries again, but nothing gets committed.
   const isStuck = !replica.hasEnoughInSync || replica.highWatermark < replica.logEndOffset;
   const waitsForFollowers = isStuck && !haveRoom && full.some((id) => id !== localId);

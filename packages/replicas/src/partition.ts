@@ -10,6 +10,7 @@ import { assert, defined } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
+import type { RackRule } from '@relevo/base/in-sync';
 import type { Logger } from '@relevo/base/ports';
 import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/broker/divergence';
 import { FollowerReplica } from '@relevo/broker/follower-replica';
@@ -30,6 +31,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controlle
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { rackPolicyOf } from '@relevo/controller/racks';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
@@ -237,7 +239,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.ineligible(this);
   }
 
-  becomeLeader(state: PartitionState, minIsr: number): void {
+  becomeLeader(state: PartitionState, minIsr: number, racks: RackRule): void {
     this.#leaveRole('NOT_LEADER_OR_FOLLOWER');
     const { log } = this;
     const later = log.epochEntries.find(({ epoch }) => epoch > state.leaderEpoch);
@@ -250,6 +252,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       {
         state,
         minIsr,
+        racks,
         epochStartOffset: log.logEndOffset,
         syncedEndOffset: log.syncedEndOffset,
         highWatermark: this.#highWatermark,
@@ -412,10 +415,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /** The image has changed, and this broker still leads the partition under the same epoch. */
-  applyLeaderState(state: PartitionState, minIsr: number): void {
+  applyLeaderState(state: PartitionState, minIsr: number, racks: RackRule): void {
     const role = defined(this.#leader, `leadership of ${this.name}`);
     const before = role.replica.isr;
-    if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs())) {
+    if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs(), racks)) {
       this.#watermarkMoved(role);
     }
     this.#noteIsr(before, role.replica.isr);
@@ -519,6 +522,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return {
       placement,
       minIsr: minInSyncOf(settings, placement),
+      racks: rackPolicyOf(image, settings),
       uncleanAllowed: settings.uncleanLeaderElectionEnable,
       isLive: (id) => {
         const broker = image.brokers.get(id);

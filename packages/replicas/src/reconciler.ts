@@ -34,6 +34,7 @@ import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/control
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
 import { minInSyncOf } from '@relevo/controller/moves';
+import { rackPolicyOf } from '@relevo/controller/racks';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { hasRetention, isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -167,7 +168,11 @@ export class Reconciler {
     // Removals first: a new topic may have the same name.
     for (const topic of delta.purgedTopics) this.#addAll(topic);
     for (const { topic, partition } of delta.partitions) this.#add(topic.id, partition);
-    const reconfigured = areDefaultsNew ? image().storedTopics.values() : delta.reconfiguredTopics;
+    const hasNewRack = delta.brokers.some(
+      ({ before, after }) => before && before.rack !== after.rack,
+    );
+    const reconfigured =
+      areDefaultsNew || hasNewRack ? image().storedTopics.values() : delta.reconfiguredTopics;
     for (const topic of reconfigured) this.#addAll(topic);
   }
 
@@ -429,12 +434,13 @@ export class Reconciler {
       if (!wanted.offline.includes(localId)) this.#ineligible.add(partition.name);
     } else if (leader === localId) {
       const minIsr = minInSyncOf(settings, wanted);
+      const racks = rackPolicyOf(this.#deps.image(), settings);
       if (partition.leader?.replica.leaderEpoch === leaderEpoch) {
-        partition.applyLeaderState(wanted, minIsr);
+        partition.applyLeaderState(wanted, minIsr, racks);
         return;
       }
       if (!this.#deps.refills.isReady(partition, leaderEpoch, () => this.review(partition))) return;
-      partition.becomeLeader(wanted, minIsr);
+      partition.becomeLeader(wanted, minIsr, racks);
       this.#count('leading', partition);
     } else if (leader === NO_BROKER) {
       if (partition.leader === undefined && partition.follower === undefined) return;

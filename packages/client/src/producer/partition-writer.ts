@@ -79,7 +79,7 @@ const REMEDIES: Partial<Record<RelevoErrorCode, string>> = {
   DISK_FULL:
     "free space on the broker's disk, for example with relevo topic delete-records TOPIC --before latest",
   NOT_ENOUGH_REPLICAS:
-    'start more brokers if some are down, wait for replicas to catch up, or lower min.insync.replicas',
+    'start more brokers if some are down, wait for replicas to catch up, or lower min.insync.replicas or min.insync.racks',
   LEADER_NOT_AVAILABLE: 'start a broker that has a replica of the partition',
   NO_BROKER: 'check that the brokers are running and can be reached',
   THROTTLED: 'send less at once',

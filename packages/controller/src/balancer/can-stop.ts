@@ -1,10 +1,12 @@
 /** What would become unavailable if a node stopped now. */
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { describeRackShortage, isEnoughInSync } from '@relevo/base/in-sync';
 import { registeredBroker } from '../broker-removal.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { minInSyncOf } from '../moves.ts';
+import { rackPolicyOf } from '../racks.ts';
 import { topicSettings } from '../topic-config.ts';
 import type { TopicSettings } from '../topic-config.ts';
 
@@ -33,6 +35,7 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
   let more = 0;
   for (const { name, config, partitions } of image.topicsById.values()) {
     const settings = topicSettings(config, topicDefaults);
+    const racks = rackPolicyOf(image, settings);
     partitions.forEach((partition, number) => {
       const { isr, offline } = partition;
       if (!isr.includes(id)) return;
@@ -40,11 +43,15 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
         (one) => one !== id && isEligible(image, one) && !offline.includes(one),
       );
       const needed = minInSyncOf(settings, partition);
-      if (others.length >= needed) return;
+      if (isEnoughInSync(others, needed, racks)) return;
+      const shortage =
+        others.length < needed
+          ? `${others.length} in sync, and min.insync.replicas is ${needed}`
+          : `in sync in ${describeRackShortage(others, racks)}`;
       const effect =
         others.length === 0
           ? 'would lose its leader: no other replica is in sync'
-          : `would refuse writes with acks=all: ${others.length} in sync, and min.insync.replicas is ${needed}`;
+          : `would refuse writes with acks=all: ${shortage}`;
       if (reasons.length < REASONS_MAX - 1)
         reasons.push(`${partitionName(name, number)} ${effect}`);
       else more++;

@@ -37,7 +37,7 @@ export function checkDecommission(
   }
   for (const { kind, text, brokerId: blocked } of plan.obstacles) {
     // It may be the one that has room for the replicas of another broker that is being decommissioned.
-    const isNeeded = image.decommissioning.has(blocked) && (kind === 'brokers' || kind === 'room');
+    const isNeeded = image.decommissioning.has(blocked) && kind !== 'leader' && kind !== 'racks';
     if (blocked !== brokerId && !isNeeded) continue;
     if (kind !== 'racks') throw cannotDecommission(brokerId, text);
     if (!force) throw cannotDecommission(brokerId, `${text}, or accept that with --force`);

@@ -4,9 +4,12 @@
  * between start and end is carried out.
  */
 import type { BrokerId } from '@relevo/base/ids';
+import { keepsMinRacks } from '@relevo/base/in-sync';
 import type { BrokerLoad } from '../cluster-load.ts';
 import type { TopicImage } from '../image.ts';
 import type { MoveReason } from '../parts/assignment.ts';
+import { leaderRank } from '../racks.ts';
+import type { RackPolicy } from '../racks.ts';
 
 /** Work that pauses often. It yields how many replicas and brokers it has looked at since. */
 export type Steps<Result = void> = Generator<number, Result, void>;
@@ -30,6 +33,7 @@ export interface Broker {
 
 export interface Partition {
   readonly topic: TopicImage;
+  readonly racks: RackPolicy;
   readonly number: number;
   readonly bytes: number;
   /** The brokers that have its records. */
@@ -76,9 +80,10 @@ export class Layout {
   }
 
   add(partition: Omit<Partition, 'replicas' | 'reason'>, brokers: readonly Broker[]): Partition {
-    const { topic, number, bytes, from, current, isFixed } = partition;
+    const { topic, racks, number, bytes, from, current, isFixed } = partition;
     const added: Partition = {
       topic,
+      racks,
       number,
       bytes,
       from,
@@ -137,14 +142,16 @@ export class Layout {
     return count;
   }
 
-  keepsRacks(replica: Replica, { rack }: Broker): boolean {
-    return this.neighbours(replica, rack) <= this.neighbours(replica, replica.broker.rack);
+  keepsRacks(replica: Replica, target: Broker): boolean {
+    if (leavesPreferredRack(replica, target)) return false;
+    return this.neighbours(replica, target.rack) <= this.neighbours(replica, replica.broker.rack);
   }
 
-  /** The target lacks the partition, and has room. Replicas that leave it may do so last, so they make none. */
-  fits({ partition }: Replica, target: Broker, diskUse: number = DISK_USE.balanced): boolean {
+  /** The target may host it, and has room. Replicas that leave it may do so last, so they make none. */
+  fits(replica: Replica, target: Broker, diskUse: number = DISK_USE.balanced): boolean {
+    const { partition } = replica;
     this.#steps++;
-    if (partition.replicas.some(({ broker }) => broker === target)) return false;
+    if (!mayHost(replica, target)) return false;
     if (partition.from.includes(target.id) && diskUse === DISK_USE.max) return true;
     return target.arrivingBytes + partition.bytes <= roomOf(target.disk, diskUse);
   }
@@ -170,6 +177,25 @@ export class Layout {
     broker.arrivals += sign;
     broker.arrivingBytes += sign * partition.bytes;
   }
+}
+
+/** The target lacks the partition, and the move respects `min.insync.racks`. */
+export function mayHost({ partition, broker: source }: Replica, target: Broker): boolean {
+  const { replicas, racks } = partition;
+  if (replicas.some(({ broker }) => broker === target)) return false;
+  if (racks.minRacks === 1) return true;
+  const before = replicas.map(({ broker }) => broker.id);
+  return keepsMinRacks(before, before.with(before.indexOf(source.id), target.id), racks);
+}
+
+/** Whether the move takes the partition's last replica out of a preferred rack, to a worse one. */
+export function leavesPreferredRack(
+  { partition, broker: source }: Replica,
+  target: Broker,
+): boolean {
+  const { replicas, racks } = partition;
+  if (leaderRank(target.id, racks) <= leaderRank(source.id, racks)) return false;
+  return !replicas.some(({ broker }) => broker !== source && broker.rack === source.rack);
 }
 
 /**

@@ -2,13 +2,15 @@
  * The goal that evens out the preferred leaders. It only reorders replicas, so nothing is copied. The
  * broker with the most passes a leadership to one with at least two fewer. If they share no partition,
  * the brokers between them each pass one on. When no such chain is left, no order is more even.
+ * A leadership stays within the best of the topic's preferred racks that has a replica.
  */
 import { defined } from '@relevo/base/assert';
 import type { TopicImage } from '../image.ts';
+import { leaderRank } from '../racks.ts';
 import { isUneven } from './evening.ts';
 import type { Tolerance } from './evening.ts';
 import { lowest } from './layout.ts';
-import type { Broker, Layout, Partition, Steps } from './layout.ts';
+import type { Broker, Layout, Partition, Replica, Steps } from './layout.ts';
 
 /** How many partitions are compared for one change. */
 const SAMPLE = 32;
@@ -33,7 +35,7 @@ export function* evenLeaders(
     ]),
   );
   const count = (partition: Partition, sign: 1 | -1): void => {
-    const [first, ...followers] = partition.replicas.map(({ broker }) => leaders.get(broker));
+    const [first, ...followers] = candidatesOf(partition).map(({ broker }) => leaders.get(broker));
     if (first === undefined) return;
     first.count += sign;
     first.topics.set(partition.topic, (first.topics.get(partition.topic) ?? 0) + sign);
@@ -66,7 +68,7 @@ export function* evenLeaders(
     yield 1;
     if (partition.reason === undefined || !mayReorder(partition)) continue;
     const ofTopic = (leader: Leader): number => leader.topics.get(partition.topic) ?? 0;
-    const candidates = partition.replicas.flatMap(({ broker }) => leaders.get(broker) ?? []);
+    const candidates = candidatesOf(partition).flatMap(({ broker }) => leaders.get(broker) ?? []);
     const best = lowest(candidates, (leader) => [ofTopic(leader), leader.count]);
     const [first] = candidates;
     if (first && best && ofTopic(first) > ofTopic(best) + 1) lead(partition, best);
@@ -83,6 +85,13 @@ export function* evenLeaders(
     for (const [from, to] of chain) lead(bestOffer(from, to), to);
     yield leaders.size + chain.length * SAMPLE;
   }
+}
+
+/** The replicas that may be the preferred leader. The controller will put the first of them first. */
+function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
+  if (racks.preferred.length === 0) return replicas;
+  const best = Math.min(...replicas.map(({ broker }) => leaderRank(broker.id, racks)));
+  return replicas.filter(({ broker }) => leaderRank(broker.id, racks) === best);
 }
 
 /** The links of a shortest chain to a broker with fewer leaders, by breadth-first search. Empty: there is none. */

@@ -20,10 +20,13 @@ import { isEligible, isNeverLed } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { addingOf, targetOf } from '../moves.ts';
 import type { Move, MoveReason } from '../parts/assignment.ts';
+import { byLeaderRank, rackPolicyOf } from '../racks.ts';
+import { topicSettings } from '../topic-config.ts';
+import type { TopicSettings } from '../topic-config.ts';
 import { anneal } from './annealing.ts';
 import { evenBytes, evenReplicas } from './evening.ts';
 import type { Tolerance } from './evening.ts';
-import { DISK_USE, Layout } from './layout.ts';
+import { DISK_USE, Layout, mayHost } from './layout.ts';
 import type { Broker, Partition, Replica, Steps } from './layout.ts';
 import { evenLeaders } from './leaders.ts';
 import { evacuate, excessOf, relieveDisks, spreadOverRacks } from './repairs.ts';
@@ -51,6 +54,8 @@ const PASSES_MAX = 8;
 export interface PlanRequest {
   readonly image: ClusterImage;
   readonly load: ClusterLoad;
+  /** Default: Relevo's own. */
+  readonly topicDefaults?: TopicSettings;
   readonly decommissioning: ReadonlySet<BrokerId>;
   readonly lost: ReadonlySet<BrokerId>;
   /** False: lost brokers keep their replicas, and are only replaced as targets of the balancer's moves. */
@@ -74,7 +79,7 @@ export interface PlannedMove {
 /** Why replicas cannot leave a broker; with `racks`, they can, but end on fewer racks. */
 export interface Obstacle {
   readonly brokerId: BrokerId;
-  readonly kind: 'leader' | 'brokers' | 'room' | 'racks';
+  readonly kind: 'leader' | 'brokers' | 'minRacks' | 'room' | 'racks';
   /** Names one partition, and says what to do. */
   readonly text: string;
 }
@@ -153,12 +158,13 @@ function* layoutOf(
     [...decommissioning, ...lost].map((id) => [brokerOf(id), []]),
   );
   for (const topic of image.storedTopics.values()) {
+    const racks = rackPolicyOf(image, topicSettings(topic.config, request.topicDefaults));
     for (const [number, state] of topic.partitions.entries()) {
       const { move, placedByHand = false } = state;
       const bytes = load.partition(topic.id, number)?.bytes ?? 0;
       const [from, current] = [move?.from ?? state.replicas, targetOf(state)];
       const isFixed = placedByHand || move !== undefined || !canCopy(state);
-      const partition = { topic, number, bytes, from, current, isFixed };
+      const partition = { topic, racks, number, bytes, from, current, isFixed };
       for (const replica of layout.add(partition, current.map(brokerOf)).replicas) {
         const { id } = replica.broker;
         const isOwnTarget = move !== undefined && isBalancers(move) && addingOf(state).includes(id);
@@ -202,6 +208,8 @@ function* emptyBrokers(
     const left = yield* evacuate(layout, led, reason);
     const hasSpare = ({ partition }: Replica): boolean =>
       layout.serving.some((one) => !partition.replicas.some(({ broker }) => broker === one));
+    const hasHost = (replica: Replica): boolean =>
+      layout.serving.some((one) => mayHost(replica, one));
     const hasLostRack = (replica: Replica): boolean =>
       layout.neighbours(replica, replica.broker.rack) > layout.neighbours(replica, rack);
     note('leader', leaderless, (first) => {
@@ -224,8 +232,14 @@ function* emptyBrokers(
         'add a broker, or lower the factor with "relevo topic alter"',
     );
     note(
+      'minRacks',
+      left.filter((replica) => hasSpare(replica) && !hasHost(replica)),
+      ({ racks }) =>
+        `would span fewer racks than min.insync.racks (${racks.minRacks}): add a broker on another rack, or lower that setting`,
+    );
+    note(
       'room',
-      left.filter(hasSpare),
+      left.filter(hasHost),
       ({ bytes }) =>
         `needs ${Math.ceil(bytes / 2 ** 20)} MiB, and no other broker has room for it below ` +
         `${DISK_USE.max * 100} % of its disk: add a broker, or free disk space`,
@@ -243,10 +257,14 @@ function* emptyBrokers(
 function* movesOf(layout: Layout): Steps<PlannedMove[]> {
   const urgent: PlannedMove[] = [];
   const others: PlannedMove[] = [];
-  for (const { topic, number, bytes, from, current, replicas, reason } of layout.partitions) {
+  for (const partition of layout.partitions) {
+    const { topic, racks, number, bytes, from, current, replicas, reason } = partition;
     yield 1;
     if (reason === undefined) continue;
-    const to = replicas.map(({ broker }) => broker.id);
+    const to = byLeaderRank(
+      replicas.map(({ broker }) => broker.id),
+      racks,
+    );
     if (to[0] === current[0] && to.every((id) => current.includes(id))) continue;
     (reason === 'balance' ? others : urgent).push({
       ...{ topicId: topic.id, topic: topic.name, partition: number, from: current, to, reason },

@@ -1,6 +1,6 @@
 /** The goals that take replicas from where they must not be: brokers that leave, shared racks, filling disks. */
 import type { MoveReason } from '../parts/assignment.ts';
-import { DISK_USE, costOf, lowest, roomOf } from './layout.ts';
+import { DISK_USE, costOf, leavesPreferredRack, lowest, roomOf } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 
 /** Moves the replicas of one broker. Returns those that no other broker can take. */
@@ -60,6 +60,7 @@ const bestTarget = (
 ): Broker | undefined =>
   lowest(targets, (target) => [
     layout.neighbours(replica, target.rack),
+    Number(leavesPreferredRack(replica, target)),
     costOf(replica, target),
     layout.fits(replica, target) ? 0 : 1,
     target.replicas,

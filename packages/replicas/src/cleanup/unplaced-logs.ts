@@ -14,12 +14,14 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { isEnoughInSync } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { mayLackChanges } from '@relevo/controller/activation';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
+import { rackPolicyOf } from '@relevo/controller/racks';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
@@ -116,7 +118,9 @@ export class UnplacedLogs {
       this.#waiting.delete(key);
       return undefined;
     }
-    if (known.leader < 0 || known.isr.length < minInSyncOf(settingsOf(topic), known))
+    const settings = settingsOf(topic);
+    const racks = rackPolicyOf(image(), settings);
+    if (known.leader < 0 || !isEnoughInSync(known.isr, minInSyncOf(settings, known), racks))
       return undefined;
     this.#waiting.delete(key);
     this.#delete(name, topicId, partition);

@@ -139,6 +139,8 @@ const fields = {
   'num.partitions': integer(1, 100_000).default(1),
   'default.replication.factor': integer(1, 32_767).default(3),
   'min.insync.replicas': integer(1, 32_767).default(2),
+  'min.insync.racks': integer(1, 32_767).default(1),
+  'leader.preferred.racks': text().default(''),
   'unclean.leader.election.enable': boolean.default(false),
   'flush.mode': oneOf('sync', 'os').default('sync'),
   'fetch.memory.max.bytes': integer(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
@@ -320,6 +322,10 @@ export interface NodeConfig
   readonly 'default.replication.factor': number;
   /** acks=all needs this many replicas in sync; a topic may set its own value. Default: 2. */
   readonly 'min.insync.replicas': number;
+  /** acks=all needs in-sync replicas in this many racks; a topic may set its own value. Default: 1. */
+  readonly 'min.insync.racks': number;
+  /** The racks that should lead, the best first, with commas between them; a topic may set its own. Default: none. */
+  readonly 'leader.preferred.racks': string;
   /** Elect a replica that is not in sync if no other is left; loses records. Default: false. */
   readonly 'unclean.leader.election.enable': boolean;
   /**

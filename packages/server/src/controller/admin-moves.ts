@@ -9,6 +9,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { expectedMs } from '@relevo/controller/move-estimate';
 import { progressOfMoves } from '@relevo/controller/move-progress';
 import { topicNamed } from '@relevo/controller/refusals';
+import type { TopicSettings } from '@relevo/controller/topic-config';
 import { listMovesResponse, runningMove } from '@relevo/rpc/gen/client/moves';
 import type { ListMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
@@ -27,6 +28,7 @@ export interface MoveRoutesDeps {
   readonly confirmed: () => Promise<void>;
   readonly image: () => ClusterImage;
   readonly load: ClusterLoad;
+  readonly topicDefaults: TopicSettings;
 }
 
 export function moveRoutes(deps: MoveRoutesDeps): Route[] {
@@ -76,7 +78,10 @@ function listMoves(deps: MoveRoutesDeps, topics: readonly string[]): ListMovesRe
   const { image, load, balancer } = deps;
   for (const name of topics) topicNamed(image(), name);
   const status = balancer.status();
-  const { moves, remainingMs } = progressOfMoves(image(), load, { ...status, topics });
+  const { moves, remainingMs } = progressOfMoves(image(), load, deps.topicDefaults, {
+    ...status,
+    topics,
+  });
   return listMovesResponse({
     ...status,
     moves: moves.map((each) => runningMove({ ...each, ...each.move, topic: each.topic.name })),

@@ -5,7 +5,6 @@ import { brokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import type { TopicSettings } from '@relevo/controller/topic-config';
 import {
   alterTopicConfigResponse,
   createPartitionsResponse,
@@ -55,7 +54,6 @@ export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
   /** What this node was started with. */
   readonly config: NodeConfig;
   readonly clusterId: string;
-  readonly topicDefaults: TopicSettings;
 }
 
 export class ControllerAdmin {

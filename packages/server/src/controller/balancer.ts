@@ -28,6 +28,7 @@ import type { MoveReason } from '@relevo/controller/parts/assignment';
 import { defaultModeOf } from '@relevo/controller/parts/balancer';
 import type { BalancerImage } from '@relevo/controller/parts/balancer';
 import type { MetadataDelta } from '@relevo/controller/replay';
+import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { VoterChanges } from './voter-changes.ts';
 import { notController } from './controller-errors.ts';
@@ -50,6 +51,7 @@ export interface BalancerDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'>
   readonly image: () => ClusterImage;
   readonly load: ClusterLoad;
   readonly settings: NodeSettings;
+  readonly topicDefaults: TopicSettings;
   readonly votes: () => VoterChanges;
 }
 
@@ -157,13 +159,14 @@ export class Balancer {
   async plan(
     request: Pick<PlanRequest, 'rebuilds' | 'tolerances'> & Partial<PlanRequest>,
   ): Promise<Plan> {
-    const { load, timers } = this.#deps;
+    const { load, timers, topicDefaults } = this.#deps;
     const image = this.#deps.image();
     const { lost, areMany } = this.absences();
     const { decommissioning } = image;
     const steps = plan({
       image,
       load,
+      topicDefaults,
       decommissioning,
       lost: new Set(areMany ? [] : lost),
       ...request,

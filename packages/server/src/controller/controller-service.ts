@@ -182,10 +182,13 @@ export class ControllerService {
       options,
     );
     this.#streams = new MetadataStreams({ ...deps, clusterId: options.clusterId });
-    this.#handBack = new HandBackSchedule({
-      ...DEFAULT_HAND_BACK,
-      delayMs: options.handBackDelayMs,
-    });
+    this.#handBack = new HandBackSchedule(
+      {
+        ...DEFAULT_HAND_BACK,
+        delayMs: options.handBackDelayMs,
+      },
+      options.defaults.topic,
+    );
     this.#firstElections = new FirstElections({ ...deps, proposals: this.#proposals });
     this.#featureUpgrades = new FeatureUpgrades(
       {

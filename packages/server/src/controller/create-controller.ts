@@ -156,7 +156,7 @@ export function createController(
   });
   exposeMoves(deps.metrics, () =>
     controller.isActive()
-      ? { ...balancer.status(), ...progressOfMoves(publisher.image(), load) }
+      ? { ...balancer.status(), ...progressOfMoves(publisher.image(), load, defaults.topic) }
       : undefined,
   );
   return {

@@ -1,7 +1,9 @@
 import { NO_BROKER } from '@relevo/base/ids';
+import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
 import { minInSyncOf, replicationFactorOf } from '@relevo/controller/moves';
+import { rackPolicyOf } from '@relevo/controller/racks';
 import { topicSettings, type TopicSettings } from '@relevo/controller/topic-config';
 
 /** The number of partitions, and of those with each problem. */
@@ -13,7 +15,7 @@ export interface ClusterTotals {
   readonly offline: number;
   /** Replicas, not partitions: their logs cannot be used. */
   readonly offlineReplicas: number;
-  /** Too few in-sync replicas for acks=all. */
+  /** Too few in-sync replicas or racks for acks=all. */
   readonly underMinIsr: number;
   /** Not led by their first replica, and not moving. */
   readonly notPreferred: number;
@@ -27,11 +29,12 @@ export function clusterTotals(image: ClusterImage, topicDefaults: TopicSettings)
   };
   for (const topic of image.topicsById.values()) {
     const settings = topicSettings(topic.config, topicDefaults);
+    const racks = rackPolicyOf(image, settings);
     for (const partition of topic.partitions) {
       const { isr, leader, move } = partition;
       total.partitions++;
       if (isr.length < replicationFactorOf(partition)) total.underReplicated++;
-      if (isr.length < minInSyncOf(settings, partition)) total.underMinIsr++;
+      if (!isEnoughInSync(isr, minInSyncOf(settings, partition), racks)) total.underMinIsr++;
       if (leader === NO_BROKER) total.offline++;
       total.offlineReplicas += partition.offline.length;
       if (move === undefined && leader !== preferredLeader(partition)) total.notPreferred++;

@@ -1,0 +1,46 @@
+/** What acks=all needs. Leaders acknowledge by this rule, and the controller keeps eligible leaders by it. */
+import type { BrokerId } from './ids.ts';
+
+export interface RackRule {
+  /** The topic's `min.insync.racks`. Unlike `min.insync.replicas`, it is never lowered to fit the replicas. */
+  readonly minRacks: number;
+  readonly brokers: ReadonlyMap<BrokerId, { readonly rack: string }>;
+}
+
+/** Whether a record may be acknowledged once these replicas have it. */
+export const isEnoughInSync = (
+  ids: readonly BrokerId[],
+  minIsr: number,
+  racks: RackRule | undefined,
+): boolean => ids.length >= minIsr && (racks === undefined || spansRacks(ids, racks));
+
+export const spansRacks = (ids: readonly BrokerId[], rule: RackRule): boolean =>
+  rule.minRacks === 1 || racksOf(ids, rule).length >= rule.minRacks;
+
+/** Whether `after` spans enough racks, or at least as many as `before`. */
+export const keepsMinRacks = (
+  before: readonly BrokerId[],
+  after: readonly BrokerId[],
+  rule: RackRule,
+): boolean =>
+  spansRacks(after, rule) || racksOf(after, rule).length >= racksOf(before, rule).length;
+
+/** A broker without a rack adds none, because it may stand beside any other. */
+export function racksOf(ids: Iterable<BrokerId>, { brokers }: Pick<RackRule, 'brokers'>): string[] {
+  const racks: string[] = [];
+  for (const id of ids) {
+    const rack = brokers.get(id)?.rack ?? '';
+    if (rack !== '' && !racks.includes(rack)) racks.push(rack);
+  }
+  return racks;
+}
+
+/** For example: `1 rack (broker 1 in a, broker 2 without broker.rack), but min.insync.racks is 2`. */
+export function describeRackShortage(ids: readonly BrokerId[], rule: RackRule): string {
+  const { length } = racksOf(ids, rule);
+  const places = ids.map((id) => {
+    const [rack] = racksOf([id], rule);
+    return `broker ${id} ${rack === undefined ? 'without broker.rack' : `in ${rack}`}`;
+  });
+  return `${length} rack${length === 1 ? '' : 's'} (${places.join(', ')}), but min.insync.racks is ${rule.minRacks}`;
+}

@@ -1,0 +1,98 @@
+/**
+ * The settings `min.insync.racks` and `leader.preferred.racks` of a topic.
+ *
+ * The controller keeps the replicas of each partition sorted by the preference. So the first replica
+ * is still the preferred leader for elections, the balancer, metrics and Kafka's tools.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { partitionName } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
+import type { RackRule } from '@relevo/base/in-sync';
+import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
+import type { ClusterImage, TopicImage } from './image.ts';
+import { removingOf, targetOf } from './moves.ts';
+import type { Assignment } from './parts/assignment.ts';
+import type { TopicSettings } from './topic-config.ts';
+
+export interface RackPolicy extends RackRule {
+  /** The racks that should lead, the best first. */
+  readonly preferred: readonly string[];
+}
+
+export const rackPolicyOf = (
+  { brokers, features }: ClusterImage,
+  settings: TopicSettings,
+): RackPolicy => ({
+  brokers,
+  minRacks: settings.minInsyncRacks,
+  // Older nodes cannot read a record that reorders replicas.
+  preferred: levelOf(features, METADATA_VERSION) < MOVES_LEVEL ? [] : preferredRacksOf(settings),
+});
+
+const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>
+  leaderPreferredRacks.split(',').flatMap((rack) => rack.trim() || []);
+
+/** A lower rank makes a better leader. All racks that are not listed share the last rank. */
+export function leaderRank(id: BrokerId, { preferred, brokers }: RackPolicy): number {
+  if (preferred.length === 0) return 0;
+  const rank = preferred.indexOf(brokers.get(id)?.rack ?? '');
+  return rank < 0 ? preferred.length : rank;
+}
+
+/** Replicas of the same rank keep their order. */
+export const byLeaderRank = (ids: readonly BrokerId[], policy: RackPolicy): BrokerId[] =>
+  ids.toSorted((a, b) => leaderRank(a, policy) - leaderRank(b, policy));
+
+/** Sorts the replicas by rank. Those that a move removes stay last. */
+export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): Assignment {
+  if (policy.preferred.length === 0) return assignment;
+  const { move, placedByHand } = assignment;
+  const to = byLeaderRank(targetOf(assignment), policy);
+  const replicas = [...to, ...byLeaderRank(removingOf(assignment), policy)];
+  return { replicas, move: move && { ...move, to }, placedByHand };
+}
+
+/** The replica that should take over from a working leader: the preferred one, or else one in a better rack. */
+export function handBackTarget(
+  { replicas, leader }: { readonly replicas: readonly BrokerId[]; readonly leader: BrokerId },
+  mayLead: (id: BrokerId) => boolean,
+  policy: RackPolicy | undefined,
+): BrokerId | undefined {
+  const first = replicas.find(mayLead);
+  if (first === undefined || first === leader) return undefined;
+  const isBetter = policy !== undefined && leaderRank(first, policy) < leaderRank(leader, policy);
+  return isBetter || first === replicas[0] ? first : undefined;
+}
+
+/** Throws INVALID_CONFIG if new settings name an unknown rack, or would stop the writes to `topic` for good. */
+export function checkRackSettings(
+  image: ClusterImage,
+  { before, after }: { readonly before: TopicSettings; readonly after: TopicSettings },
+  topic?: TopicImage,
+): void {
+  const known = racksOf(image.brokers.keys(), image);
+  const accepted = [...known, ...preferredRacksOf(before)];
+  const refuse = (what: string): ApiError => {
+    const racks =
+      known.length === 0 ? 'no broker has a rack' : `the racks are ${known.toSorted().join(', ')}`;
+    return new ApiError(
+      'INVALID_CONFIG',
+      `${what}, but ${racks}: change it, or set broker.rack on the brokers`,
+    );
+  };
+  const unknown = preferredRacksOf(after).find((rack) => !accepted.includes(rack));
+  if (unknown !== undefined) throw refuse(`leader.preferred.racks has "${unknown.slice(0, 100)}"`);
+  if (after.minInsyncRacks <= before.minInsyncRacks) return;
+  if (after.minInsyncRacks > known.length)
+    throw refuse(`min.insync.racks is ${after.minInsyncRacks}`);
+  const policy = rackPolicyOf(image, after);
+  topic?.partitions.map(targetOf).forEach((replicas, number) => {
+    if (spansRacks(replicas, policy)) return;
+    throw new ApiError(
+      'INVALID_CONFIG',
+      `${partitionName(topic.name, number)} would refuse all writes with acks=all. Its replicas span ` +
+        `${describeRackShortage(replicas, policy)}: first move or add replicas, or give that topic a lower value`,
+    );
+  });
+}
