@@ -234,3 +234,37 @@ test('during an upgrade, settings are shown but not changed', () =>
     );
     expect(await shown('log.level')).toBe('info default');
   }));
+
+test('min.insync.racks of the cluster stops the writes while a broker lacks its rack', () => {
+  const racks = ['a', 'a', 'b'];
+  const settings = (id: number): Record<string, string> =>
+    racks[id] ? { 'broker.rack': racks[id] } : {};
+  return staged({ settings }, async ({ world, cluster, relevo, admin, orders }) => {
+    const set = { 'min.insync.racks': 2, 'leader.preferred.racks': 'a' };
+    await admin.createTopic({ topic: 'orders', partitions: 1 });
+    await admin.createTopic({ topic: 'single', replicationFactor: 1 });
+    await expect(admin.alterBrokerSettings({ set })).rejects.toMatchObject(
+      refusal('INVALID_CONFIG', 'single-0 would refuse all writes'),
+    );
+    await admin.alterTopicConfig({ topic: 'single', set: { 'min.insync.racks': 1 } });
+    await admin.alterBrokerSettings({ set });
+    const send = (): Promise<unknown> =>
+      relevo.producer({ deliveryTimeoutMs: 2000 }).send({ topic: 'orders', value: 'v' });
+    const startIn = async (rack: string): Promise<void> => {
+      racks[2] = rack;
+      cluster.reconfigure(2);
+      await cluster.start([2]);
+      await world.until('all are in sync', () => orders()?.isr.length === 3, 10_000);
+    };
+    await cluster.stop(2);
+    await expect(send()).rejects.toThrow('is in sync in 1 rack');
+    await startIn('');
+    await expect(send()).rejects.toThrow('broker 2 without broker.rack');
+    expect(await admin.describeCluster()).toMatchObject({ underMinIsr: 1 });
+    await cluster.stop(2);
+    await startIn('c');
+    expect(await send()).toMatchObject({ offset: 0 });
+    await admin.alterBrokerSettings({ set: { 'leader.preferred.racks': 'c' } });
+    await world.until('rack c leads', () => orders()?.leader === 2, 10_000);
+  });
+});

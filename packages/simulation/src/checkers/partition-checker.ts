@@ -68,6 +68,10 @@ export interface UncleanElection {
 }
 
 export class PartitionChecker {
+  /** They are called when a partition has committed new batches. */
+  readonly commitListeners: Set<
+    (at: PartitionAddress, name: string, isr: readonly number[]) => void
+  > = new Set();
   readonly #deps: PartitionCheckerDeps;
   readonly #ledgers = new Map<string, Ledger>();
   /** Those whose uncleanly elected replica has not begun to lead. Its recovery may still drop batches. */
@@ -313,6 +317,7 @@ export class PartitionChecker {
       yield* this.#append(ledger, { batch, atMs: this.#deps.nowMs() });
     }
     yield* this.#checkElectable(ledger, 'P3');
+    for (const listener of this.commitListeners) listener(ledger, name, led?.isr ?? state.replicas);
   }
 
   *#append(ledger: Ledger, commit: Commit): Generator<string> {

@@ -8,7 +8,10 @@ import {
   BALANCER_STEPS,
   FIVE_NODES,
   LAYOUTS,
+  MIN_RACKS,
   MOVE_STEPS,
+  RACKS,
+  RACK_STEPS,
   RECORDED_LAYOUT,
   STORE_FAULTS,
   VOTER_CHANGES,
@@ -88,6 +91,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   }
   const archive = prng.split('store');
   if (hasArchive) steps.push(...drawStoreSteps(archive, durationMs));
+  const racks = profile.hasRacks === true ? prng.split('racks') : undefined;
+  if (racks) steps.push(...drawRackSteps(racks, durationMs));
+  const distance = racks && { rackDistanceMs: racks.pick([2, 15, 30]) };
   steps.sort((one, other) => one.atMs - other.atMs);
   const drawnLayout = prng.pick(
     profile.layouts ?? (prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS),
@@ -106,6 +112,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   return {
     ...layout,
     ...damage,
+    ...distance,
     durationMs,
     network: {
       minMs: 0.05,
@@ -127,12 +134,16 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       ...balancer,
       ...journal,
       ...undo,
+      ...(racks && {
+        'min.insync.racks': String(MIN_RACKS),
+        ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
+      }),
       ...(hasArchive && drawArchiveSettings(archive)),
     },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
     topics: Array.from({ length: prng.pick([1, 1, 2, 3]) }, () =>
-      drawReplicatedTopic(prng, { ...layout, ...damage, steps }),
+      drawReplicatedTopic(prng, { ...layout, ...damage, ...distance, steps }),
     ),
     workloads,
     steps,
@@ -145,8 +156,19 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
 /** If the plan destroys data, each acknowledged record must have a copy on a node that is not damaged. */
 export function drawReplicatedTopic(
   prng: Prng,
-  { brokers, steps, damagedMax = 1 }: Pick<SwarmPlan, 'brokers' | 'steps' | 'damagedMax'>,
+  {
+    brokers,
+    steps,
+    damagedMax = 1,
+    rackDistanceMs,
+  }: Pick<SwarmPlan, 'brokers' | 'steps' | 'damagedMax' | 'rackDistanceMs'>,
 ): TopicPlan {
+  if (rackDistanceMs !== undefined) {
+    // The number of replicas alone would often let one rack acknowledge.
+    const topic = drawTopic(prng);
+    const config = { ...topic.config, 'min.insync.replicas': prng.pick([1, 1, 2]) };
+    return { partitions: topic.partitions, replicationFactor: prng.integer(MIN_RACKS, 4), config };
+  }
   if (damagedMax > 1) {
     const topic = drawTopic(prng);
     const config = { ...topic.config, 'min.insync.replicas': damagedMax + 1 };
@@ -262,6 +284,18 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
   const added: Step = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
   return [...(prng.chance(0.85) ? [added] : []), ...moves, ...aimed];
 }
+
+const drawRackSteps = (prng: Prng, durationMs: number): Step[] =>
+  RACK_STEPS.filter(() => prng.chance(0.6)).map((kind) => ({
+    kind,
+    atMs: prng.integer(0, durationMs),
+    lastsMs: prng.pick([400, 2_500]),
+    node: prng.pick<Step['node']>(['leader', 'controller', prng.integer(0, 6)]),
+    seed: prng.uint32(),
+  }));
+
+export const drawPreferredRacks = (prng: Prng): string =>
+  prng.shuffled(RACKS).slice(0, prng.integer(1, 2)).join();
 
 /** Faults of the store, and faults of a node that is just using it. */
 function drawStoreSteps(prng: Prng, durationMs: number): Step[] {

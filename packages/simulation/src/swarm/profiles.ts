@@ -6,6 +6,7 @@ import {
   NETWORK_FAULTS,
   OPERATIONS,
   PROCESS_FAULTS,
+  RACK_STEPS,
 } from './swarm-plan.ts';
 import type { Layout, StepKind, WorkloadName } from './swarm-plan.ts';
 
@@ -32,6 +33,7 @@ export type ProfileName =
   | 'mqtt'
   | 'undo'
   | 'archive'
+  | 'zones'
   | 'hostile'
   | 'idle';
 
@@ -51,6 +53,8 @@ export interface Profile {
   readonly isUpgrade?: boolean;
   /** Whether two of five nodes may be damaged, instead of one. All topics then have five replicas. Default: false. */
   readonly damagesTwo?: boolean;
+  /** Whether the nodes are in three racks. Default: false. */
+  readonly hasRacks?: boolean;
   /** See `SwarmPlan`. Default: false. */
   readonly isInspected?: boolean;
   /** Default: all, and mostly the smallest. */
@@ -229,6 +233,15 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     },
     moves: 0.25,
     layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
+  },
+  zones: {
+    description: 'three distant racks, of which one is cut off or loses its disks',
+    kinds: [...OUTAGES, ...DISK_FAULTS, ...RACK_STEPS, 'create', 'grow', 'electLeaders'],
+    workloads: { ...RECORDS, groups: 0.1, transactions: 0.1 },
+    moves: 0.25,
+    hasRacks: true,
+    // Each rack has one voter.
+    layouts: [4, 5, 6].map((nodes) => ({ nodes, brokers: nodes, voters: 3 })),
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

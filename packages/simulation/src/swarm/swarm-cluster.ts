@@ -3,6 +3,7 @@ import { messageOf } from '@relevo/base/errors';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
 import { StartError } from '@relevo/server/start-error';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
+import { RackChecker } from '../checkers/rack-checker.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { CLUSTER_SECRET, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { simulatedDoor } from '../workloads/http/simulated-door.ts';
@@ -12,7 +13,7 @@ import { secureSettings } from '../workloads/security/secure-listeners.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
 import { HEALTHY_STORE, SimulatedStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
-import { isDecommission, isVoterChange } from './swarm-plan.ts';
+import { MIN_RACKS, isDecommission, isVoterChange, rackOf } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 
 const RESTART_MS = 300;
@@ -48,6 +49,7 @@ export class SwarmCluster extends CheckedCluster {
   /** Undefined: the cluster has no store. */
   readonly archive: ArchiveChecker | undefined;
   readonly #plan: SwarmPlan;
+  readonly #racks: RackChecker | undefined;
   readonly #settings: Readonly<Record<string, string>>;
   /** By node: how many steps keep it down. */
   readonly #holds = new Map<number, number>();
@@ -88,6 +90,12 @@ export class SwarmCluster extends CheckedCluster {
     this.spareVoter = plan.nodes + 1;
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
     this.absent.add(this.spare).add(this.spareVoter);
+    if (plan.rackDistanceMs !== undefined) {
+      this.#racks = new RackChecker(this, { minRacks: MIN_RACKS, rackOf });
+      for (const from of this.ids)
+        for (const to of this.ids.filter((id) => rackOf(id) !== rackOf(from)))
+          world.network.setDistance(hostOf(from), hostOf(to), plan.rackDistanceMs);
+    }
     if (this.store === undefined) return;
     this.store.faults = {
       ...HEALTHY_STORE,
@@ -101,6 +109,12 @@ export class SwarmCluster extends CheckedCluster {
   override boot(id: number): void {
     if (this.process(id).alive || this.absent.has(id) || (this.#holds.get(id) ?? 0) > 0) return;
     super.boot(id);
+  }
+
+  override unhealthy(options: { needsPreferredLeaders?: boolean } = {}): string[] {
+    const racks = options.needsPreferredLeaders === true ? this.#racks : undefined;
+    const misplaced = racks?.misplacedLeaders(this.#settings['leader.preferred.racks'] ?? '') ?? [];
+    return [...super.unhealthy(options), ...misplaced];
   }
 
   /** Starts a broker that was `dead`. */
@@ -156,6 +170,7 @@ export class SwarmCluster extends CheckedCluster {
     const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {
       ...this.#settings,
+      ...(this.#racks && { 'broker.rack': rackOf(id) }),
       ...(this.#plan.workloads.includes('security') && secureSettings(id)),
       ...(isOnlyVoter && { 'process.roles': 'controller' }),
       ...(isHeir && { 'process.roles': 'broker,controller' }),

@@ -65,6 +65,8 @@ export const MOVE_STEPS = [
   'changeFactor',
 ] as const;
 export const BALANCER_STEPS = ['rebalance', 'decommission', 'decommissionDead'] as const;
+/** Only plans with `rackDistanceMs` have these steps. */
+export const RACK_STEPS = ['cutRack', 'loseRack', 'alterRackSettings'] as const;
 /** The moments that a fault can wait for. */
 export const TRIGGERS = [
   'truncation',
@@ -111,7 +113,9 @@ export type Operation = (typeof OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
 export type MoveStep = (typeof MOVE_STEPS)[number];
 export type BalancerStep = (typeof BALANCER_STEPS)[number];
+export type RackStep = (typeof RACK_STEPS)[number];
 export type StepKind =
+  | RackStep
   | ProcessFault
   | NetworkFault
   | DiskFault
@@ -170,7 +174,14 @@ export interface SwarmPlan extends Layout {
   readonly isSettled?: boolean;
   /** The nodes start on recorded data directories: which ones, modulo their number. Needs `RECORDED_LAYOUT`. */
   readonly recording?: number;
+  /** The nodes are in `RACKS`, with this delay each way between two racks. Default: there are no racks. */
+  readonly rackDistanceMs?: number;
 }
+
+export const RACKS: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];
+export const rackOf = (id: number): string => `rack-${id % RACKS.length}`;
+/** No topic of a plan with racks has a lower `min.insync.racks`. */
+export const MIN_RACKS = 2;
 
 /** Smallest first. */
 export const LAYOUTS: readonly Layout[] = [
@@ -189,7 +200,10 @@ export const FIVE_NODES: Layout = { nodes: 5, brokers: 5, voters: 5 };
 export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
 
 export const isDamage = (kind: StepKind): boolean =>
-  kind === 'damagedRestart' || kind === 'decommissionDead' || DAMAGE.some((each) => each === kind);
+  kind === 'damagedRestart' ||
+  kind === 'loseRack' ||
+  kind === 'decommissionDead' ||
+  DAMAGE.some((each) => each === kind);
 
 export const isDecommission = (kind: StepKind): boolean =>
   kind === 'decommission' || kind === 'decommissionDead';
@@ -198,7 +212,9 @@ export const isVoterChange = (kind: StepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
 
 export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
-  [...OPERATIONS, ...VOTER_CHANGES, ...MOVE_STEPS, ...BALANCER_STEPS].some((each) => each === kind)
+  [...OPERATIONS, ...VOTER_CHANGES, ...MOVE_STEPS, ...BALANCER_STEPS, 'alterRackSettings'].some(
+    (each) => each === kind,
+  )
     ? 'admin'
     : 'fault';
 

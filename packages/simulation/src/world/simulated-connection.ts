@@ -88,6 +88,8 @@ export class Link {
   readonly to: NetworkHost;
   readonly overhear: (packet: Packet) => void;
   profile: LinkProfile;
+  /** The distance adds this to each delay, whatever the profile is. */
+  distanceMs = 0;
   blocked = false;
   /** Lanes with packets that wait for the link to open. */
   readonly stalled: Set<Lane> = new Set();
@@ -114,7 +116,7 @@ export class Link {
   delayUs(): number {
     const { minMs, meanMs, tailChance, tailMs } = this.profile;
     const tail = this.#prng.chance(tailChance) ? this.#prng.float() * tailMs : 0;
-    return 1000 * (minMs + this.#prng.exponential(meanMs) + tail);
+    return 1000 * (this.distanceMs + minMs + this.#prng.exponential(meanMs) + tail);
   }
 
   hiccupUs(): number {

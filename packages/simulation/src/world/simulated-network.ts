@@ -112,6 +112,11 @@ export class SimulatedNetwork {
 
   // ------------------------------------------------------------------------------- faults
 
+  /** Adds a fixed delay to one direction. */
+  setDistance(from: string, to: string, distanceMs: number): void {
+    this.link(this.host(from), this.host(to)).distanceMs = distanceMs;
+  }
+
   /** Sets the delays and fault rates of every link, also of future ones. */
   setProfile(profile: LinkProfile): void {
     this.#profile = profile;

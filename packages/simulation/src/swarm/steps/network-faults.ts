@@ -69,12 +69,12 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
 };
 
 /** The other nodes, with or without the clients. */
-function othersOf({ world, cluster, id, prng }: StepContext): string[] {
+export function othersOf({ world, cluster, id, prng }: StepContext): string[] {
   const hosts = prng.chance(0.5) ? cluster.hosts : world.processes.map(({ name }) => name);
   return hosts.filter((host) => host !== hostOf(id));
 }
 
-async function separate(
+export async function separate(
   { cuts, wait }: StepContext,
   one: string[],
   other: string[],

@@ -11,6 +11,7 @@ import { MOVE_ACTIONS, liftLimits } from './moves.ts';
 import { NETWORK_ACTIONS } from './network-faults.ts';
 import { OPERATION_ACTIONS } from './operations.ts';
 import { PROCESS_ACTIONS } from './process-faults.ts';
+import { RACK_ACTIONS } from './rack-steps.ts';
 import type { Action, Swarm } from './step-context.ts';
 import { STORE_ACTIONS } from './store-faults.ts';
 import { VOTER_ACTIONS } from './voter-changes.ts';
@@ -24,6 +25,7 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
   ...VOTER_ACTIONS,
   ...MOVE_ACTIONS,
   ...BALANCER_ACTIONS,
+  ...RACK_ACTIONS,
 };
 /** Four election timeouts. */
 const STABLE_MS = 2_000;

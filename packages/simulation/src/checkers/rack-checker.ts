@@ -1,0 +1,92 @@
+/** Checks Z1 to Z3. It takes the racks from the plan, and uses none of the product's rules for them. */
+import { partitionName } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
+import { storedPartition } from '@relevo/controller/partition-image';
+import type { World } from '../world/world.ts';
+import type { Damage } from './damage.ts';
+import type { PartitionChecker } from './partition-checker.ts';
+
+const PREFERRED = 'leader.preferred.racks';
+
+interface Cluster {
+  readonly world: World;
+  readonly ids: readonly number[];
+  readonly image: ClusterImage;
+  readonly damage: Damage;
+  readonly monitor: {
+    readonly partitions: PartitionChecker;
+    readonly imageListeners: Set<(id: number, image: ClusterImage) => void>;
+  };
+}
+
+interface Racks {
+  readonly minRacks: number;
+  readonly rackOf: (id: number) => string;
+}
+
+export class RackChecker {
+  readonly #cluster: Cluster;
+  readonly #racks: Racks;
+
+  constructor(cluster: Cluster, racks: Racks) {
+    this.#cluster = cluster;
+    this.#racks = racks;
+    const { world, ids, damage, monitor } = cluster;
+    monitor.partitions.commitListeners.add((at, name, isr) => {
+      // A follower may have lost its disk since it reported the batch.
+      const holders = ids.filter(
+        (id) => (damage.has(id) && isr.includes(id)) || monitor.partitions.hasCommitted(at, id),
+      );
+      world.count('checked: racks of commits');
+      if (this.#span(holders) < racks.minRacks)
+        world.fail(
+          new Error(`Z1: ${name} has committed a batch that only ${holders.join()} have on disk`),
+        );
+    });
+    let before = cluster.image;
+    monitor.imageListeners.add(() => {
+      if (cluster.image !== before) this.#checkElectable(before);
+      before = cluster.image;
+    });
+  }
+
+  /** `configured` is the preference that the nodes were started with. */
+  *misplacedLeaders(configured: string): Generator<string> {
+    const { storedTopics, brokerSettings } = this.#cluster.image;
+    const { rackOf } = this.#racks;
+    const byDefault = brokerSettings.get(ALL_BROKERS)?.get(PREFERRED) ?? configured;
+    for (const { name, config, partitions } of storedTopics.values()) {
+      const preferred = (config.get(PREFERRED) ?? byDefault).split(',');
+      for (const [number, { leader, replicas }] of partitions.entries()) {
+        const best = preferred.find((rack) => replicas.map(rackOf).includes(rack));
+        if (best !== undefined && rackOf(leader) !== best)
+          yield `Z3: ${partitionName(name, number)} is led by ${leader}, outside ${best}`;
+      }
+    }
+  }
+
+  #checkElectable(before: ClusterImage): void {
+    const { world, image, damage } = this.#cluster;
+    for (const { id: topicId, name, partitions } of image.storedTopics.values()) {
+      for (const [number, state] of partitions.entries()) {
+        const was = storedPartition(before, topicId, number);
+        // An image may contain several changes.
+        if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
+        const intact = [...was.isr, ...was.elr].filter(
+          (id) => !damage.has(id) && !was.offline.includes(id) && !state.offline.includes(id),
+        );
+        const needed = Math.min(this.#racks.minRacks, this.#span(intact));
+        if (this.#span([...state.isr, ...state.elr]) >= needed) continue;
+        const change = `${JSON.stringify(was)}, then ${JSON.stringify(state)}`;
+        world.fail(
+          new Error(`Z2: too few racks can lead ${partitionName(name, number)}: ${change}`),
+        );
+      }
+    }
+  }
+
+  #span(ids: readonly number[]): number {
+    return new Set(ids.map(this.#racks.rackOf)).size;
+  }
+}

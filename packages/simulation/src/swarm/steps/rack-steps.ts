@@ -1,0 +1,47 @@
+/** Faults of a whole rack, and changes of the settings for racks. */
+import { hostOf } from '../../cluster/simulated-cluster.ts';
+import { drawPreferredRacks } from '../draw-plan.ts';
+import { MIN_RACKS, RACKS, isDecommission, rackOf } from '../swarm-plan.ts';
+import type { RackStep } from '../swarm-plan.ts';
+import { othersOf, separate } from './network-faults.ts';
+import { CALL, mayFail } from './operations.ts';
+import { crash } from './process-faults.ts';
+import { exclusive } from './step-context.ts';
+import type { Action, StepContext } from './step-context.ts';
+
+export const RACK_ACTIONS: Readonly<Record<RackStep, Action>> = {
+  cutRack: (context) => {
+    const inside = nodesInRack(context).map(hostOf);
+    const outside = othersOf(context).filter((host) => !inside.includes(host));
+    return separate(context, inside, outside);
+  },
+  loseRack: exclusive('rack', 'cluster', async (context) => {
+    const { cluster, plan, prng } = context;
+    // A decommission may give a second vote to this rack, and no quorum survives the loss of both.
+    if (plan.steps.some(({ kind }) => isDecommission(kind))) return 'skipped';
+    const silent = prng.chance(0.5);
+    const losses = nodesInRack(context).map((id) => {
+      cluster.damage.add(id);
+      const wait = (): Promise<void> => context.wait().then(() => cluster.wipe(id));
+      return crash({ cluster, id, wait }, { unsynced: 'lose', silent });
+    });
+    return void (await Promise.all(losses));
+  }),
+  alterRackSettings: mayFail(async ({ client: { admin }, topics, prng, wait }) => {
+    const set = { 'leader.preferred.racks': drawPreferredRacks(prng) };
+    if (topics.live.length === 0 || prng.chance(0.3))
+      return void (await admin.alterBrokerSettings({ set, ...CALL }));
+    const { name: topic } = prng.pick(topics.live);
+    await admin.alterTopicConfig({ topic, set, ...CALL });
+    await admin.alterTopicConfig({ topic, set: { 'min.insync.racks': RACKS.length }, ...CALL });
+    await wait();
+    return void (await admin.alterTopicConfig({
+      topic,
+      set: { 'min.insync.racks': MIN_RACKS },
+      ...CALL,
+    }));
+  }),
+};
+
+const nodesInRack = ({ cluster, id }: StepContext): number[] =>
+  cluster.members.filter((other) => rackOf(other) === rackOf(id));
