@@ -429,7 +429,8 @@ export function checkedSettings(
 function levelNeeded(name: string, value: string): number {
   // An older leader would let all records pass.
   if (name.endsWith('.schema.validation')) return SCHEMAS_LEVEL;
-  if (name.endsWith('.racks')) return ZONES_LEVEL;
+  if (name === 'min.insync.racks' && value !== '1') return ZONES_LEVEL;
+  if (name === 'leader.preferred.racks' && value !== '') return ZONES_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;
   if (name !== CLEANUP_POLICY || value === 'delete') return 0;
   // A broker that does not know the policy would delete old segments.

@@ -4,6 +4,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'node.id': 'The id of the node, unique in the cluster.',
   'process.roles': 'What the node does: store records, vote on the cluster metadata, or both.',
   'broker.rack': 'The rack of this node. The replicas of a partition are spread over racks.',
+  'replica.selector.class':
+    "With `rack-aware`, or Kafka's class name for it, consumers read from a replica in their rack.",
   'log.dir':
     'The data directory, used by this node only. In a file it is relative to the file, elsewhere to the working directory.',
   'listener.grpc':
@@ -55,6 +57,10 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'default.replication.factor': 'Replicas of a topic that is created without a replication factor.',
   'min.insync.replicas':
     'acks=all needs this many replicas in sync; a topic may set its own value.',
+  'min.insync.racks':
+    'acks=all needs in-sync replicas in this many racks; a topic may set its own value.',
+  'leader.preferred.racks':
+    'The racks that should lead, the best first, with commas between them; a topic may set its own.',
   'unclean.leader.election.enable':
     'Elect a replica that is not in sync if no other is left; loses records.',
   'flush.mode':
@@ -281,6 +287,11 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
 export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'cleanup.policy':
     '`delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key. `compact,delete`: both. Empty: neither, so all records are kept.',
+  'confluent.key.schema.validation': "Confluent's name for `key.schema.validation=refuse`.",
+  'confluent.key.subject.name.strategy': 'Like `confluent.value.subject.name.strategy`, for keys.',
+  'confluent.value.schema.validation': "Confluent's name for `value.schema.validation=refuse`.",
+  'confluent.value.subject.name.strategy':
+    "The subject that must have the schema of a value. `TopicNameStrategy`: `TOPIC-value`. `RecordNameStrategy`: the record's full name. `TopicRecordNameStrategy`: `TOPIC-NAME`. Java's class names work too.",
   'delete.retention.ms':
     'Compaction keeps tombstones (records without a value) for this long, so that consumers learn of the deletion.',
   'flush.mode':
@@ -294,6 +305,9 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'group.protects.retention.ms':
     'Records that are older than this are deleted even if a group has not read them; -1 for no limit.',
   'index.interval.bytes': 'Log bytes between two entries of the offset index.',
+  'key.schema.validation': 'Like `value.schema.validation`, for keys.',
+  'leader.preferred.racks':
+    'The racks whose replicas should lead, the best first, with commas between them.',
   'leader.replication.throttled.replicas':
     'The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or `PARTITION:BROKER` with commas between them.',
   'local.retention.bytes':
@@ -313,6 +327,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'min.cleanable.dirty.ratio':
     'A log is compacted when this share of its bytes was appended since the last compaction.',
   'min.compaction.lag.ms': 'Records younger than this are not compacted.',
+  'min.insync.racks':
+    'acks=all needs in-sync replicas in this many racks, also if the replicas span fewer.',
   'min.insync.replicas':
     'acks=all needs this many in-sync replicas, or all replicas if there are fewer.',
   'remote.log.copy.disable':
@@ -323,9 +339,12 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Old records leave the disks, and are read from `archive.store`. Without a store it has no effect.',
   'retention.bytes': 'Maximum size of a partition; -1 for no limit.',
   'retention.ms': 'Maximum age of records; -1 to keep them forever.',
+  'schema.id.required': 'Checked keys and values must name their schema, so plain JSON is invalid.',
   'segment.bytes': 'A new segment starts when the current one has this size.',
   'segment.ms':
     'A new segment starts when the current one has this age. Less than 1,000 means 1,000.',
   'unclean.leader.election.enable':
     'Allows a replica that is not in sync to lead if there is no other.',
+  'value.schema.validation':
+    "Checks values against the topic's schemas. `count` writes the invalid ones and notes their producers; `refuse` does not write them.",
 };
