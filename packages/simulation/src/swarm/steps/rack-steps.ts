@@ -30,16 +30,12 @@ export const RACK_ACTIONS: Readonly<Record<RackStep, Action>> = {
   alterRackSettings: mayFail(async ({ client: { admin }, topics, prng, wait }) => {
     const set = { 'leader.preferred.racks': drawPreferredRacks(prng) };
     if (topics.live.length === 0 || prng.chance(0.3))
-      return void (await admin.alterBrokerSettings({ set, ...CALL }));
+      return admin.alterBrokerSettings({ set, ...CALL });
     const { name: topic } = prng.pick(topics.live);
     await admin.alterTopicConfig({ topic, set, ...CALL });
     await admin.alterTopicConfig({ topic, set: { 'min.insync.racks': RACKS.length }, ...CALL });
     await wait();
-    return void (await admin.alterTopicConfig({
-      topic,
-      set: { 'min.insync.racks': MIN_RACKS },
-      ...CALL,
-    }));
+    return admin.alterTopicConfig({ topic, set: { 'min.insync.racks': MIN_RACKS }, ...CALL });
   }),
 };
 
