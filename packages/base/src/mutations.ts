@@ -47,7 +47,10 @@ export type Mutation =
   | 'fetch-waits-for-ever'
   | 'fetched-memory-used-again'
   | 'first-elections-forgotten'
+  | 'follower-omits-aborts'
   | 'follower-reports-unsynced'
+  | 'follower-says-out-of-range'
+  | 'follower-serves-uncommitted'
   | 'followers-delete-alone'
   | 'gap-untold'
   | 'hand-back-at-once'
@@ -484,6 +487,9 @@ export const MUTATIONS: Readonly<Record<Mutation, string>> = {
   'local-retention-before-upload': 'local retention deletes records that are not uploaded',
   'remote-aborts-from-local-log':
     'records from the store come with the aborted transactions of the local log',
+  'follower-omits-aborts': 'a follower serves records without their aborted transactions',
+  'follower-says-out-of-range': 'a follower calls an offset that it lacks out of range',
+  'follower-serves-uncommitted': 'a follower serves records up to the end of its log',
   'old-leader-commits-upload':
     'the controller accepts a pointer without a check of its version and leader epoch',
   'uploads-pass-stable-offset': 'ranges contain transactions whose outcome is not known yet',

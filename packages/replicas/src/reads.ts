@@ -126,6 +126,8 @@ export class Reads {
     if (!isAtFollower) return outcome;
     const recordsOnly = (read: ReadOutcome): ReadOutcome => {
       if (read.kind === 'records') return read;
+      if (isMutated('follower-says-out-of-range') && options.offset > partition.logEndOffset)
+        return refused({ code: 'OFFSET_OUT_OF_RANGE', message: read.kind });
       this.#deps.followerReads?.changed(partition);
       return refused(notLeaderRefusal(this.#deps.image(), at, partition));
     };
@@ -461,17 +463,19 @@ const recordsOf = (
 });
 
 function endOf(partition: Partition, upTo: ReadOptions['upTo']): Offset {
+  if (isMutated('follower-serves-uncommitted') && partition.follower) return partition.logEndOffset;
   if (upTo === 'stable') return partition.lastStableOffset;
   return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
 }
 
 /** Transactions that were aborted during the read begin after the batches, so they are not listed. */
 function abortedIn(
-  { log }: Partition,
+  { log, follower }: Partition,
   from: number,
   batches: Uint8Array,
 ): readonly AbortedTransaction[] {
   const { aborted } = log.transactions;
+  if (isMutated('follower-omits-aborts') && follower) return NONE_ABORTED;
   if (aborted.parts.length === 0) return NONE_ABORTED;
   return aborted.between(from, endOffsetOf(batches) ?? from);
 }

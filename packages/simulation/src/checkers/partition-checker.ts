@@ -4,7 +4,7 @@
  * Only an unclean election takes batches back: exactly those that the elected replica and the tiered part lack.
  */
 import { bytesEqual } from '@relevo/base/bytes';
-import { partitionName } from '@relevo/base/ids';
+import { brokerId, partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
@@ -249,12 +249,14 @@ export class PartitionChecker {
       if (!this.#awaitingLeader.has(ledger)) yield* this.#checkElectable(ledger, rule);
   }
 
-  /** Asks a broker about all partitions that it believes it leads (P7). */
+  /** Asks a broker about all partitions that it believes it leads (P7), and in a rack also about the others (P8). */
   probe(broker: number): void {
     const io = this.#brokers.get(broker);
+    const rack = this.#deps.image().brokers.get(brokerId(broker))?.rack;
     for (const ledger of this.#ledgers.values()) {
       const led = io?.led(ledger);
       if (io !== undefined && led !== undefined) void this.#probe(broker, io, ledger, led);
+      else if (io !== undefined && rack) void this.#probeFollower(broker, io, ledger, rack);
     }
   }
 
@@ -277,6 +279,35 @@ export class PartitionChecker {
       ]);
     if (read.kind === 'records' && (endOffsetOf(read.batches) ?? 0) > ledger.end)
       report([`P7: broker ${broker} serves ${name} above the high watermark ${ledger.end}`]);
+  }
+
+  /** Reads at the end of the committed records, where the leader has neither records nor an error. */
+  async #probeFollower(
+    broker: number,
+    io: PartitionIo,
+    ledger: Ledger,
+    rack: string,
+  ): Promise<void> {
+    const { report, count } = this.#deps;
+    // A follower may not know yet of an unclean election that has taken records back.
+    const formerEnd = uncleanEpochOf(ledger) < 0 ? 0 : (io.followed(ledger)?.highWatermark ?? 0);
+    const last = this.commits(ledger).at(-1);
+    const offset = Math.max(last ? nextOffsetAt(last.batch) : 0, formerEnd);
+    const zone = { rack, listener: '' };
+    const read = await io.read(ledger, {
+      offset,
+      zone,
+      leaderEpoch: -1,
+      maxBytes: 1,
+      atLeastOne: true,
+    });
+    const place = `${ledger.name}@${offset}`;
+    if (read.kind === 'refused' && read.code === 'OFFSET_OUT_OF_RANGE')
+      report([`P8: follower ${broker} says that ${place} is out of range`]);
+    if (read.kind !== 'records') return;
+    count('checked: reads at followers');
+    if (read.batches.length > 0)
+      report([`P8: follower ${broker} serves ${place}, which was not committed`]);
   }
 
   *#committed(

@@ -18,6 +18,7 @@ import type { Prng } from '../world/prng.ts';
 import { HEALTHY_STORE } from '../world/simulated-store.ts';
 import { CALL } from './steps/operations.ts';
 import type { Swarm } from './steps/step-context.ts';
+import { rackOf } from './swarm-plan.ts';
 
 const TOPIC_RESTORES_MAX = 2;
 const GC_ROUNDS = 3;
@@ -190,7 +191,9 @@ export class ArchiveWorkload {
 
   #restoreCluster(): void {
     const { world, plan } = this.#swarm;
-    const brokers = this.#prng.pick([1, 1, 2, 2, 3, 4].filter((count) => count !== plan.brokers));
+    const hasRacks = plan.rackDistanceMs !== undefined;
+    const sizes = hasRacks ? [3, 4] : [1, 1, 2, 2, 3, 4];
+    const brokers = this.#prng.pick(sizes.filter((count) => count !== plan.brokers));
     const settings = {
       ...drawShortSettings(world),
       ...plan.settings,
@@ -203,7 +206,7 @@ export class ArchiveWorkload {
       name: `restored${this.#clusters.length}`,
       brokers,
       voters: brokers < 3 ? [0] : [0, 1, 2],
-      settings: () => settings,
+      settings: (id: number) => ({ ...settings, ...(hasRacks && { 'broker.rack': rackOf(id) }) }),
     };
     this.#clusters.push(restoreCluster(this.#swarm, this.#checker, options));
   }

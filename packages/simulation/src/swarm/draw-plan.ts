@@ -136,9 +136,12 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       ...undo,
       ...(racks && {
         'min.insync.racks': String(MIN_RACKS),
+        'replica.selector.class': 'rack-aware',
         ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
       }),
       ...(hasArchive && drawArchiveSettings(archive)),
+      // Each range takes several round trips to commit, so tiny ones could not keep up over a distance.
+      ...(hasArchive && racks && { 'archive.range.bytes': String(64 * KIB) }),
     },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },

@@ -236,8 +236,23 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   },
   zones: {
     description: 'three distant racks, of which one is cut off or loses its disks',
-    kinds: [...OUTAGES, ...DISK_FAULTS, ...RACK_STEPS, 'create', 'grow', 'electLeaders'],
-    workloads: { ...RECORDS, groups: 0.1, transactions: 0.1 },
+    kinds: [
+      ...OUTAGES,
+      ...DISK_FAULTS,
+      ...RACK_STEPS,
+      'create',
+      'grow',
+      'electLeaders',
+      'deleteRecords',
+    ],
+    workloads: {
+      ...RECORDS,
+      kafka: 0.5,
+      groups: 0.1,
+      transactions: 0.2,
+      compaction: 0.1,
+      archive: 0.1,
+    },
     moves: 0.25,
     hasRacks: true,
     // Each rack has one voter.

@@ -13,7 +13,7 @@ import { secureSettings } from '../workloads/security/secure-listeners.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
 import { HEALTHY_STORE, SimulatedStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
-import { MIN_RACKS, isDecommission, isVoterChange, rackOf } from './swarm-plan.ts';
+import { MIN_RACKS, RACKS, isDecommission, isVoterChange, rackOf } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 
 const RESTART_MS = 300;
@@ -91,6 +91,7 @@ export class SwarmCluster extends CheckedCluster {
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
     this.absent.add(this.spare).add(this.spareVoter);
     if (plan.rackDistanceMs !== undefined) {
+      world.readerRacks = RACKS;
       this.#racks = new RackChecker(this, { minRacks: MIN_RACKS, rackOf });
       for (const from of this.ids)
         for (const to of this.ids.filter((id) => rackOf(id) !== rackOf(from)))

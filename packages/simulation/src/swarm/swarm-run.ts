@@ -99,6 +99,10 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
   world.note('phase', 'scenario', 'the cluster is whole; the workloads end');
   const finished = Promise.all(finishes.map((finish) => finish()));
   await (archive?.finish(finished) ?? finished);
+  for (const id of cluster.members) {
+    const bytes = cluster.process(id).metrics.values.get('relevo_follower_fetch_bytes_total');
+    if (bytes) world.count('bytes read at followers', bytes);
+  }
   world.count('broker decommissioned: dead', cluster.dead.size);
   const intact = cluster.members.filter((id) => !cluster.damage.injured.has(id));
   await cluster.until(() => intact.flatMap((id) => movedLogs(cluster.image, cluster.replica(id))));
