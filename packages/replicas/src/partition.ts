@@ -10,6 +10,7 @@ import { assert, defined } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
+import type { RackRule } from '@relevo/base/in-sync';
 import type { Logger } from '@relevo/base/ports';
 import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/broker/divergence';
 import { FollowerReplica } from '@relevo/broker/follower-replica';
@@ -30,6 +31,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controlle
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { rackPolicyOf } from '@relevo/controller/racks';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { LogError } from '@relevo/log/files/log-error';
@@ -50,6 +52,8 @@ export interface PartitionEvents {
   reviewIsr(partition: Partition): void;
   /** As follower: more of the log is durable. */
   followerSynced(partition: Partition): void;
+  /** As follower: the phase or the high watermark may have changed. */
+  followerMoved(partition: Partition): void;
   /** The role has changed: fetches and waiting subscriptions must check again. */
   roleChanged(partition: Partition): void;
   /** The replica may not lead, and the controller may have to be told. */
@@ -235,7 +239,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.ineligible(this);
   }
 
-  becomeLeader(state: PartitionState, minIsr: number): void {
+  becomeLeader(state: PartitionState, minIsr: number, racks: RackRule): void {
     this.#leaveRole('NOT_LEADER_OR_FOLLOWER');
     const { log } = this;
     const later = log.epochEntries.find(({ epoch }) => epoch > state.leaderEpoch);
@@ -248,6 +252,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       {
         state,
         minIsr,
+        racks,
         epochStartOffset: log.logEndOffset,
         syncedEndOffset: log.syncedEndOffset,
         highWatermark: this.#highWatermark,
@@ -410,10 +415,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /** The image has changed, and this broker still leads the partition under the same epoch. */
-  applyLeaderState(state: PartitionState, minIsr: number): void {
+  applyLeaderState(state: PartitionState, minIsr: number, racks: RackRule): void {
     const role = defined(this.#leader, `leadership of ${this.name}`);
     const before = role.replica.isr;
-    if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs())) {
+    if (role.replica.applyState(state, minIsr, this.#deps.clock.monotonicMs(), racks)) {
       this.#watermarkMoved(role);
     }
     this.#noteIsr(before, role.replica.isr);
@@ -443,6 +448,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     if (this.#follower !== role) return;
     this.#highWatermark = role.replica.highWatermark;
     this.log.transactions.noteHighWatermark(this.#highWatermark);
+    this.#deps.events.followerMoved(this);
     if (!role.replica.hasAnswer) return;
     this.state.followed(role.replica.isConfirmed);
     if (!this.state.mayLead && role.replica.progress === 'caughtUp')
@@ -516,6 +522,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return {
       placement,
       minIsr: minInSyncOf(settings, placement),
+      racks: rackPolicyOf(image, settings),
       uncleanAllowed: settings.uncleanLeaderElectionEnable,
       isLive: (id) => {
         const broker = image.brokers.get(id);

@@ -93,6 +93,7 @@ const servers = list(
   SERVER_ERROR,
 );
 
+const KAFKA_RACK_SELECTOR = 'org.apache.kafka.common.replica.RackAwareReplicaSelector';
 const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
 
 /** All keys, with their ranges and defaults. */
@@ -104,6 +105,7 @@ const fields = {
   'node.id': integer(0, 2 ** 31 - 1),
   'process.roles': roles.default(['broker', 'controller']),
   'broker.rack': text().default(''),
+  'replica.selector.class': oneOf('none', 'rack-aware', KAFKA_RACK_SELECTOR).default('none'),
   'log.dir': z.string({ error: 'must be the path of a directory' }).min(1, 'must not be empty'),
   'listener.grpc': namedAddresses.default([
     { listener: DEFAULT_LISTENER, address: '127.0.0.1:9093' },
@@ -137,6 +139,8 @@ const fields = {
   'num.partitions': integer(1, 100_000).default(1),
   'default.replication.factor': integer(1, 32_767).default(3),
   'min.insync.replicas': integer(1, 32_767).default(2),
+  'min.insync.racks': integer(1, 32_767).default(1),
+  'leader.preferred.racks': text().default(''),
   'unclean.leader.election.enable': boolean.default(false),
   'flush.mode': oneOf('sync', 'os').default('sync'),
   'fetch.memory.max.bytes': integer(12 * 1024 * 1024, 2 ** 40).default(384 * 1024 * 1024),
@@ -204,6 +208,8 @@ export interface NodeConfig
   readonly 'process.roles': readonly Role[];
   /** The rack of this node. The replicas of a partition are spread over racks. Default: no rack. */
   readonly 'broker.rack': string;
+  /** With `rack-aware`, or Kafka's class name for it, consumers read from a replica in their rack. Default: none. */
+  readonly 'replica.selector.class': 'none' | 'rack-aware' | typeof KAFKA_RACK_SELECTOR;
   /**
    * The data directory, used by this node only. In a file it is relative to the file, elsewhere to
    * the working directory. No default.
@@ -316,6 +322,10 @@ export interface NodeConfig
   readonly 'default.replication.factor': number;
   /** acks=all needs this many replicas in sync; a topic may set its own value. Default: 2. */
   readonly 'min.insync.replicas': number;
+  /** acks=all needs in-sync replicas in this many racks; a topic may set its own value. Default: 1. */
+  readonly 'min.insync.racks': number;
+  /** The racks that should lead, the best first, with commas between them; a topic may set its own. Default: none. */
+  readonly 'leader.preferred.racks': string;
   /** Elect a replica that is not in sync if no other is left; loses records. Default: false. */
   readonly 'unclean.leader.election.enable': boolean;
   /**

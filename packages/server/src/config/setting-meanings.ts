@@ -4,6 +4,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'node.id': 'The id of the node, unique in the cluster.',
   'process.roles': 'What the node does: store records, vote on the cluster metadata, or both.',
   'broker.rack': 'The rack of this node. The replicas of a partition are spread over racks.',
+  'replica.selector.class':
+    "With `rack-aware`, or Kafka's class name for it, consumers read from a replica in their rack.",
   'log.dir':
     'The data directory, used by this node only. In a file it is relative to the file, elsewhere to the working directory.',
   'listener.grpc':
@@ -55,6 +57,10 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'default.replication.factor': 'Replicas of a topic that is created without a replication factor.',
   'min.insync.replicas':
     'acks=all needs this many replicas in sync; a topic may set its own value.',
+  'min.insync.racks':
+    'acks=all needs in-sync replicas in this many racks; a topic may set its own value.',
+  'leader.preferred.racks':
+    'The racks that should lead, the best first, with commas between them; a topic may set its own.',
   'unclean.leader.election.enable':
     'Elect a replica that is not in sync if no other is left; loses records.',
   'flush.mode':
@@ -300,6 +306,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Records that are older than this are deleted even if a group has not read them; -1 for no limit.',
   'index.interval.bytes': 'Log bytes between two entries of the offset index.',
   'key.schema.validation': 'Like `value.schema.validation`, for keys.',
+  'leader.preferred.racks':
+    'The racks whose replicas should lead, the best first, with commas between them.',
   'leader.replication.throttled.replicas':
     'The leaders to which `leader.replication.throttled.rate` applies while they fill the new replicas of moves: `*`, or `PARTITION:BROKER` with commas between them.',
   'local.retention.bytes':
@@ -319,6 +327,8 @@ export const TOPIC_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'min.cleanable.dirty.ratio':
     'A log is compacted when this share of its bytes was appended since the last compaction.',
   'min.compaction.lag.ms': 'Records younger than this are not compacted.',
+  'min.insync.racks':
+    'acks=all needs in-sync replicas in this many racks, also if the replicas span fewer.',
   'min.insync.replicas':
     'acks=all needs this many in-sync replicas, or all replicas if there are fewer.',
   'remote.log.copy.disable':
