@@ -101,6 +101,8 @@ export const VALUES: Readonly<Record<string, readonly string[]>> = {
   'confluent.value.schema.validation': ['true'],
   'confluent.value.subject.name.strategy': ['RecordNameStrategy'],
   'schema.id.required': ['true'],
+  'min.insync.racks': ['1'],
+  'leader.preferred.racks': ['a,b'],
 };
 
 const DETAILS = ['resourceType', 'resourceName', 'name', 'readOnly', 'isSensitive'];
