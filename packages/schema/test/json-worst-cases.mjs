@@ -48,6 +48,10 @@ const CASES = {
     doubling({ required: ['a'.repeat(4e5)], properties: { ['a'.repeat(4e5)]: { maximum: n } } }),
     { ['a'.repeat(4e5)]: 0 },
   ],
+  'longest allowed names': (n) => [
+    doubling({ required: ['a'.repeat(2000)], properties: { ['a'.repeat(2000)]: { maximum: n } } }),
+    { ['a'.repeat(2000)]: 0, b: 'b'.repeat(3e5) },
+  ],
   'many long names': () => [
     {},
     `{${list(500, (i) => `"${'a'.repeat(16_400)}${1000 + i}":1`).join()}}`,

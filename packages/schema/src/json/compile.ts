@@ -75,6 +75,8 @@ const DRAFT =
   /^https?:\/\/json-schema\.org\/(?:draft-0([467])\/|draft\/(2019-09|2020-12)\/)?schema#?$/;
 const ROOT_URI = 'schema://registry/';
 const URI_LENGTH_MAX = 2000;
+/** The comparison of two names counts as one step. */
+const NAME_LENGTH_MAX = 2000;
 const TYPE_MASKS = new Map<Json, number>(Object.entries(TYPES));
 const FIRST_DRAFTS = new Map(
   Object.entries({
@@ -357,7 +359,9 @@ class Compiler {
       case 'required':
         if (!Array.isArray(value)) fail(at, 'must be an array of names, beside "properties"');
         this.#budget.spend(40 * value.length);
-        node.required = [...new Set(elements(at).map(textAt))].map(interned);
+        node.required = [...new Set(elements(at).map(textAt))].map((name) =>
+          interned(checkedName(at, name)),
+        );
         break;
       default:
         if (!key.startsWith('min') && !key.startsWith('max')) break;
@@ -499,9 +503,14 @@ function members(parent: Place): Place[] {
   return Object.entries(parent.value).map(([key, value]) => ({
     value,
     parent,
-    key,
+    key: checkedName(parent, key),
     scope: parent.scope,
   }));
+}
+
+function checkedName(at: Place, name: string): string {
+  if (name.length > NAME_LENGTH_MAX) fail(at, `a name has more than ${NAME_LENGTH_MAX} characters`);
+  return name;
 }
 
 function elements(parent: Place): Place[] {
