@@ -2,6 +2,7 @@
 import { reasonsNotToStop } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
 import { DEFAULT_HAND_BACK, HandBackSchedule } from '#compiled/hand-back';
+import { progressOfMoves } from '#compiled/move-progress';
 import { TOPIC_DEFAULTS } from '#compiled/topic-config';
 import { describe, expect, test } from 'vitest';
 import { Cluster, id, ids } from './cluster.ts';
@@ -75,6 +76,14 @@ describe('min.insync.racks', () => {
     expect(shown(cluster)).toBe('1* 2 (5) 3');
     cluster.propose('t', [1, 2, 3, 5]);
     expect(shown(cluster)).toBe('1* 2 5');
+  });
+
+  test('a move says that it waits because its target has changed its rack', () => {
+    const cluster = on([1, 3]);
+    cluster.move('t', [1, 5]);
+    cluster.restart(5, { rack: 'a' });
+    const { moves } = progressOfMoves(cluster.image, new PlannedCluster().load, TOPIC_DEFAULTS);
+    expect(moves[0]?.stalled).toContain('the target spans 1 rack');
   });
 
   test('a cancel does not drop the only copy in a second rack', () => {

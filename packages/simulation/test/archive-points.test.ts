@@ -75,6 +75,23 @@ test('a restore raises the next producer id (redpanda#15054), and takes settings
     expect(await fresh.read('t')).toEqual(numbers(0, 10));
   }));
 
+test('a restore into too few racks warns, and serves once min.insync.racks is lowered', () =>
+  staged({}, async (old) => {
+    for (const id of old.cluster.ids) {
+      old.settings['broker.rack'] = `rack-${id}`;
+      old.cluster.reconfigure(id);
+    }
+    await old.restart();
+    await old.create('t', { 'min.insync.racks': 2 });
+    await old.write('t', 0, 5);
+    await old.backups.create();
+    const fresh = await old.another('second', 1);
+    const { warnings } = await fresh.backups.restoreCluster('latest');
+    expect(warnings.join()).toContain('min.insync.racks');
+    await fresh.admin.alterTopicConfig({ topic: 't', set: { 'min.insync.racks': 1 } });
+    expect(await fresh.read('t')).toEqual(numbers(0, 5));
+  }));
+
 test('a topic comes back beside the live one, and its retention waits', () =>
   staged({ 'backup.restore.pause.ms': '10000' }, async (stage) => {
     const { backups, world } = stage;

@@ -10,6 +10,7 @@ import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
+import { racksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
@@ -19,7 +20,7 @@ import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/arc
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { RoleMember } from '@relevo/controller/parts/security';
 import { checkEmpty, checkNew, restoredFactor } from '@relevo/controller/restore-commands';
-import { factorOfTopic } from '@relevo/controller/topic-commands';
+import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -235,6 +236,18 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
   if (thinner.length > 0)
     warnings.push(
       `${thinner.length} topic(s) get fewer replicas than they had, because too few brokers are up`,
+    );
+  const racks = racksOf(
+    liveBrokers(image).map(({ id }) => id),
+    image,
+  ).length;
+  const configs = [...source.topicsById.values()].map(({ config }) => config);
+  const needsMoreRacks = [source.brokerSettings.get(ALL_BROKERS), ...configs].some(
+    (config) => Number(config?.get('min.insync.racks') ?? 1) > Math.max(1, racks),
+  );
+  if (needsMoreRacks)
+    warnings.push(
+      `the live brokers are in ${racks} rack(s): topics with a higher min.insync.racks cannot be used until you lower it`,
     );
   if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
     warnings.push('the settings of single brokers do not come back');
