@@ -11,6 +11,7 @@ import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';
 import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
+import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { checkScope } from './archive-commands.ts';
 import type {
   ClusterDefaults,
@@ -56,10 +57,10 @@ export function decideRestoreFromPoint(
   checkScope(image, scope);
   if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
   else checkEmpty(image);
-  const replicas = placement(image, topics, seed);
   const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source);
   const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
   const restoredDefaults = defaults.at?.(replay(image, settings, image).image) ?? defaults;
+  const replicas = placement(image, topics, seed, restoredDefaults);
   const groups = topics
     .toSorted((a, b) => Number(a.source.internal) - Number(b.source.internal))
     .map((topic) => topicRecords(image, topic, replicas, restoredDefaults));
@@ -152,19 +153,25 @@ function placement(
   image: ClusterImage,
   topics: readonly TopicFromPoint[],
   seed: number,
+  defaults: ClusterDefaults,
 ): Map<number, BrokerId[][]> {
   const brokers = liveBrokers(image);
   if (brokers.length === 0)
     throw new ApiError('INVALID_REPLICATION_FACTOR', 'there is no live broker: start them first');
   const counts = new Map<number, number>();
+  const racks = { brokers: image.brokers, minRacks: 1, preferred: [] };
   for (const { source } of topics) {
+    racks.minRacks = Math.max(
+      racks.minRacks,
+      topicSettings(source.config, defaults.topic).minInsyncRacks,
+    );
     const factor = restoredFactor(image, source);
     counts.set(factor, (counts.get(factor) ?? 0) + source.partitions.length);
   }
   return new Map(
     [...counts].map(([replicationFactor, count]) => [
       replicationFactor,
-      placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed }),
+      placeReplicas(image, { count, replicationFactor, brokers, existing: [], seed, racks }),
     ]),
   );
 }
@@ -189,6 +196,15 @@ function topicRecords(
   const free = placed.get(restoredFactor(image, source));
   for (const [partition, before] of partitions.entries()) {
     const replicas = defined(free?.pop(), 'the replicas of a restored partition');
+    if (!spansRacks(replicas, racks)) {
+      throw new ApiError(
+        'INVALID_REPLICATION_FACTOR',
+        `"${name}" would be restored to ${describeRackShortage(replicas, racks)}: start brokers with more values of broker.rack` +
+          (config.has('min.insync.racks')
+            ? ''
+            : ', or lower that setting with "relevo config set"'),
+      );
+    }
     const created = newPartition(image, {
       topicId,
       partition,

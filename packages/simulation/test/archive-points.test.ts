@@ -75,7 +75,7 @@ test('a restore raises the next producer id (redpanda#15054), and takes settings
     expect(await fresh.read('t')).toEqual(numbers(0, 10));
   }));
 
-test('a restore into too few racks warns, and serves once min.insync.racks is lowered', () =>
+test('a restore into too few racks is refused, and its dry run warns', () =>
   staged({}, async (old) => {
     for (const id of old.cluster.ids) {
       old.settings['broker.rack'] = `rack-${id}`;
@@ -86,10 +86,13 @@ test('a restore into too few racks warns, and serves once min.insync.racks is lo
     await old.write('t', 0, 5);
     await old.backups.create();
     const fresh = await old.another('second', 1);
-    const { warnings } = await fresh.backups.restoreCluster('latest');
+    const { warnings } = await fresh.backups.restoreCluster('latest', { validateOnly: true });
     expect(warnings.join()).toContain('min.insync.racks');
-    await fresh.admin.alterTopicConfig({ topic: 't', set: { 'min.insync.racks': 1 } });
-    expect(await fresh.read('t')).toEqual(numbers(0, 5));
+    await expect(fresh.backups.restoreCluster('latest')).rejects.toThrow(
+      '"t" would be restored to 1 rack',
+    );
+    await old.backups.restoreTopic('latest', { topic: 't', as: 'copy' });
+    expect(await old.read('copy')).toEqual(numbers(0, 5));
   }));
 
 test('a topic comes back beside the live one, and its retention waits', () =>

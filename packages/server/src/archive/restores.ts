@@ -242,12 +242,15 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
     image,
   ).length;
   const configs = [...source.topicsById.values()].map(({ config }) => config);
-  const needsMoreRacks = [source.brokerSettings.get(ALL_BROKERS), ...configs].some(
+  const defaults = [source, image].flatMap(({ brokerSettings }) => [
+    ...(brokerSettings.get(ALL_BROKERS) ?? []),
+  ]);
+  const needsMoreRacks = [new Map(defaults), ...configs].some(
     (config) => Number(config?.get('min.insync.racks') ?? 1) > Math.max(1, racks),
   );
   if (needsMoreRacks)
     warnings.push(
-      `the live brokers are in ${racks} rack(s): topics with a higher min.insync.racks cannot be used until you lower it`,
+      `the live brokers are in ${racks} rack(s): the restore is refused if a topic has a higher min.insync.racks`,
     );
   if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
     warnings.push('the settings of single brokers do not come back');
