@@ -1,6 +1,6 @@
 /** What `cluster status --check` reports. */
 import type { DescribedCluster } from '@relevo/client';
-import { damageLines, shortageLines, type Nodes } from './cluster-view.ts';
+import { damageLines, shortageLines, underMinText, type Nodes } from './cluster-view.ts';
 import { durationText, plural } from './units.ts';
 
 /** A controller that was silent for longer is reported. It normally answers several times per second. */
@@ -34,7 +34,7 @@ export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readon
   }
   const counted = [
     [cluster.offline, 'partition', 'without a leader'],
-    [cluster.underMinIsr, 'partition', 'under min.insync.replicas'],
+    [cluster.underMinIsr, 'partition', underMinText(cluster)],
     [cluster.underReplicated, 'partition', 'under-replicated'],
     [cluster.offlineReplicas, 'replica', 'offline'],
   ] as const;

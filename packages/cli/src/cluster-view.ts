@@ -99,7 +99,7 @@ export function partitionsLine(cluster: DescribedCluster): string {
   const problems = (
     [
       ['without a leader', cluster.offline],
-      ['under min.insync.replicas', cluster.underMinIsr],
+      [underMinText(cluster), cluster.underMinIsr],
       ['under-replicated', cluster.underReplicated],
       ['not led by the preferred leader', cluster.notPreferred],
     ] as const
@@ -193,3 +193,7 @@ export const quorumLine = ({
   controllerId < 0
     ? 'no active controller'
     : `controller ${controllerId} (term ${controllerTerm}, committed index ${committedIndex})`;
+
+/** The cluster has one count for both minimums. */
+export const underMinText = ({ brokers }: DescribedCluster): string =>
+  `under min.insync.replicas${brokers.some(({ rack }) => rack) ? ' or min.insync.racks' : ''}`;

@@ -11,6 +11,7 @@ import {
   AdminService,
   describeClusterRequest,
   describeTopicsRequest,
+  type DescribeClusterResponse,
 } from '@relevo/rpc/gen/client/admin';
 import { BackupsService } from '@relevo/rpc/gen/client/backups';
 import {
@@ -28,7 +29,16 @@ import type {
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
 import { dialerWith } from '../security/credentials.ts';
-import type { AddressFacts, Answerer, Facts, GivenFacts, Sample, Service } from './facts.ts';
+import { hasZones } from './facts.ts';
+import type {
+  AddressFacts,
+  Answerer,
+  Facts,
+  GivenFacts,
+  Sample,
+  Service,
+  ZoneFacts,
+} from './facts.ts';
 import {
   CALL_MS,
   CONNECT_MS,
@@ -107,6 +117,7 @@ class Examination {
           ? await this.#ask(channel, SecurityService.listDeadLetterRights, {})
           : {};
       const archive = isControlled ? await this.#askArchive(channel) : undefined;
+      const zones = cluster.answer && (await this.#askZones(channel, cluster.answer));
       await Promise.all(looks);
       await this.#lookForOtherWays(service, metadata);
       return {
@@ -117,6 +128,7 @@ class Examination {
         activity,
         deletedTopics: deleted.answer?.topics,
         archive,
+        zones,
         deadLetterRights: rights.answer?.queues,
       };
     });
@@ -133,6 +145,27 @@ class Examination {
     if (answer !== undefined) return { status: answer, atMs: Date.now() };
     if (error?.status === 'UNIMPLEMENTED') return undefined;
     return { failure: `its state is unknown: ${error?.message}`, atMs: Date.now() };
+  }
+
+  async #askZones(
+    channel: Channel,
+    cluster: DescribeClusterResponse,
+  ): Promise<ZoneFacts | undefined> {
+    const { controllerId, brokers, voters, underMinIsr } = cluster;
+    if (controllerId < 0 || (!hasZones(cluster) && underMinIsr === 0)) return undefined;
+    const askNode = (voter: Channel) => this.#ask(voter, MetadataService.getNode, getNodeRequest());
+    const [{ answer, error }, ...nodes] = await Promise.all([
+      this.#ask(channel, AdminService.describeTopics, describeTopicsRequest()),
+      ...voters
+        .filter(({ id, address }) => address !== '' && !brokers.some((broker) => broker.id === id))
+        .map(({ address }) => this.#over(address, askNode)),
+    ]);
+    const hidden = answer?.topics.find(({ config }) => config.length === 0)?.topic;
+    return {
+      topics: answer?.topics ?? [],
+      voters: nodes.flatMap((node) => node.answer ?? []),
+      failure: error?.message ?? (hidden && `this user may not see the settings of ${hidden.name}`),
+    };
   }
 
   /** If the address that a node advertises does not work, one of its other listeners may. */

@@ -1,6 +1,10 @@
 /** The facts that the doctor has collected: plain data, so that the judging code is easy to test. */
 import type { DeadLetterRight } from '@relevo/base/rights';
-import type { DeletedTopic, DescribeClusterResponse } from '@relevo/rpc/gen/client/admin';
+import type {
+  DeletedTopic,
+  DescribeClusterResponse,
+  TopicDescription,
+} from '@relevo/rpc/gen/client/admin';
 import type { DescribeArchiveResponse } from '@relevo/rpc/gen/client/backups';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import type { MoveActivity } from '../moves/activity.ts';
@@ -111,6 +115,16 @@ export interface GivenFacts {
     | undefined;
   /** Missing where no rules apply, and from older brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
+  /** It is missing without an active controller, and from a cluster without zones whose partitions can all be written. */
+  readonly zones?: ZoneFacts | undefined;
+}
+
+export interface ZoneFacts {
+  readonly topics: readonly TopicDescription[];
+  /** The voters that are not brokers and have answered. The metadata does not have their zones. */
+  readonly voters: readonly NodeDescription[];
+  /** Why the topics or their settings are unknown. */
+  readonly failure: string | undefined;
 }
 
 export interface Facts {
@@ -142,6 +156,9 @@ export function knownNodes(facts: Facts): readonly KnownNode[] {
   }
   return [...byId.values()].sort((a, b) => a.node.nodeId - b.node.nodeId);
 }
+
+export const hasZones = ({ brokers }: DescribeClusterResponse): boolean =>
+  new Set(brokers.map(({ rack }) => rack)).size > 1;
 
 /** From the first given broker that returned metadata. */
 export const firstMetadata = (facts: Facts): ClusterMetadata | undefined =>

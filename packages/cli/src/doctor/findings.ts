@@ -19,6 +19,7 @@ export type Check =
   | 'quorum'
   | 'controller'
   | 'partitions'
+  | 'zones'
   | 'moves'
   | 'deleted-topics'
   | 'archive'

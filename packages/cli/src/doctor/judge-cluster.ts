@@ -60,10 +60,11 @@ export function judgeQuorum(facts: Facts): Finding[] {
   return [trouble('fail', 'quorum', 'cluster', { found, change })];
 }
 
-const isHeard = ({ silentForMs }: QuorumVoter): boolean =>
+export const isHeard = ({ silentForMs }: QuorumVoter): boolean =>
   silentForMs >= 0 && silentForMs <= VOTER_SILENT_MS;
 
-const majorityOf = (voters: readonly QuorumVoter[]): number => Math.floor(voters.length / 2) + 1;
+export const majorityOf = (voters: readonly QuorumVoter[]): number =>
+  Math.floor(voters.length / 2) + 1;
 
 /** Without a controller majority, cluster metadata is no longer updated. */
 function hasNoMajority(facts: Facts): boolean {
@@ -426,7 +427,7 @@ function whoToStart(
   return `see the log of broker ${sorted(wanted).join(', ')}, which is running`;
 }
 
-const named = (partitions: readonly NamedPartition[]): string => {
+export const named = (partitions: readonly { readonly name: string }[]): string => {
   const first = partitions.slice(0, NAMED_MAX).map(({ name }) => name);
   const more = partitions.length - first.length;
   return more > 0 ? `${first.join(', ')} and ${more} more` : first.join(', ');

@@ -9,6 +9,7 @@ import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
 import { judgeCertificates, judgeDeadLetters, judgeRights } from './judge-security.ts';
 import { judgeAdvertised, judgeGiven, judgeNames } from './judge-addresses.ts';
+import { judgeZones } from './judge-zones.ts';
 
 export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeGiven(facts),
@@ -21,6 +22,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeQuorum(facts),
   ...judgeController(facts),
   ...judgePartitions(facts),
+  ...judgeZones(facts),
   ...judgeMoves(facts),
   ...judgeDeletedTopics(facts),
   ...judgeArchive(facts),

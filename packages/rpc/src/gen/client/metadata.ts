@@ -799,6 +799,8 @@ export interface NodeDescription {
   readonly securityTransition: string;
   /** The disk of the data directory, at most a few seconds ago. */
   readonly disk: NodeDisk | undefined;
+  /** The value of broker.rack. */
+  readonly rack: string;
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -826,6 +828,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   aclMode: init.aclMode ?? '',
   securityTransition: init.securityTransition ?? '',
   disk: init.disk,
+  rack: init.rack ?? '',
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -863,6 +866,7 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
   if (message.securityTransition !== '') size += 2 + encoder.stringSize(message.securityTransition);
   if (message.disk !== undefined)
     size += 2 + encoder.close(encoder.open(), sizeNodeDisk(message.disk, encoder));
+  if (message.rack !== '') size += 2 + encoder.stringSize(message.rack);
   return size;
 }
 
@@ -962,6 +966,10 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.nested();
     writeNodeDisk(message.disk, encoder);
   }
+  if (message.rack !== '') {
+    encoder.varint(210);
+    encoder.string(message.rack);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -988,6 +996,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let aclMode: string = '';
   let securityTransition: string = '';
   let disk: NodeDisk | undefined = undefined;
+  let rack: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1060,6 +1069,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 178:
         disk = readNodeDisk(decoder, decoder.end());
         break;
+      case 210:
+        rack = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1089,6 +1101,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     aclMode,
     securityTransition,
     disk,
+    rack,
   };
 }
 

@@ -34,6 +34,7 @@ export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' |
   readonly clusterId: string;
   readonly version: string;
   readonly roles: readonly string[];
+  readonly rack: string;
   readonly listener: string;
   readonly advertised: readonly ListenerAddress[];
   /** -1: none is known. */
@@ -64,6 +65,7 @@ export const describeNode = (
   clusterId: config['cluster.id'],
   version: VERSION,
   roles: config['process.roles'],
+  rack: config['broker.rack'],
   clockMs: state.clockMs,
   listener,
   advertised: config['advertised.grpc'],
