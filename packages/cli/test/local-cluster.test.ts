@@ -38,7 +38,7 @@ function prepareLayout(options: LayoutOptions): LocalCluster {
   writeLayout({ isNew, ...cluster });
   return cluster;
 }
-const prepare = (options: { brokers?: number; port?: number; fresh?: boolean } = {}) =>
+const prepare = (options: Partial<LayoutOptions> = {}) =>
   prepareLayout({ directory: data(), fresh: false, ...options });
 
 /** The generated files are simple YAML: comments and `key: <JSON>` lines. */
@@ -61,6 +61,15 @@ describe('the data directory of relevo start', () => {
     expect(resolveConfig({ file: settings(configFile) })['listener.kafka']).toEqual([
       { listener: 'default', address: '127.0.0.1:9112' },
     ]);
+  });
+
+  test('keeps its zones, also for added brokers', () => {
+    expect(() => prepare({ zones: 3, brokers: 2 })).toThrow('needs at least 3 brokers');
+    prepare({ zones: 3 });
+    prepare({ brokers: 4 });
+    const files = prepare({ brokers: 5 }).brokers.map(({ configFile }) => settings(configFile));
+    expect(files.map((file) => resolveConfig({ file })['broker.rack']).join('')).toBe('abcab');
+    expect(() => prepare({ zones: 2 })).toThrow('was created with --zones 3');
   });
 
   test('has the console, also on added brokers', () => {

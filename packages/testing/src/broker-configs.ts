@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { localZoneSettings } from '@relevo/server/config/local-zones';
 import { resolveConfig } from '@relevo/server/config/node-config';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import { storeLocation } from '@relevo/server/config/paths';
@@ -57,7 +58,7 @@ export function brokerConfigs(
     mqttPorts,
     founders: count,
   }: Omit<DataDirectory, 'release' | 'with' | 'removed'>,
-  { settings, secure, mqtt }: CheckedOptions,
+  { settings, secure, mqtt, zones }: CheckedOptions,
 ): readonly NodeConfig[] {
   const addresses = ports.map(addressOf);
   const kafkaAddresses = kafkaPorts.map(addressOf);
@@ -74,6 +75,9 @@ export function brokerConfigs(
       `settings: ${taken} cannot be set with secure: the cluster sets it itself, see cluster.credentials`,
     );
   }
+  if (zones !== undefined && Object.hasOwn(settings, 'broker.rack')) {
+    throw new TypeError('settings: broker.rack cannot be set with zones: see cluster.zones');
+  }
   const voters = addresses.slice(0, count < VOTERS_MAX ? 1 : VOTERS_MAX);
   const configs = addresses.map((address, index) =>
     resolveConfig({
@@ -87,6 +91,7 @@ export function brokerConfigs(
         'group.initial.rebalance.delay.ms': 0,
         'http.api': true,
         ...PATIENT,
+        ...(zones !== undefined && localZoneSettings(index + 1, zones)),
         ...settings,
         ...security,
         'cluster.id': clusterId,

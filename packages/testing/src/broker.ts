@@ -55,6 +55,10 @@ export class Broker {
     return `${hasTls ? 'https' : 'http'}://${config['listener.http']}`;
   }
 
+  get zone(): string {
+    return this.#options.config['broker.rack'];
+  }
+
   get running(): boolean {
     return this.#run !== undefined;
   }

@@ -9,8 +9,13 @@ export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type BrokerSettings = Readonly<Record<string, string | number | boolean>>;
 
 export interface ClusterOptions {
-  /** 1 to 9. With fewer than three, broker 1 is the only controller. Default: 3. */
+  /** 1 to 9. With fewer than three, broker 1 is the only controller. Default: 3, or `zones` if that is more. */
   readonly brokers?: number;
+  /**
+   * The brokers take this many zones in turn, named a, b, c and so on. Consumers with a `rack` read
+   * in their own. Default: no zones.
+   */
+  readonly zones?: number;
   /**
    * Whether clients need TLS, a login and rights. `cluster.credentials` has those of the admin.
    * Default: false.
@@ -40,6 +45,7 @@ export interface ClusterOptions {
 
 export interface CheckedOptions {
   readonly brokers: number;
+  readonly zones: number | undefined;
   readonly secure: boolean;
   readonly mqtt: boolean;
   readonly settings: BrokerSettings;
@@ -56,6 +62,7 @@ const LOGGER_METHODS = ['debug', 'info', 'warn', 'error', 'child'] as const;
 
 const NAMES: Readonly<Record<keyof ClusterOptions, true>> = {
   brokers: true,
+  zones: true,
   secure: true,
   mqtt: true,
   settings: true,
@@ -73,7 +80,8 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
     if (!Object.hasOwn(NAMES, name)) throw unknownName(name);
   }
   const {
-    brokers = 3,
+    zones,
+    brokers = Math.max(3, zones ?? 0),
     secure = false,
     mqtt = false,
     settings = {},
@@ -83,8 +91,11 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
     logger,
     startTimeoutMs = 30_000,
   } = options;
-  if (!isWhole(brokers, 1, BROKERS_MAX)) {
-    throw wrong('brokers', `a whole number from 1 to ${BROKERS_MAX}`, brokers);
+  if (zones !== undefined && !isWhole(zones, 2, BROKERS_MAX)) {
+    throw wrong('zones', `a whole number from 2 to ${BROKERS_MAX}`, zones);
+  }
+  if (!isWhole(brokers, zones ?? 1, BROKERS_MAX)) {
+    throw wrong('brokers', `a whole number from ${zones ?? 1} to ${BROKERS_MAX}`, brokers);
   }
   if (typeof secure !== 'boolean') throw wrong('secure', 'true or false', secure);
   if (typeof mqtt !== 'boolean') throw wrong('mqtt', 'true or false', mqtt);
@@ -104,7 +115,18 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   if (!isWhole(startTimeoutMs, 1, DAY_MS)) {
     throw wrong('startTimeoutMs', `a whole number from 1 to ${DAY_MS}`, startTimeoutMs);
   }
-  return { brokers, secure, mqtt, settings, directory, flush, logLevel, logger, startTimeoutMs };
+  return {
+    brokers,
+    zones,
+    secure,
+    mqtt,
+    settings,
+    directory,
+    flush,
+    logLevel,
+    logger,
+    startTimeoutMs,
+  };
 }
 
 export const isWhole = (value: unknown, min: number, max: number): boolean =>

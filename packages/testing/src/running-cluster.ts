@@ -64,6 +64,14 @@ export class RunningCluster implements TestCluster {
       : [];
   }
 
+  get zones(): TestCluster['zones'] {
+    const zones: Record<string, number[]> = {};
+    for (const { id, zone } of this.#brokers) {
+      if (zone !== '' && !this.#isRemoved(id)) (zones[zone] ??= []).push(id);
+    }
+    return zones;
+  }
+
   get credentials(): TestCluster['credentials'] {
     return this.#security.credentials;
   }
@@ -134,6 +142,16 @@ export class RunningCluster implements TestCluster {
     await broker.ready(this.#hasQuorum);
   }
 
+  async stopZone(zone: string): Promise<void> {
+    await Promise.all(this.#brokersIn(zone).map((broker) => broker.kill()));
+  }
+
+  async startZone(zone: string): Promise<void> {
+    const brokers = this.#brokersIn(zone);
+    await Promise.all(brokers.filter(({ running }) => !running).map((broker) => broker.listen()));
+    await Promise.all(brokers.map((broker) => broker.ready(this.#hasQuorum)));
+  }
+
   async partitionLeader(topic: string, partition: number): Promise<number> {
     if (typeof topic !== 'string' || topic === '') throw wrong('topic', 'the name of one', topic);
     if (!isWhole(partition, 0, PARTITION_MAX)) {
@@ -194,6 +212,13 @@ export class RunningCluster implements TestCluster {
     const broker = this.#brokers.find((one) => one.id === id);
     if (broker !== undefined) return broker;
     throw new RangeError(`there is no broker ${id}: the ids are 1 to ${this.#brokers.length}`);
+  }
+
+  #brokersIn(zone: string): Broker[] {
+    const names = Object.keys(this.zones);
+    if (names.length === 0) throw new Error('there are no zones: use startCluster({ zones: 3 })');
+    if (!names.includes(zone)) throw wrong('zone', `one of ${names.join(', ')}`, zone);
+    return (this.zones[zone] ?? []).map((id) => this.#broker(id));
   }
 
   #checkRuns(): void {

@@ -27,6 +27,9 @@ export interface TestCluster {
    */
   readonly mqttUrls: readonly string[];
 
+  /** The ids of the brokers in each zone, such as `{ a: [1, 4], b: [2], c: [3] }`. It is empty without the option `zones`. */
+  readonly zones: Readonly<Record<string, readonly number[]>>;
+
   /**
    * The CA and the admin's login, as options of both the SDK and KafkaJS:
    * `Relevo.connect({ bootstrap, ...cluster.credentials })`. Empty without the option `secure`.
@@ -63,6 +66,12 @@ export interface TestCluster {
    * listens, so all brokers can be restarted one after the other.
    */
   restart(id: number): Promise<void>;
+
+  /** Ends all running brokers of a zone at the same moment, as `kill` does. */
+  stopZone(zone: string): Promise<void>;
+
+  /** Starts the brokers of a zone that do not run, and resolves as `restart` does. */
+  startZone(zone: string): Promise<void>;
 
   /**
    * The id of the broker that leads the partition. If it has no running leader now, waits up to 4 s

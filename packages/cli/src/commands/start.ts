@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Command } from 'commander';
 import type { DescribedCluster, ListedTopic } from '@relevo/client';
 import { CLIENT_PROTOCOLS, type ClientProtocol } from '@relevo/server/config/client-protocols';
+import { ZONES_MAX } from '@relevo/server/config/local-zones';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
 import { pathOption } from '../path-option.ts';
 import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
@@ -53,6 +54,7 @@ const INTERNAL_PREFIX = '__';
 
 interface StartOptions extends MqttOptions {
   readonly brokers?: number;
+  readonly zones?: number;
   readonly data: string;
   readonly port?: number;
   readonly fresh?: boolean;
@@ -72,6 +74,11 @@ export function startCommand(host: Host): Command {
       '--brokers <n>',
       `number of brokers (default: ${BROKERS_DEFAULT}); more than the cluster has: adds brokers, also while it runs`,
       integerBetween(1, BROKERS_MAX),
+    )
+    .option(
+      '--zones <n>',
+      'for a new cluster: spread the brokers over the zones a, b, c, …, and let clients read in their own',
+      integerBetween(2, ZONES_MAX),
     )
     .option('--data <dir>', 'data directory', 'data')
     .option(
@@ -104,6 +111,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   const cluster = planLayout({
     directory: pathOption(options.data, context.host.env),
     brokers: options.brokers,
+    zones: options.zones,
     port: options.port,
     mqtt: options.mqtt,
     mqttPort: options.mqttPort,
@@ -209,18 +217,29 @@ function welcomeText(
   );
   const store = configIn(cluster.brokers[0]?.configFile ?? '', env)?.['archive.store'];
   const names = shown.map(({ name }) => name);
+  const ifZones = <Item>(item: Item): Item[] => (cluster.zones === undefined ? [] : [item]);
   return [
     `Relevo is running: ${plural(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
       `data in ${where === '' || where.startsWith('..') ? cluster.directory : `./${where}`}`,
     '',
     table(
-      ['broker', 'gRPC', ...names, 'HTTP', 'role', 'leads', 'replicas', 'log'],
+      ['broker', ...ifZones('zone'), 'gRPC', ...names, 'HTTP', 'role', 'leads', 'replicas', 'log'],
       cluster.brokers.map(({ id, grpc, protocols, http, logFile }) => {
         const facts = description.brokers.find((broker) => broker.id === id);
         const role = roleOf(id, description);
         const log = relative('', logFile);
         const others = shown.map((one) => protocols.get(one) ?? 'none');
-        return [id, grpc, ...others, http, role, facts?.leaders, facts?.replicas, log];
+        return [
+          id,
+          ...ifZones(facts?.rack),
+          grpc,
+          ...others,
+          http,
+          role,
+          facts?.leaders,
+          facts?.replicas,
+          log,
+        ];
       }),
     ),
     '',
@@ -235,6 +254,7 @@ function welcomeText(
     `  echo hello | npx relevo produce ${topic}${elsewhere}`,
     `  npx relevo consume ${topic} --from earliest --follow${elsewhere}`,
     `  npx relevo cluster status --watch${elsewhere}`,
+    ...ifZones(`  npx relevo doctor${elsewhere}`),
     '',
     ...(cluster.secure?.instructions(cluster.brokers[0]?.grpc ?? '') ?? []),
     ...consoleLines(cluster, env),

@@ -1,7 +1,7 @@
 /**
  * The files in the data directory of `relevo start`:
  *
- *     cluster.json      cluster id, number of brokers (also removed ones), first port
+ *     cluster.json      cluster id, number of brokers (also removed ones) and of zones, first port
  *     broker-N.yaml     configuration of broker N; written once, then left to the user; paths are relative
  *                       to the file, so that the directory can be moved and copied
  *     cluster-secret    authenticates the brokers to each other; readable only by the owner
@@ -29,6 +29,7 @@ import { savedText } from '@relevo/base/saved-text';
 import { CLIENT_PROTOCOLS, MQTT } from '@relevo/server/config/client-protocols';
 import type { ClientProtocol } from '@relevo/server/config/client-protocols';
 import { readConfig } from '@relevo/server/config/config-file';
+import { ZONES_MAX, localZoneSettings } from '@relevo/server/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/server/config/node-config';
 import { retirementFile } from '@relevo/server/lifecycle/retirement';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
@@ -76,6 +77,8 @@ export interface LayoutOptions extends MqttOptions {
   /** Undefined: as in the directory, else the default. More than it has: brokers are added. */
   readonly brokers?: number | undefined;
   readonly port?: number | undefined;
+  /** A new cluster spreads its brokers over this many zones. */
+  readonly zones?: number | undefined;
   /** Delete the contents of the directory first. */
   readonly fresh: boolean;
   /** For a new cluster: TLS, logins and rights. */
@@ -89,6 +92,7 @@ interface Description {
   readonly port: number;
   /** How many brokers it was created with; missing if it has never grown. */
   readonly founders?: number;
+  readonly zones?: number | undefined;
   readonly secure?: boolean;
 }
 
@@ -100,6 +104,7 @@ export interface PlannedCluster extends LocalCluster {
   readonly added: readonly LocalBroker[];
   /** How many brokers it was created with. */
   readonly founders: number;
+  readonly zones: number | undefined;
   /** The process of the `relevo start` that already runs it, and will start the added brokers. */
   readonly runBy: number | undefined;
 }
@@ -111,7 +116,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
   const runBy = runnerOf(directory);
   const found = options.fresh ? undefined : foundDescription(directory, options);
   const description = found ?? newDescription(options);
-  const { clusterId, brokers: lastId, port, founders = lastId } = description;
+  const { clusterId, brokers: lastId, port, zones, founders = lastId } = description;
   const isNew = found === undefined;
   const brokerOf = (id: number): LocalBroker => localBroker(directory, port, id, isNew);
   const present = idsUpTo(lastId).filter((id) => isNew || !existsSync(removedFile(directory, id)));
@@ -125,7 +130,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
     );
   }
   const secure = description.secure === true ? new SecureFiles(directory) : undefined;
-  return { directory, brokers, clusterId, port, secure, isNew, added, founders, runBy };
+  return { directory, brokers, clusterId, port, secure, isNew, added, founders, zones, runBy };
 }
 
 const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
@@ -274,7 +279,12 @@ export function writeLayout(
   amend?: () => void,
 ): void {
   const { directory, brokers, clusterId, port, isNew, added, founders, runBy } = cluster;
-  const lasting = { clusterId, port, ...(cluster.secure && { secure: true }) };
+  const lasting = {
+    clusterId,
+    port,
+    zones: cluster.zones,
+    ...(cluster.secure && { secure: true }),
+  };
   if (isNew) {
     empty(directory);
     mkdirSync(directory, { recursive: true });
@@ -321,12 +331,14 @@ const removedFile = (directory: string, id: number): string =>
   join(directory, `broker-${id}.removed`);
 const pidFile = (directory: string): string => join(directory, 'running.pid');
 
-const newDescription = (options: LayoutOptions): Description => ({
-  clusterId: uuidFromBytes(randomBytes(16)),
-  brokers: options.brokers ?? BROKERS_DEFAULT,
-  port: options.port ?? PORT_DEFAULT,
-  secure: options.secure === true,
-});
+function newDescription(options: LayoutOptions): Description {
+  const { zones, brokers = Math.max(BROKERS_DEFAULT, zones ?? 0), port = PORT_DEFAULT } = options;
+  if (zones !== undefined && zones > brokers) {
+    throw usageError(`--zones ${zones} needs at least ${zones} brokers, not --brokers ${brokers}`);
+  }
+  const clusterId = uuidFromBytes(randomBytes(16));
+  return { clusterId, brokers, zones, port, secure: options.secure === true };
+}
 
 function foundDescription(directory: string, options: LayoutOptions): Description | undefined {
   const path = descriptionFile(directory);
@@ -336,6 +348,13 @@ function foundDescription(directory: string, options: LayoutOptions): Descriptio
     throw usageError(
       `the cluster in ${directory} was created without --secure; choose another directory with --data, or ` +
         'delete this cluster with --fresh',
+    );
+  }
+  if (options.zones !== undefined && options.zones !== found.zones) {
+    const was = found.zones === undefined ? 'without --zones' : `with --zones ${found.zones}`;
+    throw usageError(
+      `the cluster in ${directory} was created ${was}; omit the option, choose another directory with ` +
+        '--data, or delete this cluster with --fresh',
     );
   }
   if (options.port === undefined || options.port === found.port) return found;
@@ -369,6 +388,7 @@ const isDescription = (value: unknown): value is Description =>
   'port' in value &&
   Number.isInteger(value.port) &&
   (!('secure' in value) || typeof value.secure === 'boolean') &&
+  (!('zones' in value) || idsUpTo(ZONES_MAX).some((count) => count === value.zones)) &&
   (!('founders' in value) || Number.isInteger(value.founders));
 
 /** Only directories created by `relevo start`, or empty ones, may be written or wiped. */
@@ -440,6 +460,7 @@ function configText(cluster: PlannedCluster, broker: LocalBroker, hasApi: boolea
     ...(cluster.secure && secureSettings(hasApi)),
     'default.replication.factor': Math.min(size, 3),
     'min.insync.replicas': size >= 3 ? 2 : 1,
+    ...(cluster.zones !== undefined && localZoneSettings(broker.id, cluster.zones)),
     // Kafka clients that try something alone need not wait for others.
     'group.initial.rebalance.delay.ms': 0,
   };

@@ -1,0 +1,17 @@
+/** The zones of the clusters that `relevo start` and `startCluster` run on one machine. */
+
+export const ZONES_MAX = 9;
+
+/** Brokers take the zones a, b, c and so on in turn, so that the first three, which vote, are spread. */
+const localZoneOf = (id: number, zones: number): string =>
+  String.fromCharCode('a'.charCodeAt(0) + ((id - 1) % zones));
+
+export const localZoneSettings = (
+  id: number,
+  zones: number,
+): Readonly<Record<string, string | number>> => ({
+  'broker.rack': localZoneOf(id, zones),
+  'replica.selector.class': 'rack-aware',
+  // With only two zones, a minimum of two would stop all writes when either is lost.
+  'min.insync.racks': zones >= 3 ? 2 : 1,
+});
