@@ -25,6 +25,7 @@
  * **Terms.** A reply contains the term of the voter. If a message has an implausibly high term, its
  * claimed sender is asked at its own address, where nobody else can answer (`term-growth.ts`).
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
@@ -85,7 +86,7 @@ export interface IntroducedVoter {
   isOlderCopy(peer: BrokerId, laterIncarnation: string): void;
 }
 
-export interface IntroductionsDeps {
+export interface IntroductionsDeps extends DistanceDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -280,7 +281,7 @@ export class Introductions {
     peer.channel ??= this.#deps.transport.dial(peer.address);
     try {
       const response = await peer.channel.call(RaftService.introduce, request, {
-        deadlineMs: ANSWER_TIMEOUT_MS,
+        deadlineMs: overDistance(this.#deps, ANSWER_TIMEOUT_MS),
       });
       return this.#answered(peer, response);
     } catch (error) {

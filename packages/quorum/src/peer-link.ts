@@ -4,6 +4,7 @@
  *
  *     down ──something to send, and the back-off is over──▶ up ──it ends, or the peer is silent──▶ down
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Clock, Logger, MessageStream, Random, Transport } from '@relevo/base/ports';
@@ -22,7 +23,7 @@ const QUEUE_BYTES_MAX = 32 * 2 ** 20;
 /** Reconnect if the peer has not answered our messages for this long. */
 const MUTE_MS = 1000;
 
-export interface PeerLinkDeps extends LocalHealthDeps {
+export interface PeerLinkDeps extends DistanceDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
@@ -66,7 +67,8 @@ export class PeerLink {
   send(message: Message): void {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#unansweredSinceMs ??= nowMs;
-    if (nowMs - this.#unansweredSinceMs > stretched(this.#deps, MUTE_MS)) this.#giveUpMute(nowMs);
+    if (nowMs - this.#unansweredSinceMs > overDistance(this.#deps, stretched(this.#deps, MUTE_MS)))
+      this.#giveUpMute(nowMs);
     const stream = this.#stream ?? this.#connect(nowMs);
     if (stream === undefined) return;
     if (isSnapshot(message)) {

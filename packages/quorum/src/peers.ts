@@ -5,6 +5,7 @@
  * counts as a refusal: the kernel accepts connections even for a slow process, but a dead container
  * takes its address with it.
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import type { Message } from '@relevo/raft/messages';
@@ -12,7 +13,7 @@ import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { PeerLink } from './peer-link.ts';
 
-export interface PeersDeps extends LocalHealthDeps {
+export interface PeersDeps extends DistanceDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -105,7 +106,7 @@ export class Peers {
     for (const againMs of [...PROBE_AGAIN_MS, undefined]) {
       const result = await this.#deps.transport.probe(
         address,
-        stretched(this.#deps, PROBE_TIMEOUT_MS),
+        overDistance(this.#deps, stretched(this.#deps, PROBE_TIMEOUT_MS)),
       );
       if (this.#closed || peer.isUp) break;
       silences = result === 'accepted' ? 0 : silences + 1;

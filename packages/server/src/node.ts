@@ -54,7 +54,8 @@ import { StartError } from './start-error.ts';
 export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
   new RunningNode(config, deps, (opened) => assemble(config, opened, options));
 
-function assemble(config: NodeConfig, opened: Opened, options: StartOptions): Assembled {
+function assemble(config: NodeConfig, given: Opened, options: StartOptions): Assembled {
+  const opened = { ...given, roundTripMs: config['cluster.round.trip.ms'] };
   const { settings, directory, onFatal } = opened;
   const defaults = followDefaults(settings, options.defaults);
   const topicDefaults = defaults.topic;

@@ -29,6 +29,22 @@ test('defaults fill in what is not set, and the advertised address follows the l
   expect(config['controller.quorum.voters']).toEqual([{ id: 1, address: '127.0.0.1:9093' }]);
 });
 
+test('the round trip lengthens the timeouts that are not set', () => {
+  const file = { ...minimal, 'replica.lag.time.max.ms': 5000 };
+  const environment = { RELEVO_CLUSTER_ROUND_TRIP_MS: '100ms' };
+  expect(resolveConfig({ file, environment })).toMatchObject({
+    'controller.quorum.election.timeout.ms': 1200,
+    'broker.session.timeout.ms': 3600,
+    'controlled.shutdown.timeout.ms': 12_100,
+    'replica.lag.time.max.ms': 5000,
+  });
+  expect(
+    mistakesOf({ ...minimal, 'cluster.round.trip.ms': 'far' })
+      .split('\n')
+      .slice(1),
+  ).toEqual([expect.stringContaining('cluster.round.trip.ms ("far")')]);
+});
+
 test('each listener has its own advertised address, or advertises its listen address', () => {
   const config = resolveConfig({
     file: {

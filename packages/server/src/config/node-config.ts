@@ -3,6 +3,7 @@
  * environment variables (`.` becomes `_`), flags. Keys have Kafka's names if the meaning is
  * Kafka's. Nested YAML is flattened with dots, so `log: { dir: x }` and `log.dir: x` are the same.
  */
+import { overDistance } from '@relevo/base/distance';
 import { parseHostPort } from '@relevo/base/host-port';
 import {
   METADATA_VERSION,
@@ -119,6 +120,7 @@ const fields = {
   'cluster.auth.required': z
     .union([boolean, z.literal('auto')], { error: 'must be true, false or auto' })
     .optional(),
+  'cluster.round.trip.ms': integer(0, 400).default(0),
   'controller.quorum.voters': voters,
   'controller.quorum.bootstrap.servers': servers.default([]),
   'controller.quorum.election.timeout.ms': milliseconds(50).default(500),
@@ -251,6 +253,11 @@ export interface NodeConfig
    * it. Default: true with a secret, false without.
    */
   readonly 'cluster.auth.required': boolean | 'auto';
+  /**
+   * The round trip between the two nodes that are farthest apart, the same on every node. The timeouts between nodes grow
+   * with it, except those that are set explicitly. Default: 0.
+   */
+  readonly 'cluster.round.trip.ms': number;
   /**
    * `ID@host:port` of the controllers that found the cluster, the same on each of them. Other nodes use it to find the
    * cluster. It need not change when the voters do. A node needs this or `controller.quorum.bootstrap.servers`. Default: none.
@@ -504,7 +511,11 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     else mistakes.push(unknownKey(key, CONFIG_KEYS, 'the flags'));
   }
   const parser = 'controller.quorum.bootstrap.servers' in merged ? joinerSchema : schema;
-  const parsed = parser.safeParse({ ...merged, ...sharedAddress(merged) });
+  const parsed = parser.safeParse({
+    ...distantTimeouts(merged),
+    ...merged,
+    ...sharedAddress(merged),
+  });
   if (!parsed.success) mistakes.push(...wrongValues(parsed.error.issues, merged));
   if (mistakes.length === 0 && parsed.success) mistakes.push(...contradictions(parsed.data));
   const config = mistakes.length === 0 && parsed.success ? withDerived(parsed.data) : undefined;
@@ -551,6 +562,22 @@ export function parseSetting(
         { [key]: given },
       ),
     ].join('; '),
+  };
+}
+
+/** Returns the defaults that follow from `cluster.round.trip.ms`. The caller reports a wrong value. */
+function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<NodeConfig> {
+  const roundTripMs = shape['cluster.round.trip.ms'].safeParse(given['cluster.round.trip.ms']).data;
+  const extraMs = overDistance({ roundTripMs: roundTripMs ?? 0 }, 0);
+  const longer = (key: keyof NodeConfig, byMs: number): Partial<NodeConfig> => ({
+    [key]: Number(fields[key].parse(undefined)) + byMs,
+  });
+  return {
+    ...longer('controller.quorum.election.timeout.ms', extraMs),
+    // A broker gives each controller a third of a session to answer.
+    ...longer('broker.session.timeout.ms', 3 * extraMs),
+    ...longer('replica.lag.time.max.ms', 3 * extraMs),
+    ...longer('controlled.shutdown.timeout.ms', 3 * extraMs),
   };
 }
 

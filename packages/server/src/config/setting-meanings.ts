@@ -21,6 +21,8 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'A file with the secret that the nodes of the cluster use to authenticate each other: one or two secrets, one per line. The node authenticates itself with the first, and accepts both from others. Only its owner may write it, and only its group may also read it.',
   'cluster.auth.required':
     'Whether callers of the internal services must authenticate. `auto` is for the rolling restart that introduces a secret: authentication becomes mandatory as soon as all nodes support it.',
+  'cluster.round.trip.ms':
+    'The round trip between the two nodes that are farthest apart, the same on every node. The timeouts between nodes grow with it, except those that are set explicitly.',
   'controller.quorum.voters':
     '`ID@host:port` of the controllers that found the cluster, the same on each of them. Other nodes use it to find the cluster. It need not change when the voters do. A node needs this or `controller.quorum.bootstrap.servers`.',
   'controller.quorum.bootstrap.servers':

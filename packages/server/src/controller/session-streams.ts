@@ -14,6 +14,7 @@
  * - Shutdown: move leadership away, and release the broker when it leads nothing that another could take over
  *   and all other brokers know the new leaders.
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import { brokerEpoch, brokerId, logIndex } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -56,7 +57,7 @@ const TICKS_PER_SESSION = 6;
 /** How many arrival times of heartbeats are kept until the broker acknowledges a reply. */
 const UNHEARD_MAX = 64;
 
-export interface SessionStreamsDeps extends LocalHealthDeps {
+export interface SessionStreamsDeps extends DistanceDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
@@ -438,7 +439,10 @@ export class SessionStreams {
     if (broker.id === this.#options.nodeId) return undefined;
     const startMs = clock.monotonicMs();
     for (let accepted = 0; ;) {
-      const result = await transport.probe(peerAddress, stretched(this.#deps, PROBE_TIMEOUT_MS));
+      const result = await transport.probe(
+        peerAddress,
+        overDistance(this.#deps, stretched(this.#deps, PROBE_TIMEOUT_MS)),
+      );
       logger.debug('checked whether a broker still accepts connections', {
         broker: broker.id,
         result,

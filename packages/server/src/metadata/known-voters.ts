@@ -6,6 +6,7 @@
  * A node without an active controller asks all nodes that it has heard of for the voters. Their
  * answers may be outdated, so they are only tried, and never stored.
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
@@ -29,7 +30,7 @@ const ANSWER_MS = 1000;
 /** Every this many searches without any answer, a warning says who was asked. */
 const WARN_EVERY = 5;
 
-export interface KnownVotersDeps extends Pick<Ports, 'disk' | 'timers' | 'logger'> {
+export interface KnownVotersDeps extends DistanceDeps, Pick<Ports, 'disk' | 'timers' | 'logger'> {
   readonly dial: Ports['transport']['dial'];
   /** This node has no contact with an active controller. */
   readonly isLost: () => boolean;
@@ -174,7 +175,7 @@ export class KnownVoters {
     const channel = this.#deps.dial(address);
     try {
       const request = { clusterId: this.#config['cluster.id'] };
-      const options = { deadlineMs: ANSWER_MS };
+      const options = { deadlineMs: overDistance(this.#deps, ANSWER_MS) };
       const { voters, history } = await channel.call(
         DiscoveryService.findControllers,
         request,

@@ -4,6 +4,7 @@
  * second (a part is due every 250 ms), or if its controller has not known a leader for a second:
  * that controller may be cut off from the others, with stale metadata.
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -32,7 +33,7 @@ import { imageOf } from './record-codec.ts';
 /** Another controller is followed after this much silence. */
 const SILENCE_MS = 1000;
 
-export interface MetadataFollowerDeps extends LocalHealthDeps {
+export interface MetadataFollowerDeps extends DistanceDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -166,7 +167,7 @@ export class MetadataFollower {
   #watch(): void {
     this.#watchdog = this.#deps.timers.after(SILENCE_MS / 4, () => {
       const nowMs = this.#deps.clock.monotonicMs();
-      const silenceMs = stretched(this.#deps, SILENCE_MS);
+      const silenceMs = overDistance(this.#deps, stretched(this.#deps, SILENCE_MS));
       if (nowMs - this.#lastPartMs > silenceMs) this.#moveOn('it was silent');
       else if (nowMs - this.#lastLeaderMs > silenceMs) this.#moveOn('it knows no leader');
       else this.#watch();

@@ -7,6 +7,7 @@
  * Meanwhile each node polls all others; once all of them authenticate, it requires it of every
  * caller.
  */
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
@@ -30,7 +31,7 @@ import { SecretTroubles } from './secret-troubles.ts';
 const ASK_EVERY_MS = 1000;
 const ASK_TIMEOUT_MS = 500;
 
-export interface MembersDeps {
+export interface MembersDeps extends DistanceDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -149,7 +150,11 @@ export class Members {
   async #proves(address: string): Promise<boolean> {
     const channel = this.#strict(address);
     try {
-      await channel.call(MembersService.ping, {}, { deadlineMs: ASK_TIMEOUT_MS });
+      await channel.call(
+        MembersService.ping,
+        {},
+        { deadlineMs: overDistance(this.#deps, ASK_TIMEOUT_MS) },
+      );
       return true;
     } catch {
       // Unreachable, or not restarted with the secret yet: it is polled again.
