@@ -1,13 +1,13 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy] [--client NAME]
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy | --zones] [--client NAME]
  * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N] [--points N]
  * [--loops N] [--seconds N] [--one-session] [--peers]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale` and `--busy`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale`, `--busy` and `--zones`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -44,6 +44,7 @@ const { values } = parseArgs({
     scale: { type: 'boolean', default: false },
     mib: { type: 'string', default: '2048' },
     busy: { type: 'boolean', default: false },
+    zones: { type: 'boolean', default: false },
     loops: { type: 'string', default: '40' },
     seconds: { type: 'string', default: '120' },
     'one-session': { type: 'boolean', default: false },
@@ -126,6 +127,7 @@ async function chosenSuite(): Promise<Suite> {
     'archive',
     'scale',
     'busy',
+    'zones',
   ] as const;
   if (suites.filter((name) => values[name]).length > 1)
     refuse(`use only one of --${suites.join(', --')}`);
@@ -193,6 +195,18 @@ async function chosenSuite(): Promise<Suite> {
       // This process is starved too. At a high rate, its own pauses would be measured.
       ratePerSecond: 100,
       cluster: { ownSessions: options.ownSessions },
+    };
+  }
+  if (values.zones) {
+    const { zones, readerCommands, ZONE_BARS } = await import('./zones.ts');
+    const { ZoneNetwork } = await import('./zone-network.ts');
+    const commands = readerCommands();
+    const network = await ZoneNetwork.start();
+    return {
+      scenarios: { zones: (context) => zones(context, network, commands) },
+      cluster: network.cluster,
+      ratePerSecond: 300,
+      bars: ZONE_BARS,
     };
   }
   if (values.groups) {
