@@ -93,6 +93,12 @@ test('each zone gets the verdicts of the model', () => {
   fc.assert(agrees, { numRuns: 500 });
 });
 
+test('too few brokers for new topics are mentioned', () => {
+  const [a, b] = findingsOf({ ...HEALTHY, zones: HEALTHY.zones.with(4, 'a') });
+  expect(a?.found).toContain('the creation of topics with more than 2 replicas');
+  expect(b?.found).toBe('its loss would stop and lose nothing');
+});
+
 test('coordinators are named', () => {
   const [first] = findingsOf({ ...HEALTHY, down: [3] }, '__consumer_offsets');
   expect(first?.found).toContain('1 partition, with coordinators of groups: __consumer_offsets-0');

@@ -11,6 +11,7 @@ import { hasZones, knownNodes, type Facts } from './facts.ts';
 import { trouble, well, type Finding, type Trouble } from './findings.ts';
 import { isHeard, majorityOf, named } from './judge-cluster.ts';
 
+const USUAL_REPLICAS = 3;
 const COORDINATORS: ReadonlyMap<string, string> = new Map([
   [GROUPS_TOPIC, 'groups'],
   [TRANSACTIONS_TOPIC, 'transactions'],
@@ -68,10 +69,21 @@ export function judgeZones(facts: Facts): Finding[] {
       ...quorumRisk(voters, zone, zoneOf),
       ...partitionRisks(partitions, zone, zoneOf),
     ];
-    if (risks.length === 0) return well('zones', subject, 'its loss would stop and lose nothing');
-    return risks.map((risk) => trouble('warn', 'zones', subject, risk));
+    if (risks.length > 0) return risks.map((risk) => trouble('warn', 'zones', subject, risk));
+    const left = brokers.filter(({ rack, fenced }) => rack !== zone && !fenced).length;
+    return well('zones', subject, safeZoneText(left, partitions));
   });
   return [...shortages, ...verdicts];
+}
+
+/** A new topic needs a live broker for each replica, and coordinators create theirs at their first use. */
+function safeZoneText(brokersLeft: number, partitions: readonly Partition[]): string {
+  const isEnough =
+    brokersLeft >= USUAL_REPLICAS && partitions.every(({ isr }) => isr.length <= brokersLeft);
+  return isEnough
+    ? 'its loss would stop and lose nothing'
+    : `its loss would lose nothing, and stop only the creation of topics with more than ${plural(brokersLeft, 'replica')}, ` +
+        'which the first group, transaction or queue of a cluster may need';
 }
 
 function partitionsOf(
