@@ -20,6 +20,10 @@ test('with cluster.round.trip.ms, distant nodes keep their leaders and survive a
   });
   await world.run(async () => {
     await cluster.start();
+    for (const id of cluster.ids) {
+      const { admin } = await connectClient(world, `admin-${id}`, [addressOf(id)]);
+      expect((await admin.describeCluster()).controllerId).not.toBe(-1);
+    }
     const client = await connectClient(world, 'client', cluster.ids.map(addressOf));
     await client.admin.createTopic({ topic: 'orders', partitions: 3 });
     const producer = client.producer();
@@ -35,7 +39,7 @@ test('with cluster.round.trip.ms, distant nodes keep their leaders and survive a
     expect(await leaderEpochs()).toEqual(before);
 
     const { controllerId } = await client.admin.describeCluster();
-    await cluster.process(controllerId ?? -1).kill({ unsynced: 'lose' });
+    await cluster.process(controllerId).kill({ unsynced: 'lose' });
     const after = await leaderEpochs();
     expect(after.filter((epoch, at) => epoch !== before[at])).toHaveLength(1);
   });

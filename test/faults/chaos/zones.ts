@@ -52,7 +52,8 @@ export async function zones(
   const { cluster, topic, partitions, say } = context;
   await context.relevo.admin.createTopic({ topic, partitions, replicationFactor: 3 });
   await untilHandedBack(context.relevo, RECOVERY_MS);
-  const controller = (await context.relevo.admin.describeCluster()).controllerId ?? 1;
+  const controller = (await context.relevo.admin.describeCluster()).controllerId;
+  if (controller < 0) throw new Error('no controller has answered, although all brokers run');
   const [lost, kept] = [zoneOf(controller), zoneOf(controller + 1)];
   const victims = cluster.brokers.filter(({ id }) => zoneOf(id) === lost);
   // That client has addresses that bypass the proxies.

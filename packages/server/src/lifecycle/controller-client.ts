@@ -16,6 +16,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
+import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
@@ -26,7 +27,7 @@ const DEADLINE_MS = 5000;
 /** At most this many hints are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
-export interface ControllerClientDeps extends LocalHealthDeps {
+export interface ControllerClientDeps extends DistanceDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -136,8 +137,13 @@ export class ControllerClient {
     options: AttemptOptions,
   ): Promise<ControllerAnswer<Response>> {
     const { clock, timers, random } = this.#deps;
-    const { tryMs = stretched(this.#deps, this.#tryMs) } = options;
-    const endMs = clock.monotonicMs() + options.deadlineMs;
+    // The default follows the session timeout, which allows for the distance already.
+    const tryMs =
+      options.tryMs === undefined
+        ? stretched(this.#deps, this.#tryMs)
+        : overDistance(this.#deps, options.tryMs);
+    const deadlineMs = overDistance(this.#deps, options.deadlineMs);
+    const endMs = clock.monotonicMs() + deadlineMs;
     let last = '';
     let hints = 0;
     for (let attempt = 0; !this.#closed; attempt++) {
@@ -161,7 +167,7 @@ export class ControllerClient {
     if (this.#closed) throw new ApiError('SHUTTING_DOWN', `${name}: this broker is stopping`);
     throw new ApiError(
       'REQUEST_TIMED_OUT',
-      `no controller answered ${name} within ${options.deadlineMs} ms (${last}): ` +
+      `no controller answered ${name} within ${deadlineMs} ms (${last}): ` +
         'check that a majority of the controllers is running',
     );
   }
