@@ -27,6 +27,7 @@ test('contains its settings, its clock and its metadata state', () => {
   };
   expect(describeNode(config, 'outside', state)).toEqual({
     nodeId: 2,
+    rack: '',
     clusterId: 'unit',
     version: VERSION,
     roles: ['broker'],
