@@ -308,7 +308,7 @@ const SERVER_FOLDERS = [
     'mqtt',
     'inspection',
   ].map((name) => `services/${name}`),
-  'doors',
+  ...['mirrors', 'services/mirrors', 'doors'],
 ];
 
 /** Paths are relative to server/src. */

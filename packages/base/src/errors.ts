@@ -72,6 +72,8 @@ export type ErrorCode =
   | 'UNACCEPTABLE_CREDENTIAL'
   | 'LOGIN_UNAVAILABLE'
   | 'ARCHIVE_UNAVAILABLE'
+  | 'MIRROR_NOT_FOUND'
+  | 'MIRROR_SOURCE_FAILED'
   | 'INVALID_SCHEMA'
   | 'INCOMPATIBLE_SCHEMA'
   | 'SUBJECT_AUTHORIZATION_FAILED'
@@ -630,6 +632,13 @@ export const ERRORS: Readonly<Record<ErrorCode, ErrorFacts>> = {
     false,
     'PERMISSION_DENIED',
     'the caller lacks a right on the subject',
+  ),
+  MIRROR_NOT_FOUND: facts(10_012, false, 'NOT_FOUND', 'the mirror does not exist'),
+  MIRROR_SOURCE_FAILED: facts(
+    10_013,
+    false,
+    'FAILED_PRECONDITION',
+    'the source of a mirror cannot be reached, or refuses',
   ),
 };
 

@@ -24,6 +24,7 @@ import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from '
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
+import type { AlterMirror, CommitCheckpoints } from './mirror-commands.ts';
 
 /** Defaults from the configuration of the node that decides. Used only while deciding. */
 export interface ClusterDefaults {
@@ -512,6 +513,8 @@ export interface Commands {
     command: SchemaChange & { readonly kind: 'alterSchemas' };
     answer: SchemaChangeAnswer;
   };
+  readonly alterMirror: { command: AlterMirror; answer: Nothing };
+  readonly commitCheckpoints: { command: CommitCheckpoints; answer: Nothing };
   readonly claimChange: { command: ClaimChange; answer: ClaimChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };

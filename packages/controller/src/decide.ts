@@ -25,6 +25,7 @@ import { decideElectFirst } from './first-elections.ts';
 import { decideAlterGroupConfig } from './group-commands.ts';
 import type { ClusterImage } from './image.ts';
 import { decideElectPreferred, decideHandBack } from './leader-commands.ts';
+import { decideAlterMirror, decideCommitCheckpoints } from './mirror-commands.ts';
 import { decideAlterMoves } from './move-commands.ts';
 import { decideAlterPartitions, decideReportReplicas } from './partition-commands.ts';
 import { decideAllocateProducerIds } from './producer-id-commands.ts';
@@ -66,6 +67,8 @@ const DECIDERS: Deciders = {
   commitPointers: decideCommitPointers,
   changeArchive: decideChangeArchive,
   restoreFromPoint: decideRestoreFromPoint,
+  alterMirror: decideAlterMirror,
+  commitCheckpoints: decideCommitCheckpoints,
   createPartitions: decideCreatePartitions,
   alterTopicConfig: decideAlterTopicConfig,
   alterGroupConfig: decideAlterGroupConfig,

@@ -38,6 +38,7 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes; marks in redrive positions.
  * - 13: deleted topics are hidden, and can be restored; tiered storage and restore points.
  * - 14: the schema registry, rules for subjects, and checks of payloads; `min.insync.racks` and `leader.preferred.racks`.
+ * - 15: mirrors.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -121,9 +122,12 @@ export const SCHEMAS_LEVEL = 14;
 /** From this level on, all nodes know the settings for racks. An older leader would acknowledge within one rack. */
 export const ZONES_LEVEL = 14;
 
+/** From this level on, the cluster has mirrors. An older leader would let clients write to their topics. */
+export const MIRRORS_LEVEL = 15;
+
 /** What this version supports. */
 export const SUPPORTED_FEATURES: SupportedFeatures = new Map([
-  [METADATA_VERSION, { min: 0, max: 14 }],
+  [METADATA_VERSION, { min: 0, max: 15 }],
 ]);
 
 export const levelOf = (levels: FeatureLevels, feature: string): number => levels.get(feature) ?? 0;

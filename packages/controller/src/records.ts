@@ -25,6 +25,8 @@ import { DELETED_USER_FIELDS, DELETED_USER_RECORDS } from './parts/deleted-users
 import type { DeletedUsersState, UserDeletion } from './parts/deleted-users.ts';
 import { GROUP_FIELDS, GROUP_RECORDS } from './parts/groups.ts';
 import type { GroupRecord, GroupsState } from './parts/groups.ts';
+import { MIRROR_FIELDS, MIRROR_RECORDS } from './parts/mirrors.ts';
+import type { MirrorRecord, MirrorsState } from './parts/mirrors.ts';
 import type { Draft, FieldDefinitions, RecordDefinition } from './parts/part.ts';
 import { PARTITION_RECORDS } from './parts/partitions.ts';
 import type { PartitionRecord } from './parts/partitions.ts';
@@ -42,6 +44,7 @@ export type MetadataState = ClusterState &
   BrokerSettingsState &
   TopicsState &
   ArchiveState &
+  MirrorsState &
   GroupsState &
   SchemasState &
   SecurityState &
@@ -58,6 +61,7 @@ export type MetadataRecord =
   | TopicRecord
   | PartitionRecord
   | ArchiveRecord
+  | MirrorRecord
   | GroupRecord
   | SchemaRecord
   | UserDeletion
@@ -74,6 +78,7 @@ export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...BALANCER_FIELDS,
   ...TOPIC_FIELDS,
   ...ARCHIVE_FIELDS,
+  ...MIRROR_FIELDS,
   ...GROUP_FIELDS,
   ...SCHEMA_FIELDS,
   ...DELETED_USER_FIELDS,
@@ -91,6 +96,7 @@ const RECORDS: { readonly [Kind in RecordKind]: DefinitionOf<Kind> } = {
   ...TOPIC_RECORDS,
   ...PARTITION_RECORDS,
   ...ARCHIVE_RECORDS,
+  ...MIRROR_RECORDS,
   ...GROUP_RECORDS,
   ...SCHEMA_RECORDS,
   ...DELETED_USER_RECORDS,

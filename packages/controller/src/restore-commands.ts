@@ -135,6 +135,7 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   ...{ topicRemoval: false, deletedTopics: false, changeClaim: false, appliedChange: false },
   ...{ partitionCreation: false, partitionsCreation: false, partitionChange: false },
   ...{ archiveChange: false, pointChange: false, pointerChange: false },
+  ...{ mirrorEntry: false, mirroredTopic: false, mirroredPartition: false },
 };
 
 /** Users, rights, quotas, schemas and settings. The users and settings that this cluster has already stay as they are. */

@@ -39,6 +39,7 @@ import {
 } from './features.ts';
 import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
+import { FOLLOWED_SETTINGS, checkNotMirrored } from './mirror-rules.ts';
 import { targetOf } from './moves.ts';
 import { placeReplicas } from './placement.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from './parts/partitions.ts';
@@ -481,6 +482,7 @@ export function decideCreatePartitions(
       `"${topic.name}" already has ${had} partitions, and the number can only increase: use more than ${had}`,
     );
   }
+  checkNotMirrored(image, topic.id, 'add partitions');
   const { assignment = [] } = command;
   const racks = rackPolicyOf(image, topicSettings(topic.config, defaults.topic));
   const placed = assignment.length > 0 ? assignment : chosenForNew(image, topic, command, racks);
@@ -549,6 +551,7 @@ export function decideAlterTopicConfig(
   const records: MetadataRecord[] = [];
   const change = (name: string, value: string | undefined): void => {
     if (config.get(name) === value) return;
+    if (FOLLOWED_SETTINGS.includes(name)) checkNotMirrored(image, topic.id, `change ${name}`);
     if (value === undefined) config.delete(name);
     else config.set(name, value);
     records.push({ kind: 'topicSetting', topicId: topic.id, name, value });

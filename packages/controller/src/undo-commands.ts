@@ -4,6 +4,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { unchanged } from './activation.ts';
 import type { Decision, DeletionRef, Nothing, PurgeTopic, RestoreTopic } from './commands.ts';
 import type { ClusterImage, TopicImage } from './image.ts';
+import { checkNotMirrored } from './mirror-rules.ts';
 import type { MetadataRecord } from './records.ts';
 import { checkNotReserved } from './topic-commands.ts';
 import { checkTopicName } from './topic-names.ts';
@@ -14,17 +15,25 @@ export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): 
   checkNotReserved(name);
   const namesake = image.topicsByName.get(name);
   if (namesake?.id === topicId) return decided([]);
-  const { partitions } = hiddenTopic(image, command);
+  const topic = hiddenTopic(image, command);
+  if (name !== topic.deletion?.name) checkNotMirrored(image, topicId, 'rename it');
   if (namesake !== undefined) {
     const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
     throw new ApiError('TOPIC_ALREADY_EXISTS', message);
   }
-  // New leader epochs tell the batches from before the deletion from later ones, in every replica.
+  return decided(restorationOf(topic, name));
+}
+
+/** New leader epochs tell the earlier batches from later ones, in every replica. */
+export function restorationOf(
+  { id: topicId, partitions }: TopicImage,
+  name: string,
+): MetadataRecord[] {
   const afterEpochs = partitions.map(({ leaderEpoch }) => leaderEpoch);
   const elections = partitions.flatMap(({ leader }, number) =>
     leader === NO_BROKER ? [] : [{ ...unchanged(topicId, number), leader }],
   );
-  return decided([{ kind: 'topicRestoration', topicId, name, afterEpochs }, ...elections]);
+  return [{ kind: 'topicRestoration', topicId, name, afterEpochs }, ...elections];
 }
 
 export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Decision<Nothing> {

@@ -48,7 +48,9 @@ export type Plain<Value> = Value extends number
   ? number
   : Value extends string
     ? string
-    : { readonly [Key in keyof Value]: Plain<Value[Key]> };
+    : Value extends Uint8Array
+      ? Value
+      : { readonly [Key in keyof Value]: Plain<Value[Key]> };
 
 /** The entries in a fixed order, for snapshots. */
 export const sortedByKey = <Key extends string | number, Value>(

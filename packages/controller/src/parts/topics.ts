@@ -17,6 +17,8 @@ import { checkTopicName, hiddenLabel } from '../topic-names.ts';
 import { dropPointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
 import { flawOfText } from './limits.ts';
+import { dropDetached } from './mirrors.ts';
+import type { MirrorsState } from './mirrors.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 import { partitionRecords } from './partitions.ts';
@@ -144,7 +146,7 @@ export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | Partition
 
 export const TOPIC_RECORDS: RecordDefinitions<
   TopicRecord,
-  Draft<ArchiveState> & { readonly topics: TopicsDraft }
+  Draft<ArchiveState & MirrorsState> & { readonly topics: TopicsDraft }
 > = {
   topicCreation: {
     parse: ({ storageName, ...fields }) => ({
@@ -176,6 +178,7 @@ export const TOPIC_RECORDS: RecordDefinitions<
     replay({ topicId }, draft) {
       draft.topics.remove(topicId);
       dropPointers(topicId, draft);
+      dropDetached(topicId, draft);
     },
   },
 

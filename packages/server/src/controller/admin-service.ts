@@ -77,6 +77,22 @@ export class ControllerAdmin {
       route(methods.alterSchemas, (change) =>
         this.#deps.execute({ kind: 'alterSchemas', ...change }),
       ),
+      route(methods.alterMirror, async (request) => {
+        const { change } = request;
+        const deletes = change.case === 'removal' && change.value.topicIds.length > 0;
+        const hiding = deletes && this.#deps.deletions.beforeDeleting();
+        await this.#deps.execute({
+          kind: 'alterMirror',
+          ...request,
+          ...hiding,
+          seed: this.#seed(),
+        });
+        return { index: this.#deps.image().index };
+      }),
+      route(methods.commitCheckpoints, async ({ proposals }) => {
+        await this.#deps.execute({ kind: 'commitCheckpoints', proposals });
+        return { index: this.#deps.image().index };
+      }),
       route(methods.describeCluster, () => this.#describeCluster()),
       route(methods.getCommittedIndex, async () => {
         await this.#deps.confirmed();

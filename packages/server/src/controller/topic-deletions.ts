@@ -57,15 +57,15 @@ export class TopicDeletions {
   }
 
   routes(): Route[] {
-    const { controller, clock, image, settings } = this.#deps;
+    const { controller, image, settings } = this.#deps;
     return [
       route(methods.deleteTopic, async ({ name, topicId, purge }) => {
-        checkDeletionEnabled(settings.current);
+        const hiding = this.beforeDeleting();
         return controller.execute({
           kind: 'deleteTopic',
           name,
           ...(topicId !== '' && { topicId: checkedUuid(topicId) }),
-          ...(!purge && this.#periodMs > 0 && { hideAtMs: clock.wallMs() }),
+          ...(!purge && hiding),
         });
       }),
       route(methods.restoreTopic, async ({ topicId, deletedMs, name }) => {
@@ -83,6 +83,12 @@ export class TopicDeletions {
         return { index: image().index };
       }),
     ];
+  }
+
+  /** Throws if no topic may be deleted. Otherwise it says whether a deleted one is kept. */
+  beforeDeleting(): { readonly hideAtMs?: number } {
+    checkDeletionEnabled(this.#deps.settings.current);
+    return this.#periodMs > 0 ? { hideAtMs: this.#deps.clock.wallMs() } : {};
   }
 
   /** Must be called after each change of the image. The timer runs only while topics are hidden. */

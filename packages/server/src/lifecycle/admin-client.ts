@@ -29,6 +29,7 @@ import type {
 } from '@relevo/controller/commands';
 import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-commands';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import {
   alterTopicConfigRequest,
@@ -221,6 +222,17 @@ export class ControllerAdminClient {
           }
         : { about: [['schemas', subject]], intent: change.case ?? '' };
     return this.#send(methods.alterSchemas, request, claim);
+  }
+
+  /** Returns an index of the metadata log that includes the change. */
+  async alterMirror(change: MirrorChange): Promise<number> {
+    const claim = { about: [['mirrors', change.name]], intent: change.id };
+    return (await this.#send(methods.alterMirror, change, claim)).index;
+  }
+
+  /** Returns an index of the metadata log that shows which were accepted. */
+  async commitCheckpoints(proposals: readonly CheckpointProposal[]): Promise<number> {
+    return (await this.#send(methods.commitCheckpoints, { proposals }, NO_CLAIM)).index;
   }
 
   describeCluster(): Promise<ClusterDescription> {

@@ -86,6 +86,8 @@ import {
 import {
   type Actor,
   ActorCodec,
+  type MirrorCheckpoint,
+  MirrorCheckpointCodec,
   type SchemaEntry,
   SchemaEntryCodec,
 } from '../cluster/metadata-records.ts';
@@ -1059,6 +1061,637 @@ function readSchemaChangeAnswer(decoder: Decoder, end: number): SchemaChangeAnsw
   return { isStale, version, id, guid };
 }
 
+/** packages/controller/src/mirror-commands.ts explains these messages. */
+export interface MirrorChange {
+  readonly name: string;
+  readonly basis: string;
+  readonly id: string;
+  readonly change: MirrorChangeChange;
+}
+export type MirrorChangeChange =
+  | { readonly case: 'update'; readonly value: MirrorUpdate }
+  | { readonly case: 'follow'; readonly value: FollowedTopic }
+  | { readonly case: 'transition'; readonly value: MirrorTransition }
+  | { readonly case: 'removal'; readonly value: MirrorRemoval }
+  | { readonly case: undefined };
+
+/** Creates a MirrorChange. Missing fields get proto3's default. */
+export const mirrorChange = (init: Partial<MirrorChange> = {}): MirrorChange => ({
+  name: init.name ?? '',
+  basis: init.basis ?? '',
+  id: init.id ?? '',
+  change: init.change ?? { case: undefined },
+});
+
+export const MirrorChangeCodec: MessageCodec<MirrorChange> = messageCodec(
+  sizeMirrorChange,
+  writeMirrorChange,
+  readMirrorChange,
+);
+
+function sizeMirrorChange(message: MirrorChange, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.basis !== '') size += 1 + encoder.stringSize(message.basis);
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  switch (message.change.case) {
+    case 'update':
+      size += 1 + encoder.close(encoder.open(), sizeMirrorUpdate(message.change.value, encoder));
+      break;
+    case 'follow':
+      size += 1 + encoder.close(encoder.open(), sizeFollowedTopic(message.change.value, encoder));
+      break;
+    case 'transition':
+      size +=
+        1 + encoder.close(encoder.open(), sizeMirrorTransition(message.change.value, encoder));
+      break;
+    case 'removal':
+      size += 1 + encoder.close(encoder.open(), sizeMirrorRemoval(message.change.value, encoder));
+      break;
+    case undefined:
+      break;
+  }
+  return size;
+}
+
+function writeMirrorChange(message: MirrorChange, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.basis !== '') {
+    encoder.byte(18);
+    encoder.string(message.basis);
+  }
+  if (message.id !== '') {
+    encoder.byte(26);
+    encoder.string(message.id);
+  }
+  switch (message.change.case) {
+    case 'update':
+      encoder.byte(34);
+      encoder.nested();
+      writeMirrorUpdate(message.change.value, encoder);
+      break;
+    case 'follow':
+      encoder.byte(42);
+      encoder.nested();
+      writeFollowedTopic(message.change.value, encoder);
+      break;
+    case 'transition':
+      encoder.byte(50);
+      encoder.nested();
+      writeMirrorTransition(message.change.value, encoder);
+      break;
+    case 'removal':
+      encoder.byte(58);
+      encoder.nested();
+      writeMirrorRemoval(message.change.value, encoder);
+      break;
+    case undefined:
+      break;
+  }
+}
+
+function readMirrorChange(decoder: Decoder, end: number): MirrorChange {
+  let name: string = '';
+  let basis: string = '';
+  let id: string = '';
+  let change: MirrorChangeChange = { case: undefined };
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        basis = decoder.string();
+        break;
+      case 26:
+        id = decoder.string();
+        break;
+      case 34:
+        change = { case: 'update', value: readMirrorUpdate(decoder, decoder.end()) };
+        break;
+      case 42:
+        change = { case: 'follow', value: readFollowedTopic(decoder, decoder.end()) };
+        break;
+      case 50:
+        change = { case: 'transition', value: readMirrorTransition(decoder, decoder.end()) };
+        break;
+      case 58:
+        change = { case: 'removal', value: readMirrorRemoval(decoder, decoder.end()) };
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, basis, id, change };
+}
+
+export interface MirrorUpdate {
+  readonly sourceClusterId: string;
+  readonly definition: Uint8Array;
+  readonly isPaused: boolean;
+}
+
+/** Creates a MirrorUpdate. Missing fields get proto3's default. */
+export const mirrorUpdate = (init: Partial<MirrorUpdate> = {}): MirrorUpdate => ({
+  sourceClusterId: init.sourceClusterId ?? '',
+  definition: init.definition ?? NO_BYTES,
+  isPaused: init.isPaused ?? false,
+});
+
+export const MirrorUpdateCodec: MessageCodec<MirrorUpdate> = messageCodec(
+  sizeMirrorUpdate,
+  writeMirrorUpdate,
+  readMirrorUpdate,
+);
+
+function sizeMirrorUpdate(message: MirrorUpdate, encoder: Encoder): number {
+  let size = 0;
+  if (message.sourceClusterId !== '') size += 1 + encoder.stringSize(message.sourceClusterId);
+  if (message.definition.length > 0) size += 1 + bytesSize(message.definition);
+  if (message.isPaused) size += 1 + 1;
+  return size;
+}
+
+function writeMirrorUpdate(message: MirrorUpdate, encoder: Encoder): void {
+  if (message.sourceClusterId !== '') {
+    encoder.byte(10);
+    encoder.string(message.sourceClusterId);
+  }
+  if (message.definition.length > 0) {
+    encoder.byte(18);
+    encoder.bytes(message.definition);
+  }
+  if (message.isPaused) {
+    encoder.byte(24);
+    encoder.bool(message.isPaused);
+  }
+}
+
+function readMirrorUpdate(decoder: Decoder, end: number): MirrorUpdate {
+  let sourceClusterId: string = '';
+  let definition: Uint8Array = NO_BYTES;
+  let isPaused: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        sourceClusterId = decoder.string();
+        break;
+      case 18:
+        definition = decoder.bytes();
+        break;
+      case 24:
+        isPaused = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { sourceClusterId, definition, isPaused };
+}
+
+export interface FollowedTopic {
+  readonly name: string;
+  readonly topicId: string;
+  readonly sourceTopicId: string;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly config: ReadonlyMap<string, string>;
+}
+
+/** Creates a FollowedTopic. Missing fields get proto3's default. */
+export const followedTopic = (init: Partial<FollowedTopic> = {}): FollowedTopic => ({
+  name: init.name ?? '',
+  topicId: init.topicId ?? '',
+  sourceTopicId: init.sourceTopicId ?? '',
+  partitions: init.partitions ?? 0,
+  replicationFactor: init.replicationFactor ?? 0,
+  config: init.config ?? new Map(),
+});
+
+export const FollowedTopicCodec: MessageCodec<FollowedTopic> = messageCodec(
+  sizeFollowedTopic,
+  writeFollowedTopic,
+  readFollowedTopic,
+);
+
+function sizeFollowedTopic(message: FollowedTopic, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.sourceTopicId !== '') size += 1 + encoder.stringSize(message.sourceTopicId);
+  if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
+  if (message.replicationFactor !== 0) size += 1 + int32Size(message.replicationFactor);
+  for (const [key, value] of message.config) size += 1 + mapEntrySize(key, value, encoder);
+  return size;
+}
+
+function writeFollowedTopic(message: FollowedTopic, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.topicId !== '') {
+    encoder.byte(18);
+    encoder.string(message.topicId);
+  }
+  if (message.sourceTopicId !== '') {
+    encoder.byte(26);
+    encoder.string(message.sourceTopicId);
+  }
+  if (message.partitions !== 0) {
+    encoder.byte(32);
+    encoder.int32(message.partitions);
+  }
+  if (message.replicationFactor !== 0) {
+    encoder.byte(40);
+    encoder.int32(message.replicationFactor);
+  }
+  for (const [key, value] of message.config) {
+    encoder.byte(50);
+    writeMapEntry(key, value, encoder);
+  }
+}
+
+function readFollowedTopic(decoder: Decoder, end: number): FollowedTopic {
+  let name: string = '';
+  let topicId: string = '';
+  let sourceTopicId: string = '';
+  let partitions: number = 0;
+  let replicationFactor: number = 0;
+  const config = new Map<string, string>();
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        topicId = decoder.string();
+        break;
+      case 26:
+        sourceTopicId = decoder.string();
+        break;
+      case 32:
+        partitions = decoder.int32();
+        break;
+      case 40:
+        replicationFactor = decoder.int32();
+        break;
+      case 50:
+        readMapEntry(decoder, config);
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, topicId, sourceTopicId, partitions, replicationFactor, config };
+}
+
+export interface MirrorTransition {
+  readonly event: string;
+  readonly topics: readonly TopicEnds[];
+  readonly problem: string;
+  readonly closes: boolean;
+}
+
+/** Creates a MirrorTransition. Missing fields get proto3's default. */
+export const mirrorTransition = (init: Partial<MirrorTransition> = {}): MirrorTransition => ({
+  event: init.event ?? '',
+  topics: init.topics ?? [],
+  problem: init.problem ?? '',
+  closes: init.closes ?? false,
+});
+
+export const MirrorTransitionCodec: MessageCodec<MirrorTransition> = messageCodec(
+  sizeMirrorTransition,
+  writeMirrorTransition,
+  readMirrorTransition,
+);
+
+function sizeMirrorTransition(message: MirrorTransition, encoder: Encoder): number {
+  let size = 0;
+  if (message.event !== '') size += 1 + encoder.stringSize(message.event);
+  for (const item of message.topics)
+    size += 1 + encoder.close(encoder.open(), sizeTopicEnds(item, encoder));
+  if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
+  if (message.closes) size += 1 + 1;
+  return size;
+}
+
+function writeMirrorTransition(message: MirrorTransition, encoder: Encoder): void {
+  if (message.event !== '') {
+    encoder.byte(10);
+    encoder.string(message.event);
+  }
+  for (const item of message.topics) {
+    encoder.byte(18);
+    encoder.nested();
+    writeTopicEnds(item, encoder);
+  }
+  if (message.problem !== '') {
+    encoder.byte(26);
+    encoder.string(message.problem);
+  }
+  if (message.closes) {
+    encoder.byte(32);
+    encoder.bool(message.closes);
+  }
+}
+
+function readMirrorTransition(decoder: Decoder, end: number): MirrorTransition {
+  let event: string = '';
+  const topics: TopicEnds[] = [];
+  let problem: string = '';
+  let closes: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        event = decoder.string();
+        break;
+      case 18:
+        topics.push(readTopicEnds(decoder, decoder.end()));
+        break;
+      case 26:
+        problem = decoder.string();
+        break;
+      case 32:
+        closes = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { event, topics, problem, closes };
+}
+
+export interface TopicEnds {
+  readonly topicId: string;
+  readonly ends: readonly number[];
+}
+
+/** Creates a TopicEnds. Missing fields get proto3's default. */
+export const topicEnds = (init: Partial<TopicEnds> = {}): TopicEnds => ({
+  topicId: init.topicId ?? '',
+  ends: init.ends ?? [],
+});
+
+export const TopicEndsCodec: MessageCodec<TopicEnds> = messageCodec(
+  sizeTopicEnds,
+  writeTopicEnds,
+  readTopicEnds,
+);
+
+function sizeTopicEnds(message: TopicEnds, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.ends.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.ends) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeTopicEnds(message: TopicEnds, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.ends.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.ends) encoder.int64(item);
+  }
+}
+
+function readTopicEnds(decoder: Decoder, end: number): TopicEnds {
+  let topicId: string = '';
+  const ends: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        ends.push(decoder.int64());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) ends.push(decoder.int64());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, ends };
+}
+
+export interface MirrorRemoval {
+  readonly topicIds: readonly string[];
+  readonly removesMirror: boolean;
+}
+
+/** Creates a MirrorRemoval. Missing fields get proto3's default. */
+export const mirrorRemoval = (init: Partial<MirrorRemoval> = {}): MirrorRemoval => ({
+  topicIds: init.topicIds ?? [],
+  removesMirror: init.removesMirror ?? false,
+});
+
+export const MirrorRemovalCodec: MessageCodec<MirrorRemoval> = messageCodec(
+  sizeMirrorRemoval,
+  writeMirrorRemoval,
+  readMirrorRemoval,
+);
+
+function sizeMirrorRemoval(message: MirrorRemoval, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.topicIds) size += 1 + encoder.stringSize(item);
+  if (message.removesMirror) size += 1 + 1;
+  return size;
+}
+
+function writeMirrorRemoval(message: MirrorRemoval, encoder: Encoder): void {
+  for (const item of message.topicIds) {
+    encoder.byte(10);
+    encoder.string(item);
+  }
+  if (message.removesMirror) {
+    encoder.byte(16);
+    encoder.bool(message.removesMirror);
+  }
+}
+
+function readMirrorRemoval(decoder: Decoder, end: number): MirrorRemoval {
+  const topicIds: string[] = [];
+  let removesMirror: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicIds.push(decoder.string());
+        break;
+      case 16:
+        removesMirror = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicIds, removesMirror };
+}
+
+export interface CheckpointProposals {
+  readonly proposals: readonly CheckpointProposal[];
+}
+
+/** Creates a CheckpointProposals. Missing fields get proto3's default. */
+export const checkpointProposals = (
+  init: Partial<CheckpointProposals> = {},
+): CheckpointProposals => ({
+  proposals: init.proposals ?? [],
+});
+
+export const CheckpointProposalsCodec: MessageCodec<CheckpointProposals> = messageCodec(
+  sizeCheckpointProposals,
+  writeCheckpointProposals,
+  readCheckpointProposals,
+);
+
+function sizeCheckpointProposals(message: CheckpointProposals, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.proposals)
+    size += 1 + encoder.close(encoder.open(), sizeCheckpointProposal(item, encoder));
+  return size;
+}
+
+function writeCheckpointProposals(message: CheckpointProposals, encoder: Encoder): void {
+  for (const item of message.proposals) {
+    encoder.byte(10);
+    encoder.nested();
+    writeCheckpointProposal(item, encoder);
+  }
+}
+
+function readCheckpointProposals(decoder: Decoder, end: number): CheckpointProposals {
+  const proposals: CheckpointProposal[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        proposals.push(readCheckpointProposal(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { proposals };
+}
+
+export interface CheckpointProposal {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly leaderEpoch: number;
+  readonly checkpoint: MirrorCheckpoint | undefined;
+  readonly lastProducerId: number;
+}
+
+/** Creates a CheckpointProposal. Missing fields get proto3's default. */
+export const checkpointProposal = (init: Partial<CheckpointProposal> = {}): CheckpointProposal => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  leaderEpoch: init.leaderEpoch ?? 0,
+  checkpoint: init.checkpoint,
+  lastProducerId: init.lastProducerId ?? 0,
+});
+
+export const CheckpointProposalCodec: MessageCodec<CheckpointProposal> = messageCodec(
+  sizeCheckpointProposal,
+  writeCheckpointProposal,
+  readCheckpointProposal,
+);
+
+function sizeCheckpointProposal(message: CheckpointProposal, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.leaderEpoch !== 0) size += 1 + int32Size(message.leaderEpoch);
+  if (message.checkpoint !== undefined)
+    size +=
+      1 + encoder.close(encoder.open(), MirrorCheckpointCodec.size(message.checkpoint, encoder));
+  if (message.lastProducerId !== 0) size += 1 + int64Size(message.lastProducerId);
+  return size;
+}
+
+function writeCheckpointProposal(message: CheckpointProposal, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.leaderEpoch !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.leaderEpoch);
+  }
+  if (message.checkpoint !== undefined) {
+    encoder.byte(34);
+    encoder.nested();
+    MirrorCheckpointCodec.write(message.checkpoint, encoder);
+  }
+  if (message.lastProducerId !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.lastProducerId);
+  }
+}
+
+function readCheckpointProposal(decoder: Decoder, end: number): CheckpointProposal {
+  let topicId: string = '';
+  let partition: number = 0;
+  let leaderEpoch: number = 0;
+  let checkpoint: MirrorCheckpoint | undefined = undefined;
+  let lastProducerId: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 24:
+        leaderEpoch = decoder.int32();
+        break;
+      case 34:
+        checkpoint = MirrorCheckpointCodec.read(decoder, decoder.end());
+        break;
+      case 40:
+        lastProducerId = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, leaderEpoch, checkpoint, lastProducerId };
+}
+
 export interface ControllerAdminService {
   /**
    * Carries out one of the other calls, unless a later change has overtaken it. Needs metadata.version 12.
@@ -1083,6 +1716,9 @@ export interface ControllerAdminService {
   readonly alterSecurity: Method<SecurityChange, GetCommittedIndexResponse, 'unary'>;
   /** Needs metadata.version 14. */
   readonly alterSchemas: Method<SchemaChange, SchemaChangeAnswer, 'unary'>;
+  /** These two need metadata.version 15, and answer with an index that includes the change. */
+  readonly alterMirror: Method<MirrorChange, GetCommittedIndexResponse, 'unary'>;
+  readonly commitCheckpoints: Method<CheckpointProposals, GetCommittedIndexResponse, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
   readonly electPreferredLeaders: Method<
     ElectPreferredLeadersRequest,
@@ -1183,6 +1819,20 @@ export const ControllerAdminService: ControllerAdminService = {
     audience: 'cluster',
     request: SchemaChangeCodec,
     response: SchemaChangeAnswerCodec,
+  },
+  alterMirror: {
+    path: '/relevo.cluster.v1.ControllerAdmin/AlterMirror',
+    kind: 'unary',
+    audience: 'cluster',
+    request: MirrorChangeCodec,
+    response: GetCommittedIndexResponseCodec,
+  },
+  commitCheckpoints: {
+    path: '/relevo.cluster.v1.ControllerAdmin/CommitCheckpoints',
+    kind: 'unary',
+    audience: 'cluster',
+    request: CheckpointProposalsCodec,
+    response: GetCommittedIndexResponseCodec,
   },
   describeCluster: {
     path: '/relevo.cluster.v1.ControllerAdmin/DescribeCluster',

@@ -9,10 +9,13 @@ import {
   type Decoder,
   type Encoder,
   type MessageCodec,
+  NO_BYTES,
+  bytesSize,
   int32Size,
   int64Size,
   messageCodec,
   sint32Size,
+  sint64Size,
   uint32Size,
 } from '../../wire.ts';
 import { type Extent, ExtentCodec } from '../cluster/archive-objects.ts';
@@ -187,6 +190,9 @@ export type MetadataRecordRecord =
   | { readonly case: 'schemaVersion'; readonly value: SchemaVersion }
   | { readonly case: 'subjectSetting'; readonly value: SubjectSetting }
   | { readonly case: 'schemaIds'; readonly value: SchemaIds }
+  | { readonly case: 'mirrorEntry'; readonly value: MirrorEntry }
+  | { readonly case: 'mirroredTopic'; readonly value: MirroredTopic }
+  | { readonly case: 'mirroredPartition'; readonly value: MirroredPartition }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -316,6 +322,16 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'schemaIds':
       size += 2 + encoder.close(encoder.open(), sizeSchemaIds(message.record.value, encoder));
+      break;
+    case 'mirrorEntry':
+      size += 2 + encoder.close(encoder.open(), sizeMirrorEntry(message.record.value, encoder));
+      break;
+    case 'mirroredTopic':
+      size += 2 + encoder.close(encoder.open(), sizeMirroredTopic(message.record.value, encoder));
+      break;
+    case 'mirroredPartition':
+      size +=
+        2 + encoder.close(encoder.open(), sizeMirroredPartition(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -505,6 +521,21 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeSchemaIds(message.record.value, encoder);
       break;
+    case 'mirrorEntry':
+      encoder.varint(338);
+      encoder.nested();
+      writeMirrorEntry(message.record.value, encoder);
+      break;
+    case 'mirroredTopic':
+      encoder.varint(346);
+      encoder.nested();
+      writeMirroredTopic(message.record.value, encoder);
+      break;
+    case 'mirroredPartition':
+      encoder.varint(354);
+      encoder.nested();
+      writeMirroredPartition(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -637,6 +668,18 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 330:
         record = { case: 'schemaIds', value: readSchemaIds(decoder, decoder.end()) };
+        break;
+      case 338:
+        record = { case: 'mirrorEntry', value: readMirrorEntry(decoder, decoder.end()) };
+        break;
+      case 346:
+        record = { case: 'mirroredTopic', value: readMirroredTopic(decoder, decoder.end()) };
+        break;
+      case 354:
+        record = {
+          case: 'mirroredPartition',
+          value: readMirroredPartition(decoder, decoder.end()),
+        };
         break;
       default:
         decoder.skip(tag);
@@ -4016,4 +4059,607 @@ function readSchemaIds(decoder: Decoder, end: number): SchemaIds {
   }
   decoder.close(end);
   return { last };
+}
+
+/**
+ * Mirrors need metadata.version 15. packages/controller/src/parts/mirrors.ts explains their records.
+ */
+export interface MirrorEntry {
+  readonly name: string;
+  readonly changeId: string;
+  readonly sourceClusterId: string;
+  readonly definition: Uint8Array;
+  readonly isPaused: boolean;
+  readonly isClosed: boolean;
+  readonly removed: boolean;
+}
+
+/** Creates a MirrorEntry. Missing fields get proto3's default. */
+export const mirrorEntry = (init: Partial<MirrorEntry> = {}): MirrorEntry => ({
+  name: init.name ?? '',
+  changeId: init.changeId ?? '',
+  sourceClusterId: init.sourceClusterId ?? '',
+  definition: init.definition ?? NO_BYTES,
+  isPaused: init.isPaused ?? false,
+  isClosed: init.isClosed ?? false,
+  removed: init.removed ?? false,
+});
+
+export const MirrorEntryCodec: MessageCodec<MirrorEntry> = messageCodec(
+  sizeMirrorEntry,
+  writeMirrorEntry,
+  readMirrorEntry,
+);
+
+function sizeMirrorEntry(message: MirrorEntry, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.changeId !== '') size += 1 + encoder.stringSize(message.changeId);
+  if (message.sourceClusterId !== '') size += 1 + encoder.stringSize(message.sourceClusterId);
+  if (message.definition.length > 0) size += 1 + bytesSize(message.definition);
+  if (message.isPaused) size += 1 + 1;
+  if (message.isClosed) size += 1 + 1;
+  if (message.removed) size += 1 + 1;
+  return size;
+}
+
+function writeMirrorEntry(message: MirrorEntry, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.changeId !== '') {
+    encoder.byte(18);
+    encoder.string(message.changeId);
+  }
+  if (message.sourceClusterId !== '') {
+    encoder.byte(26);
+    encoder.string(message.sourceClusterId);
+  }
+  if (message.definition.length > 0) {
+    encoder.byte(34);
+    encoder.bytes(message.definition);
+  }
+  if (message.isPaused) {
+    encoder.byte(40);
+    encoder.bool(message.isPaused);
+  }
+  if (message.isClosed) {
+    encoder.byte(48);
+    encoder.bool(message.isClosed);
+  }
+  if (message.removed) {
+    encoder.byte(56);
+    encoder.bool(message.removed);
+  }
+}
+
+function readMirrorEntry(decoder: Decoder, end: number): MirrorEntry {
+  let name: string = '';
+  let changeId: string = '';
+  let sourceClusterId: string = '';
+  let definition: Uint8Array = NO_BYTES;
+  let isPaused: boolean = false;
+  let isClosed: boolean = false;
+  let removed: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        changeId = decoder.string();
+        break;
+      case 26:
+        sourceClusterId = decoder.string();
+        break;
+      case 34:
+        definition = decoder.bytes();
+        break;
+      case 40:
+        isPaused = decoder.bool();
+        break;
+      case 48:
+        isClosed = decoder.bool();
+        break;
+      case 56:
+        removed = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, changeId, sourceClusterId, definition, isPaused, isClosed, removed };
+}
+
+export interface MirroredTopic {
+  readonly topicId: string;
+  readonly mirror: string;
+  readonly name: string;
+  readonly sourceTopicId: string;
+  readonly phase: string;
+  readonly ends: readonly number[];
+  readonly problem: string;
+  readonly removed: boolean;
+}
+
+/** Creates a MirroredTopic. Missing fields get proto3's default. */
+export const mirroredTopic = (init: Partial<MirroredTopic> = {}): MirroredTopic => ({
+  topicId: init.topicId ?? '',
+  mirror: init.mirror ?? '',
+  name: init.name ?? '',
+  sourceTopicId: init.sourceTopicId ?? '',
+  phase: init.phase ?? '',
+  ends: init.ends ?? [],
+  problem: init.problem ?? '',
+  removed: init.removed ?? false,
+});
+
+export const MirroredTopicCodec: MessageCodec<MirroredTopic> = messageCodec(
+  sizeMirroredTopic,
+  writeMirroredTopic,
+  readMirroredTopic,
+);
+
+function sizeMirroredTopic(message: MirroredTopic, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.mirror !== '') size += 1 + encoder.stringSize(message.mirror);
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.sourceTopicId !== '') size += 1 + encoder.stringSize(message.sourceTopicId);
+  if (message.phase !== '') size += 1 + encoder.stringSize(message.phase);
+  if (message.ends.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.ends) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
+  if (message.removed) size += 1 + 1;
+  return size;
+}
+
+function writeMirroredTopic(message: MirroredTopic, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.mirror !== '') {
+    encoder.byte(18);
+    encoder.string(message.mirror);
+  }
+  if (message.name !== '') {
+    encoder.byte(26);
+    encoder.string(message.name);
+  }
+  if (message.sourceTopicId !== '') {
+    encoder.byte(34);
+    encoder.string(message.sourceTopicId);
+  }
+  if (message.phase !== '') {
+    encoder.byte(42);
+    encoder.string(message.phase);
+  }
+  if (message.ends.length > 0) {
+    encoder.byte(50);
+    encoder.nested();
+    for (const item of message.ends) encoder.int64(item);
+  }
+  if (message.problem !== '') {
+    encoder.byte(58);
+    encoder.string(message.problem);
+  }
+  if (message.removed) {
+    encoder.byte(64);
+    encoder.bool(message.removed);
+  }
+}
+
+function readMirroredTopic(decoder: Decoder, end: number): MirroredTopic {
+  let topicId: string = '';
+  let mirror: string = '';
+  let name: string = '';
+  let sourceTopicId: string = '';
+  let phase: string = '';
+  const ends: number[] = [];
+  let problem: string = '';
+  let removed: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 18:
+        mirror = decoder.string();
+        break;
+      case 26:
+        name = decoder.string();
+        break;
+      case 34:
+        sourceTopicId = decoder.string();
+        break;
+      case 42:
+        phase = decoder.string();
+        break;
+      case 48:
+        ends.push(decoder.int64());
+        break;
+      case 50:
+        for (const packed = decoder.end(); decoder.at < packed;) ends.push(decoder.int64());
+        break;
+      case 58:
+        problem = decoder.string();
+        break;
+      case 64:
+        removed = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, mirror, name, sourceTopicId, phase, ends, problem, removed };
+}
+
+export interface MirroredPartition {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly checkpoint: MirrorCheckpoint | undefined;
+}
+
+/** Creates a MirroredPartition. Missing fields get proto3's default. */
+export const mirroredPartition = (init: Partial<MirroredPartition> = {}): MirroredPartition => ({
+  topicId: init.topicId ?? '',
+  partition: init.partition ?? 0,
+  checkpoint: init.checkpoint,
+});
+
+export const MirroredPartitionCodec: MessageCodec<MirroredPartition> = messageCodec(
+  sizeMirroredPartition,
+  writeMirroredPartition,
+  readMirroredPartition,
+);
+
+function sizeMirroredPartition(message: MirroredPartition, encoder: Encoder): number {
+  let size = 0;
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.checkpoint !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeMirrorCheckpoint(message.checkpoint, encoder));
+  return size;
+}
+
+function writeMirroredPartition(message: MirroredPartition, encoder: Encoder): void {
+  if (message.topicId !== '') {
+    encoder.byte(10);
+    encoder.string(message.topicId);
+  }
+  if (message.partition !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.partition);
+  }
+  if (message.checkpoint !== undefined) {
+    encoder.byte(26);
+    encoder.nested();
+    writeMirrorCheckpoint(message.checkpoint, encoder);
+  }
+}
+
+function readMirroredPartition(decoder: Decoder, end: number): MirroredPartition {
+  let topicId: string = '';
+  let partition: number = 0;
+  let checkpoint: MirrorCheckpoint | undefined = undefined;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        topicId = decoder.string();
+        break;
+      case 16:
+        partition = decoder.int32();
+        break;
+      case 26:
+        checkpoint = readMirrorCheckpoint(decoder, decoder.end());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { topicId, partition, checkpoint };
+}
+
+export interface MirrorCheckpoint {
+  readonly version: number;
+  readonly startOffset: number;
+  readonly skipped: number;
+  readonly epochs: readonly SourceEpoch[];
+  readonly caughtUpMs: number;
+  readonly tombstonesUntilMs: number;
+  readonly sourceEndOffset: number;
+  readonly sourceSeenMs: number;
+  readonly stopReason: string;
+  readonly finalOffset: number;
+  readonly aborted: readonly AbortedAtFailover[];
+  readonly isSealed: boolean;
+}
+
+/** Creates a MirrorCheckpoint. Missing fields get proto3's default. */
+export const mirrorCheckpoint = (init: Partial<MirrorCheckpoint> = {}): MirrorCheckpoint => ({
+  version: init.version ?? 0,
+  startOffset: init.startOffset ?? 0,
+  skipped: init.skipped ?? 0,
+  epochs: init.epochs ?? [],
+  caughtUpMs: init.caughtUpMs ?? 0,
+  tombstonesUntilMs: init.tombstonesUntilMs ?? 0,
+  sourceEndOffset: init.sourceEndOffset ?? 0,
+  sourceSeenMs: init.sourceSeenMs ?? 0,
+  stopReason: init.stopReason ?? '',
+  finalOffset: init.finalOffset ?? 0,
+  aborted: init.aborted ?? [],
+  isSealed: init.isSealed ?? false,
+});
+
+export const MirrorCheckpointCodec: MessageCodec<MirrorCheckpoint> = messageCodec(
+  sizeMirrorCheckpoint,
+  writeMirrorCheckpoint,
+  readMirrorCheckpoint,
+);
+
+function sizeMirrorCheckpoint(message: MirrorCheckpoint, encoder: Encoder): number {
+  let size = 0;
+  if (message.version !== 0) size += 1 + int64Size(message.version);
+  if (message.startOffset !== 0) size += 1 + sint64Size(message.startOffset);
+  if (message.skipped !== 0) size += 1 + int64Size(message.skipped);
+  for (const item of message.epochs)
+    size += 1 + encoder.close(encoder.open(), sizeSourceEpoch(item, encoder));
+  if (message.caughtUpMs !== 0) size += 1 + int64Size(message.caughtUpMs);
+  if (message.tombstonesUntilMs !== 0) size += 1 + int64Size(message.tombstonesUntilMs);
+  if (message.sourceEndOffset !== 0) size += 1 + sint64Size(message.sourceEndOffset);
+  if (message.sourceSeenMs !== 0) size += 1 + sint64Size(message.sourceSeenMs);
+  if (message.stopReason !== '') size += 1 + encoder.stringSize(message.stopReason);
+  if (message.finalOffset !== 0) size += 1 + sint64Size(message.finalOffset);
+  for (const item of message.aborted)
+    size += 1 + encoder.close(encoder.open(), sizeAbortedAtFailover(item, encoder));
+  if (message.isSealed) size += 1 + 1;
+  return size;
+}
+
+function writeMirrorCheckpoint(message: MirrorCheckpoint, encoder: Encoder): void {
+  if (message.version !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.version);
+  }
+  if (message.startOffset !== 0) {
+    encoder.byte(16);
+    encoder.sint64(message.startOffset);
+  }
+  if (message.skipped !== 0) {
+    encoder.byte(24);
+    encoder.int64(message.skipped);
+  }
+  for (const item of message.epochs) {
+    encoder.byte(34);
+    encoder.nested();
+    writeSourceEpoch(item, encoder);
+  }
+  if (message.caughtUpMs !== 0) {
+    encoder.byte(40);
+    encoder.int64(message.caughtUpMs);
+  }
+  if (message.tombstonesUntilMs !== 0) {
+    encoder.byte(48);
+    encoder.int64(message.tombstonesUntilMs);
+  }
+  if (message.sourceEndOffset !== 0) {
+    encoder.byte(56);
+    encoder.sint64(message.sourceEndOffset);
+  }
+  if (message.sourceSeenMs !== 0) {
+    encoder.byte(64);
+    encoder.sint64(message.sourceSeenMs);
+  }
+  if (message.stopReason !== '') {
+    encoder.byte(74);
+    encoder.string(message.stopReason);
+  }
+  if (message.finalOffset !== 0) {
+    encoder.byte(80);
+    encoder.sint64(message.finalOffset);
+  }
+  for (const item of message.aborted) {
+    encoder.byte(90);
+    encoder.nested();
+    writeAbortedAtFailover(item, encoder);
+  }
+  if (message.isSealed) {
+    encoder.byte(96);
+    encoder.bool(message.isSealed);
+  }
+}
+
+function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
+  let version: number = 0;
+  let startOffset: number = 0;
+  let skipped: number = 0;
+  const epochs: SourceEpoch[] = [];
+  let caughtUpMs: number = 0;
+  let tombstonesUntilMs: number = 0;
+  let sourceEndOffset: number = 0;
+  let sourceSeenMs: number = 0;
+  let stopReason: string = '';
+  let finalOffset: number = 0;
+  const aborted: AbortedAtFailover[] = [];
+  let isSealed: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        version = decoder.int64();
+        break;
+      case 16:
+        startOffset = decoder.sint64();
+        break;
+      case 24:
+        skipped = decoder.int64();
+        break;
+      case 34:
+        epochs.push(readSourceEpoch(decoder, decoder.end()));
+        break;
+      case 40:
+        caughtUpMs = decoder.int64();
+        break;
+      case 48:
+        tombstonesUntilMs = decoder.int64();
+        break;
+      case 56:
+        sourceEndOffset = decoder.sint64();
+        break;
+      case 64:
+        sourceSeenMs = decoder.sint64();
+        break;
+      case 74:
+        stopReason = decoder.string();
+        break;
+      case 80:
+        finalOffset = decoder.sint64();
+        break;
+      case 90:
+        aborted.push(readAbortedAtFailover(decoder, decoder.end()));
+        break;
+      case 96:
+        isSealed = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {
+    version,
+    startOffset,
+    skipped,
+    epochs,
+    caughtUpMs,
+    tombstonesUntilMs,
+    sourceEndOffset,
+    sourceSeenMs,
+    stopReason,
+    finalOffset,
+    aborted,
+    isSealed,
+  };
+}
+
+export interface SourceEpoch {
+  readonly epoch: number;
+  readonly startOffset: number;
+}
+
+/** Creates a SourceEpoch. Missing fields get proto3's default. */
+export const sourceEpoch = (init: Partial<SourceEpoch> = {}): SourceEpoch => ({
+  epoch: init.epoch ?? 0,
+  startOffset: init.startOffset ?? 0,
+});
+
+export const SourceEpochCodec: MessageCodec<SourceEpoch> = messageCodec(
+  sizeSourceEpoch,
+  writeSourceEpoch,
+  readSourceEpoch,
+);
+
+function sizeSourceEpoch(message: SourceEpoch, _encoder: Encoder): number {
+  let size = 0;
+  if (message.epoch !== 0) size += 1 + sint32Size(message.epoch);
+  if (message.startOffset !== 0) size += 1 + int64Size(message.startOffset);
+  return size;
+}
+
+function writeSourceEpoch(message: SourceEpoch, encoder: Encoder): void {
+  if (message.epoch !== 0) {
+    encoder.byte(8);
+    encoder.sint32(message.epoch);
+  }
+  if (message.startOffset !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.startOffset);
+  }
+}
+
+function readSourceEpoch(decoder: Decoder, end: number): SourceEpoch {
+  let epoch: number = 0;
+  let startOffset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        epoch = decoder.sint32();
+        break;
+      case 16:
+        startOffset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { epoch, startOffset };
+}
+
+export interface AbortedAtFailover {
+  readonly producerId: number;
+  readonly firstOffset: number;
+}
+
+/** Creates a AbortedAtFailover. Missing fields get proto3's default. */
+export const abortedAtFailover = (init: Partial<AbortedAtFailover> = {}): AbortedAtFailover => ({
+  producerId: init.producerId ?? 0,
+  firstOffset: init.firstOffset ?? 0,
+});
+
+export const AbortedAtFailoverCodec: MessageCodec<AbortedAtFailover> = messageCodec(
+  sizeAbortedAtFailover,
+  writeAbortedAtFailover,
+  readAbortedAtFailover,
+);
+
+function sizeAbortedAtFailover(message: AbortedAtFailover, _encoder: Encoder): number {
+  let size = 0;
+  if (message.producerId !== 0) size += 1 + int64Size(message.producerId);
+  if (message.firstOffset !== 0) size += 1 + int64Size(message.firstOffset);
+  return size;
+}
+
+function writeAbortedAtFailover(message: AbortedAtFailover, encoder: Encoder): void {
+  if (message.producerId !== 0) {
+    encoder.byte(8);
+    encoder.int64(message.producerId);
+  }
+  if (message.firstOffset !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.firstOffset);
+  }
+}
+
+function readAbortedAtFailover(decoder: Decoder, end: number): AbortedAtFailover {
+  let producerId: number = 0;
+  let firstOffset: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        producerId = decoder.int64();
+        break;
+      case 16:
+        firstOffset = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { producerId, firstOffset };
 }

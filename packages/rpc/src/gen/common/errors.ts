@@ -127,6 +127,8 @@ export const ErrorCode = {
   INVALID_SCHEMA: 10009,
   INCOMPATIBLE_SCHEMA: 10010,
   SUBJECT_AUTHORIZATION_FAILED: 10011,
+  MIRROR_NOT_FOUND: 10012,
+  MIRROR_SOURCE_FAILED: 10013,
 } as const;
 
 /** The leader of a partition, according to the answering broker. */

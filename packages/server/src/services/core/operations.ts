@@ -53,6 +53,8 @@ export const OPERATIONS = {
   alterCluster: { cluster: 'alter' },
   describeBackups: { cluster: 'describe' },
   alterBackups: { cluster: 'alter' },
+  describeMirrors: { cluster: 'describe' },
+  alterMirrors: { cluster: 'alter' },
 
   // Users, rights and quotas
   describeRights: { cluster: 'describe' },

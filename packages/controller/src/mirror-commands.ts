@@ -1,0 +1,266 @@
+/** Changes of mirrors and their topics. All can be repeated. `parts/mirrors.ts` has the phases. */
+import { checkedUuid } from '@relevo/base/checked-ids';
+import { ApiError } from '@relevo/base/errors';
+import { producerId } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { ClusterDefaults, Decision, Nothing } from './commands.ts';
+import type { ClusterImage } from './image.ts';
+import { FOLLOWED_SETTINGS, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
+import { checkpointOf, followsSource, topicsOfMirror } from './parts/mirrors.ts';
+import type { MirrorCheckpoint, MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
+import { serialOf } from './producer-id-commands.ts';
+import type { MetadataRecord } from './records.ts';
+import { replay } from './replay.ts';
+import {
+  decideAlterTopicConfig,
+  decideCreatePartitions,
+  decideCreateTopic,
+  decideDeleteTopic,
+} from './topic-commands.ts';
+import { restorationOf } from './undo-commands.ts';
+
+const MIRRORS_MAX = 100;
+/** A source with higher serial numbers in its producer ids must not use up those of this cluster. */
+const PASSED_SERIAL_MAX = 2 ** 31;
+
+export interface MirrorChange {
+  readonly name: string;
+  /** The mirror must have this `changeId`. It is empty for a new mirror. */
+  readonly basis: string;
+  /** This is its next `changeId`. The brokers' own changes keep the present one. */
+  readonly id: string;
+  readonly change:
+    | { readonly case: 'update'; readonly value: MirrorUpdate }
+    | { readonly case: 'follow'; readonly value: FollowedTopic }
+    | { readonly case: 'transition'; readonly value: MirrorTransition }
+    | { readonly case: 'removal'; readonly value: MirrorRemoval }
+    | { readonly case: undefined };
+}
+
+type MirrorUpdate = Pick<MirrorEntry, 'sourceClusterId' | 'definition' | 'isPaused'>;
+
+/** Creates a topic, or gives it the partitions and settings of its source. */
+interface FollowedTopic {
+  readonly name: string;
+  readonly topicId: string;
+  readonly sourceTopicId: string;
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly config: ReadonlyMap<string, string>;
+}
+
+interface MirrorTransition {
+  /** A key of `TRANSITIONS`. Topics in other phases stay as they are. */
+  readonly event: string;
+  readonly topics: readonly { readonly topicId: string; readonly ends: readonly number[] }[];
+  readonly problem: string;
+  /** See `MirrorEntry.isClosed`. */
+  readonly closes: boolean;
+}
+
+/** Deletes topics. A mirror that stays then creates them again. */
+interface MirrorRemoval {
+  readonly topicIds: readonly string[];
+  readonly removesMirror: boolean;
+}
+
+export interface AlterMirror extends MirrorChange {
+  readonly kind: 'alterMirror';
+  readonly seed: number;
+  /** See `DeleteTopic`. */
+  readonly hideAtMs?: number;
+}
+
+export interface CheckpointProposal {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly leaderEpoch: number;
+  readonly checkpoint: MirrorCheckpoint | undefined;
+  /** A sealed log knows no higher producer id. */
+  readonly lastProducerId: number;
+}
+
+export interface CommitCheckpoints {
+  readonly kind: 'commitCheckpoints';
+  /** Each is for another partition. Outdated ones are ignored. */
+  readonly proposals: readonly CheckpointProposal[];
+}
+
+const TRANSITIONS: Readonly<Record<string, Partial<Record<MirrorPhase, MirrorPhase>>>> = {
+  promote: { mirroring: 'promoting' },
+  cancel: { promoting: 'mirroring' },
+  drain: { promoting: 'sealing' },
+  failOver: { mirroring: 'sealing', promoting: 'sealing' },
+};
+
+export function decideAlterMirror(
+  image: ClusterImage,
+  command: AlterMirror,
+  defaults: ClusterDefaults,
+): Decision<Nothing> {
+  checkHasMirrors(image);
+  const { name, basis, id, change } = command;
+  const known = image.mirrors.get(name);
+  const isRepeat = known
+    ? known.changeId === id && id !== basis
+    : change.case === 'removal' && change.value.removesMirror;
+  if (isRepeat) return decided([]);
+  if (basis === '' && change.case === 'update') {
+    checkNewMirror(image, name);
+    const state = { changeId: id, isClosed: false, removed: false };
+    return decided([{ kind: 'mirrorEntry', name, ...state, ...change.value }]);
+  }
+  const mirror = { ...mirrorNamed(image, name), changeId: id };
+  if (known?.changeId !== basis) {
+    const message = `mirror "${name}" was changed meanwhile: look at its status, and try again`;
+    throw new ApiError('POLICY_VIOLATION', message);
+  }
+  switch (change.case) {
+    case 'update':
+      return decided([{ ...mirror, ...change.value }]);
+    case 'follow':
+      return decided(follow(image, command, change.value, defaults));
+    case 'transition':
+      return decided(transition(image, mirror, change.value));
+    case 'removal':
+      return decided(removal(image, mirror, change.value, command));
+    case undefined:
+      throw new ApiError('INVALID_REQUEST', 'the change of the mirror is missing');
+  }
+}
+
+export function checkNewMirror({ mirrors }: ClusterImage, name: string): void {
+  if (!/^\w[\w.-]{0,99}$/.test(name)) {
+    const rule = 'use up to 100 letters, digits and "_", and after the first one also "." and "-"';
+    throw new ApiError('INVALID_REQUEST', `the name of the mirror is not valid: ${rule}`);
+  }
+  if (mirrors.has(name))
+    throw new ApiError(
+      'POLICY_VIOLATION',
+      `mirror "${name}" already exists: alter it, or use another name`,
+    );
+  if (mirrors.size >= MIRRORS_MAX)
+    throw new ApiError(
+      'POLICY_VIOLATION',
+      `a cluster has at most ${MIRRORS_MAX} mirrors: delete one`,
+    );
+}
+
+function follow(
+  image: ClusterImage,
+  { name: mirror, seed }: AlterMirror,
+  wanted: FollowedTopic,
+  defaults: ClusterDefaults,
+): readonly MetadataRecord[] {
+  const { name, sourceTopicId, partitions, config } = wanted;
+  const topicId = checkedUuid(wanted.topicId);
+  const entry = topicsOfMirror(image, mirror).find((one) => one.name === name);
+  if (entry === undefined) {
+    const rest = { topicId, seed, assignment: [], validateOnly: false, internal: false };
+    const state = { phase: 'mirroring', ends: [], problem: '', removed: false } as const;
+    return [
+      ...decideCreateTopic(image, { kind: 'createTopic', ...wanted, ...rest }, defaults).records,
+      { kind: 'mirroredTopic', topicId, mirror, name, sourceTopicId, ...state },
+    ];
+  }
+  const topic = image.topicsById.get(entry.topicId);
+  if (!topic || !followsSource(entry) || entry.sourceTopicId !== sourceTopicId) return [];
+  // The commands for clients refuse a mirrored topic.
+  const plain = { ...image, mirroredTopics: new Map() };
+  const unset = FOLLOWED_SETTINGS.filter((setting) => !config.has(setting));
+  const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
+  const growth = { kind: 'createPartitions', topic: name, partitions, seed } as const;
+  return [
+    ...decideAlterTopicConfig(plain, settings, defaults).records,
+    ...(partitions > topic.partitions.length
+      ? decideCreatePartitions(plain, growth, defaults).records
+      : []),
+  ];
+}
+
+function transition(
+  image: ClusterImage,
+  mirror: MirrorEntry,
+  { event, topics, problem, closes }: MirrorTransition,
+): MetadataRecord[] {
+  const changed = topics.flatMap(({ topicId, ends }) => {
+    const entry = image.mirroredTopics.get(checkedUuid(topicId));
+    const phase = entry?.mirror === mirror.name ? TRANSITIONS[event]?.[entry.phase] : undefined;
+    return entry && phase ? [{ ...entry, phase, ends, problem }] : [];
+  });
+  const isCancelled = event === 'cancel' && changed.length > 0;
+  return [{ ...mirror, isClosed: closes || (mirror.isClosed && !isCancelled) }, ...changed];
+}
+
+function removal(
+  image: ClusterImage,
+  mirror: MirrorEntry,
+  { topicIds, removesMirror }: MirrorRemoval,
+  { hideAtMs }: AlterMirror,
+): MetadataRecord[] {
+  const named = new Set(topicIds);
+  const records = topicsOfMirror(image, mirror.name).flatMap((entry): MetadataRecord[] => {
+    const { topicId, name, phase } = entry;
+    if (!removesMirror && !named.has(topicId)) return [];
+    if (phase === 'promoted' || !image.storedTopics.has(topicId))
+      return [{ ...entry, removed: true }];
+    const detached: MirroredTopic = { ...entry, mirror: '', phase: 'sealing' };
+    if (!image.topicsById.has(topicId)) return [detached];
+    if (!named.has(topicId) || phase === 'sealing') {
+      throw new ApiError(
+        'POLICY_VIOLATION',
+        `topic "${name}" of mirror "${mirror.name}" is not promoted: keep it with "relevo mirror promote" or ` +
+          '"relevo mirror failover", or delete it with --delete-topics',
+      );
+    }
+    const hiding = hideAtMs !== undefined && { hideAtMs };
+    return [
+      detached,
+      ...decideDeleteTopic(image, { kind: 'deleteTopic', name, ...hiding }).records,
+    ];
+  });
+  return [...records, { ...mirror, isClosed: false, removed: removesMirror }];
+}
+
+export function decideCommitCheckpoints(
+  image: ClusterImage,
+  { proposals }: CommitCheckpoints,
+): Decision<Nothing> {
+  const records: MetadataRecord[] = [];
+  const sealed = new Set<Uuid>();
+  let next: number = image.nextProducerId;
+  for (const { partition, leaderEpoch, checkpoint, lastProducerId, ...rest } of proposals) {
+    const topicId = checkedUuid(rest.topicId);
+    const isCurrent =
+      image.mirroredTopics.has(topicId) &&
+      image.topicsById.get(topicId)?.partitions[partition]?.leaderEpoch === leaderEpoch &&
+      checkpoint?.version === checkpointOf(image, topicId, partition).version + 1;
+    if (!isCurrent) continue;
+    records.push({ kind: 'mirroredPartition', topicId, partition, checkpoint });
+    if (!checkpoint.isSealed) continue;
+    sealed.add(topicId);
+    const serial = serialOf(lastProducerId);
+    if (serial < PASSED_SERIAL_MAX) next = Math.max(next, serial + 1);
+  }
+  if (next > image.nextProducerId) records.push({ kind: 'producerIds', next: producerId(next) });
+  const after = replay(image, records, image).image;
+  return decided([...records, ...[...sealed].flatMap((topicId) => promotion(after, topicId))]);
+}
+
+/** A promoted topic is like a restored one: its logs have sequence numbers of producers that this cluster never had. */
+function promotion(image: ClusterImage, topicId: Uuid): MetadataRecord[] {
+  const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
+  if (entry?.phase !== 'sealing' || topic === undefined) return [];
+  if (topic.partitions.some((_, number) => !checkpointOf(image, topicId, number).isSealed))
+    return [];
+  return [
+    { ...entry, phase: 'promoted', removed: entry.mirror === '' },
+    ...restorationOf(topic, topic.name),
+  ];
+}
+
+const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
+  records,
+  atomic: true,
+  response: {},
+});

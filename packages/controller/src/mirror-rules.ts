@@ -1,0 +1,57 @@
+/** What a mirror decides about its topics, and clients therefore cannot. */
+import { ApiError } from '@relevo/base/errors';
+import type { Uuid } from '@relevo/base/ids';
+import { METADATA_VERSION, MIRRORS_LEVEL, levelOf } from './features.ts';
+import type { ClusterImage } from './image.ts';
+import { readOnlyTopic } from './parts/mirrors.ts';
+import type { MirrorEntry } from './parts/mirrors.ts';
+
+/** These are set even if the source has its default, because another default here would lose or refuse records. */
+export const PINNED_SETTINGS: readonly string[] = [
+  ...['cleanup.policy', 'retention.ms', 'retention.bytes', 'delete.retention.ms'],
+  ...['message.timestamp.type', 'max.message.bytes'],
+];
+
+/** The other settings are about the brokers and disks of one cluster. */
+export const FOLLOWED_SETTINGS: readonly string[] = [
+  ...PINNED_SETTINGS,
+  ...['min.compaction.lag.ms', 'max.compaction.lag.ms', 'min.cleanable.dirty.ratio'],
+  ...['message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'],
+  ...['segment.bytes', 'segment.ms', 'index.interval.bytes', 'compression.type'],
+  ...['', '.bytes', '.ms'].map((limit) => `group.protects.retention${limit}`),
+  'schema.id.required',
+  ...['key', 'value'].flatMap((part) => [
+    `${part}.schema.validation`,
+    `confluent.${part}.schema.validation`,
+    `confluent.${part}.subject.name.strategy`,
+  ]),
+];
+
+/** `action` completes "so you cannot …". No client retries this error. */
+export function checkNotMirrored(image: ClusterImage, topicId: Uuid, action: string): void {
+  const entry = readOnlyTopic(image, topicId);
+  if (entry === undefined || entry.mirror === '') return;
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `topic "${entry.name}" is read-only while mirror "${entry.mirror}" copies it, so you cannot ${action}: ` +
+      `use the source, or first run "relevo mirror promote ${entry.mirror}"`,
+  );
+}
+
+export function checkHasMirrors({ features }: ClusterImage): void {
+  if (levelOf(features, METADATA_VERSION) >= MIRRORS_LEVEL) return;
+  throw new ApiError(
+    'UNSUPPORTED_VERSION',
+    `mirrors need ${METADATA_VERSION} ${MIRRORS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
+  );
+}
+
+export function mirrorNamed({ mirrors }: ClusterImage, name: string): MirrorEntry {
+  const mirror = mirrors.get(name);
+  if (mirror !== undefined) return mirror;
+  const known = mirrors.size === 0 ? 'there is none' : `known: ${[...mirrors.keys()].join(', ')}`;
+  throw new ApiError(
+    'MIRROR_NOT_FOUND',
+    `mirror "${name.slice(0, 100)}" does not exist (${known})`,
+  );
+}

@@ -1,0 +1,187 @@
+/**
+ * Mirrors, their topics, and what the leaders of those must remember about the source. The phases of a topic:
+ *
+ *     from                   event                        to
+ *     mirroring              promote                      promoting
+ *     promoting              cancel: the source has grown mirroring
+ *     promoting              drain: all is copied         sealing
+ *     mirroring, promoting   failOver                     sealing
+ *     sealing                all partitions are sealed    promoted
+ */
+import { uuid } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import { flawOfText } from './limits.ts';
+import { sortedByKey } from './part.ts';
+import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
+
+export interface MirrorsState {
+  readonly mirrors: ReadonlyMap<string, MirrorEntry>;
+  /** An entry outlives its topic, so that the mirror does not create a deleted topic again. */
+  readonly mirroredTopics: ReadonlyMap<Uuid, MirroredTopic>;
+  readonly mirrorCheckpoints: ReadonlyMap<Uuid, ReadonlyMap<number, MirrorCheckpoint>>;
+}
+
+export interface MirrorEntry {
+  readonly kind: 'mirrorEntry';
+  readonly name: string;
+  /** Each change by an administrator has a new id. It fences all that was decided before. */
+  readonly changeId: string;
+  readonly sourceClusterId: string;
+  /** This is an encoded `MirrorDefinition`, with the credentials. */
+  readonly definition: Uint8Array;
+  readonly isPaused: boolean;
+  /** All its topics were promoted at once, so it takes no new ones. */
+  readonly isClosed: boolean;
+  readonly removed: boolean;
+}
+
+const PHASES = ['mirroring', 'promoting', 'sealing', 'promoted'] as const;
+export type MirrorPhase = (typeof PHASES)[number];
+
+export interface MirroredTopic {
+  readonly kind: 'mirroredTopic';
+  readonly topicId: Uuid;
+  /** It is empty if the mirror has deleted the topic, which must be sealed if it is ever restored. */
+  readonly mirror: string;
+  /** The topic has this name at the source. */
+  readonly name: string;
+  readonly sourceTopicId: string;
+  readonly phase: MirrorPhase;
+  /** While it is promoting, the source's partitions must end here. */
+  readonly ends: readonly number[];
+  /** Why its last promotion was cancelled. */
+  readonly problem: string;
+  readonly removed: boolean;
+}
+
+export interface MirroredPartition {
+  readonly kind: 'mirroredPartition';
+  readonly topicId: Uuid;
+  readonly partition: number;
+  readonly checkpoint: MirrorCheckpoint | undefined;
+}
+
+/** A checkpoint changes seldom: the position of the copy is the end of its log. Unknown offsets and times are -1. */
+export interface MirrorCheckpoint {
+  /** It rises by one with each change. */
+  readonly version: number;
+  /** Nothing below it is fetched: the source's log started here when the copy began, or at the last gap. */
+  readonly startOffset: number;
+  /** The source has deleted this many offsets before they were read. */
+  readonly skipped: number;
+  /** The source's leader epochs of the last records. An entry is committed before its records are appended. */
+  readonly epochs: readonly { readonly epoch: number; readonly startOffset: number }[];
+  /** At this wall time the copy was empty, or had all records. */
+  readonly caughtUpMs: number;
+  /** Until this wall time, the source keeps each tombstone and marker that the copy needs. */
+  readonly tombstonesUntilMs: number;
+  readonly sourceEndOffset: number;
+  readonly sourceSeenMs: number;
+  /** It is empty unless the copy has stopped. */
+  readonly stopReason: string;
+  /** The source's records end here for good. */
+  readonly finalOffset: number;
+  /** These transactions were open at `finalOffset`. */
+  readonly aborted: readonly { readonly producerId: number; readonly firstOffset: number }[];
+  /** Their abort markers are committed. */
+  readonly isSealed: boolean;
+}
+
+export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition;
+
+const NO_CHECKPOINT: MirrorCheckpoint = {
+  ...{ version: 0, startOffset: -1, skipped: 0, epochs: [], caughtUpMs: 0, tombstonesUntilMs: 0 },
+  ...{ sourceEndOffset: -1, sourceSeenMs: -1, stopReason: '' },
+  ...{ finalOffset: -1, aborted: [], isSealed: false },
+};
+
+export const checkpointOf = (state: MirrorsState, id: Uuid, partition: number): MirrorCheckpoint =>
+  state.mirrorCheckpoints.get(id)?.get(partition) ?? NO_CHECKPOINT;
+
+export const topicsOfMirror = (state: MirrorsState, name: string): MirroredTopic[] =>
+  [...state.mirroredTopics.values()].filter(({ mirror }) => mirror === name);
+
+/** Whether records, settings and group offsets still come from the source. */
+export const followsSource = ({ phase }: MirroredTopic): boolean =>
+  phase === 'mirroring' || phase === 'promoting';
+
+/** Returns the entry of a topic that clients may not write to. */
+export function readOnlyTopic(state: MirrorsState, id: Uuid): MirroredTopic | undefined {
+  const topic = state.mirroredTopics.get(id);
+  return topic?.phase === 'promoted' ? undefined : topic;
+}
+
+export const MIRROR_FIELDS: FieldDefinitions<MirrorsState, MirrorRecord> = {
+  mirrors: {
+    empty: new Map(),
+    snapshot: (state) => sortedByKey(state.mirrors).map(([, one]) => one),
+  },
+  mirroredTopics: {
+    empty: new Map(),
+    snapshot: (state) => sortedByKey(state.mirroredTopics).map(([, one]) => one),
+  },
+  mirrorCheckpoints: {
+    empty: new Map(),
+    snapshot: (state) =>
+      sortedByKey(state.mirrorCheckpoints).flatMap(([topicId, ofTopic]) =>
+        sortedByKey(ofTopic).map(([partition, checkpoint]) => ({
+          kind: 'mirroredPartition',
+          ...{ topicId, partition, checkpoint },
+        })),
+      ),
+  },
+};
+
+export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>> = {
+  mirrorEntry: {
+    parse: (fields) => ({
+      ...fields,
+      kind: 'mirrorEntry',
+      definition: Uint8Array.from(fields.definition),
+    }),
+    flaw: ({ name }) => flawOfText('the name of the mirror', name, 1),
+    replay(record, { state, writable }) {
+      const mirrors = writable(state.mirrors);
+      if (record.removed) mirrors.delete(record.name);
+      else mirrors.set(record.name, record);
+      state.mirrors = mirrors;
+    },
+  },
+
+  mirroredTopic: {
+    parse(fields) {
+      const phase = PHASES.find((one) => one === fields.phase);
+      if (phase === undefined) throw new RangeError(`a mirror has no phase "${fields.phase}"`);
+      return { ...fields, kind: 'mirroredTopic', topicId: uuid(fields.topicId), phase };
+    },
+    flaw: ({ name }) => flawOfText('the name of the topic', name, 1),
+    replay(record, draft) {
+      const { state, writable } = draft;
+      if (record.removed) removeEntry(record.topicId, draft);
+      else state.mirroredTopics = writable(state.mirroredTopics).set(record.topicId, record);
+    },
+  },
+
+  mirroredPartition: {
+    parse: (fields) => ({ ...fields, kind: 'mirroredPartition', topicId: uuid(fields.topicId) }),
+    flaw: () => undefined,
+    replay({ topicId, partition, checkpoint = NO_CHECKPOINT }, { state, writable }) {
+      const all = writable(state.mirrorCheckpoints);
+      const ofTopic = writable(all.get(topicId) ?? new Map<number, MirrorCheckpoint>());
+      state.mirrorCheckpoints = all.set(topicId, ofTopic.set(partition, checkpoint));
+    },
+  },
+};
+
+/** A purged topic keeps its entry only if it belongs to a mirror. */
+export function dropDetached(topicId: Uuid, draft: Draft<MirrorsState>): void {
+  if (draft.state.mirroredTopics.get(topicId)?.mirror === '') removeEntry(topicId, draft);
+}
+
+function removeEntry(topicId: Uuid, { state, writable }: Draft<MirrorsState>): void {
+  const [topics, checkpoints] = [writable(state.mirroredTopics), writable(state.mirrorCheckpoints)];
+  topics.delete(topicId);
+  checkpoints.delete(topicId);
+  state.mirroredTopics = topics;
+  state.mirrorCheckpoints = checkpoints;
+}
