@@ -75,6 +75,7 @@ import type { DescribedGroup, ListedGroups, ResetOffset } from './groups-admin.t
 import { describeLogDirs } from './log-dirs.ts';
 import type { LogDir } from './log-dirs.ts';
 import type { Metadata } from './metadata.ts';
+import { MirrorsAdmin } from './mirrors-admin.ts';
 import { MovesAdmin } from './moves-admin.ts';
 import type { ControllerCalls } from './moves-admin.ts';
 import {
@@ -117,6 +118,8 @@ export class Admin {
   readonly backups: BackupsAdmin;
   /** Decommissions brokers, and says whether one can stop. */
   readonly brokers: BrokersAdmin;
+  /** Copies topics from Kafka or Relevo, with their offsets. */
+  readonly mirrors: MirrorsAdmin;
   /** Moves replicas between brokers. */
   readonly moves: MovesAdmin;
   /** Queues, and the status of their jobs. */
@@ -150,6 +153,7 @@ export class Admin {
     });
     this.backups = new BackupsAdmin(this.#calls, deps.ports);
     this.brokers = new BrokersAdmin(callsTo('move replicas'));
+    this.mirrors = new MirrorsAdmin(this.#calls, deps);
     this.moves = new MovesAdmin(callsTo('move replicas'));
     this.mqtt = new MqttAdmin(callsTo('serve MQTT'));
     this.schemas = new SchemasAdmin(this.#calls);

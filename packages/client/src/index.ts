@@ -188,6 +188,13 @@ export type {
   RestoreProgress,
   TopicPoints,
 } from './backups-admin.ts';
+export type { MirrorDefinition, MirrorsAdmin } from './mirrors-admin.ts';
+export type {
+  MirroredTopicStatus,
+  MirrorPlan,
+  MirrorStatus,
+  VerifiedPartition,
+} from '@relevo/rpc/gen/client/mirrors';
 export type { MqttAdmin, MqttClientsQuery } from './mqtt-admin.ts';
 export type { SchemaType } from '@relevo/schema/schema';
 export type {

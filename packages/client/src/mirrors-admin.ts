@@ -1,0 +1,291 @@
+/** `admin.mirrors`: copies of the topics of another cluster, with the same offsets. */
+import { assert } from '@relevo/base/assert';
+import { RpcError } from '@relevo/base/ports';
+import * as wire from '@relevo/rpc/gen/client/mirrors';
+import { TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
+import type { AdminCalls } from './admin-calls.ts';
+import { checkCall } from './admin-options.ts';
+import type { AdminCallOptions } from './admin-options.ts';
+import { CallFailure } from './any-broker.ts';
+import type { ClientPorts } from './client-ports.ts';
+import type { Connections } from './connections.ts';
+import { RelevoError, callError, callbackError } from './errors.ts';
+import type { Call } from './groups-admin.ts';
+import type { Metadata } from './metadata.ts';
+import { checkFunction, checkNames, text } from './options.ts';
+import { bounded, deferred, poll } from './waiting.ts';
+
+type WithTls<Part> = Partial<Omit<Part, 'tls'>> & {
+  readonly tls?: Partial<wire.MirrorTls> | undefined;
+};
+
+/** A new mirror needs `source.bootstrap` and `options.topics`. */
+export interface MirrorDefinition {
+  readonly source?: WithTls<wire.MirrorSource> | undefined;
+  readonly registry?: WithTls<wire.MirrorRegistry> | undefined;
+  readonly options?: Partial<wire.MirrorOptions> | undefined;
+}
+
+type Options<Request> = AdminCallOptions & Partial<Omit<Request, 'name' | 'definition'>>;
+type Watched<Request, Step> = Options<Request> & { readonly onProgress?: (step: Step) => void };
+
+interface Deps {
+  readonly ports: ClientPorts;
+  readonly metadata: Metadata;
+  readonly connections: Connections;
+}
+
+const methods = wire.MirrorsService;
+/** A broker may take two minutes to examine a source. */
+const WORK_MS = 150_000;
+
+/**
+ * `timeoutMs` limits each step of a call. Changes get 150 s by default; `verify` and the wait for a promotion have no limit.
+ * Calls reject with MIRROR_NOT_FOUND, with MIRROR_SOURCE_FAILED, or with POLICY_VIOLATION if there are blockers.
+ */
+export class MirrorsAdmin {
+  readonly #calls: AdminCalls;
+  readonly #deps: Deps;
+
+  /** Created by `Admin`. */
+  constructor(calls: AdminCalls, deps: Deps) {
+    this.#calls = calls;
+    this.#deps = deps;
+  }
+
+  /** Checks the source and starts to copy. With `validateOnly`, it only returns the report. */
+  async create(
+    name: string,
+    definition: MirrorDefinition,
+    options: Options<wire.CreateMirrorRequest> = {},
+  ): Promise<wire.MirrorPlan> {
+    const request = {
+      ...requestOf('create', name, options, { validateOnly: false }),
+      definition: definitionOf(definition),
+    };
+    return this.#call(methods.createMirror, request, `creating mirror "${name}"`, options);
+  }
+
+  /** Each part that is given replaces the stored one, with its credentials. `registry: {}` removes the registry. */
+  async alter(
+    name: string,
+    parts: MirrorDefinition,
+    options: AdminCallOptions = {},
+  ): Promise<wire.MirrorPlan> {
+    return this.#alter('alter', name, { definition: definitionOf(parts) }, options);
+  }
+
+  async pause(name: string, options: AdminCallOptions = {}): Promise<void> {
+    await this.#alter('pause', name, { isPaused: true }, options);
+  }
+
+  async resume(name: string, options: AdminCallOptions = {}): Promise<void> {
+    await this.#alter('resume', name, { isPaused: false }, options);
+  }
+
+  /** Describes all mirrors, without their partitions. */
+  async list(options: AdminCallOptions = {}): Promise<readonly wire.MirrorStatus[]> {
+    checkCall('call of mirrors.list', options);
+    return this.#describe('', 'listing the mirrors', options);
+  }
+
+  async status(name: string, options: AdminCallOptions = {}): Promise<wire.MirrorStatus> {
+    checkCall('call of mirrors.status', options);
+    const [status] = await this.#describe(
+      text('name', name),
+      `describing mirror "${name}"`,
+      options,
+    );
+    assert(status !== undefined, 'the answer has the mirror');
+    return status;
+  }
+
+  /** Lets a broker compare the records of both sides. Look at `difference` and `lag` of each partition. */
+  async verify(
+    name: string,
+    options: Watched<wire.VerifyMirrorRequest, wire.VerifiedPartition> = {},
+  ): Promise<readonly wire.VerifiedPartition[]> {
+    const request = requestOf('verify', name, options, { topics: [] }, { onProgress: true });
+    const { metadata, connections, ports } = this.#deps;
+    const { timeoutMs = Infinity, signal } = options;
+    const what = `verifying mirror "${name}"`;
+    // A stream is not retried, so it goes to a broker that has just answered.
+    const probe = { what, timeoutMs: Math.min(timeoutMs, TIMEOUT_MS), attemptMs: 15_000, signal };
+    const { address } = await metadata.anyBroker
+      .attempt(methods.describeMirrors, { name }, probe)
+      .catch((thrown: unknown) =>
+        explainNoMirrors(callError(what, thrown instanceof CallFailure ? thrown.error : thrown)),
+      );
+    const done: wire.VerifiedPartition[] = [];
+    const end = deferred<typeof done>();
+    const stream = connections.channel(address).subscribe(methods.verifyMirror, request, {
+      onMessage: (partition) => {
+        if (partition.isDone) done.push(partition);
+        try {
+          options.onProgress?.(partition);
+        } catch (error) {
+          end.reject(callbackError('onProgress', error));
+        }
+      },
+      onEnd: (error) => (error ? end.reject(callError(what, error)) : end.resolve(done)),
+    });
+    const onTimeout = (): Error =>
+      new RelevoError('TIMED_OUT', `${what} took over ${timeoutMs} ms`);
+    return bounded(end, { timers: ports.timers, timeoutMs, onTimeout, signal }).finally(() =>
+      stream.cancel(new RpcError('CANCELLED', 'the caller has left')),
+    );
+  }
+
+  /** Tells what would happen. With `execute`, it resolves when the topics are complete and writable. */
+  async promote(
+    name: string,
+    options: Watched<wire.PromoteMirrorRequest, wire.MirrorStatus> = {},
+  ): Promise<wire.MirrorPlan> {
+    const defaults = { topics: [], execute: false, quietMs: 0 };
+    const request = requestOf('promote', name, options, defaults, { onProgress: true });
+    const plan = await this.#call(
+      methods.promoteMirror,
+      request,
+      `promoting mirror "${name}"`,
+      options,
+    );
+    const topics = plan.topics.map((topic) => topic.name);
+    if (request.execute) await this.#untilPromoted(name, topics, options);
+    return plan;
+  }
+
+  /** Makes topics writable with the records that they have. Returns them with their last known lag and aborted transactions. */
+  async failover(
+    name: string,
+    options: Watched<wire.FailOverMirrorRequest, wire.MirrorStatus> = {},
+  ): Promise<readonly wire.MirroredTopicStatus[]> {
+    const defaults = { topics: [], force: false };
+    const request = requestOf('failover', name, options, defaults, { onProgress: true });
+    const what = `failing over mirror "${name}"`;
+    const { topics } = await this.#call(methods.failOverMirror, request, what, options);
+    return this.#untilPromoted(name, topics, options);
+  }
+
+  /** Deletes topics here and copies them again. Returns their names. */
+  async resync(
+    name: string,
+    options: Options<wire.ResyncMirrorRequest> = {},
+  ): Promise<readonly string[]> {
+    const request = requestOf('resync', name, options, { topics: [] });
+    const what = `resyncing mirror "${name}"`;
+    return (await this.#call(methods.resyncMirror, request, what, options)).topics;
+  }
+
+  /** Returns the names of the topics that were deleted with the mirror. */
+  async delete(
+    name: string,
+    options: Options<wire.DeleteMirrorRequest> = {},
+  ): Promise<readonly string[]> {
+    const request = requestOf('delete', name, options, { deleteTopics: false });
+    const what = `deleting mirror "${name}"`;
+    return (await this.#call(methods.deleteMirror, request, what, options)).topics;
+  }
+
+  readonly #call: Call = (method, request, what, options) => {
+    const within = { ...options, timeoutMs: options.timeoutMs ?? WORK_MS };
+    return this.#calls.call(method, request, what, within, WORK_MS).catch(explainNoMirrors);
+  };
+
+  #alter(
+    method: string,
+    name: string,
+    change: Partial<wire.AlterMirrorRequest>,
+    options: AdminCallOptions,
+  ): Promise<wire.MirrorPlan> {
+    const request = wire.alterMirrorRequest({ ...requestOf(method, name, options, {}), ...change });
+    return this.#call(methods.alterMirror, request, `changing mirror "${name}"`, options);
+  }
+
+  async #describe(
+    name: string,
+    what: string,
+    options: AdminCallOptions,
+  ): Promise<readonly wire.MirrorStatus[]> {
+    const answer = this.#calls.read(methods.describeMirrors, { name }, what, options);
+    return (await answer.catch(explainNoMirrors)).mirrors;
+  }
+
+  async #untilPromoted(
+    name: string,
+    names: readonly string[],
+    options: Watched<object, wire.MirrorStatus>,
+  ): Promise<readonly wire.MirroredTopicStatus[]> {
+    const wanted = new Set(names);
+    let topics: readonly wire.MirroredTopicStatus[] = [];
+    await poll(this.#deps.ports, options, async (within) => {
+      const status = await this.status(name, within);
+      topics = status.topics.filter((topic) => wanted.has(topic.name));
+      options.onProgress?.({ ...status, topics });
+      const failed = topics.find(({ state }) => state !== 'promoting' && state !== 'promoted');
+      if (failed !== undefined) {
+        const reason = failed.problem || `it is ${failed.state}`;
+        throw new RelevoError(
+          'POLICY_VIOLATION',
+          `topic "${failed.name}" was not promoted: ${reason}`,
+        );
+      }
+      const left = wanted.size - topics.filter(({ state }) => state === 'promoted').length;
+      return left === 0 ? undefined : [`promoting ${left} topics`, ...status.problems].join('; ');
+    });
+    return topics;
+  }
+}
+
+const explainNoMirrors = (error: unknown): never => explainOldBroker(error, 'mirror topics');
+
+function requestOf<Fields extends object>(
+  method: string,
+  name: string,
+  options: Watched<object, never>,
+  defaults: Fields,
+  more = {},
+): Fields & { name: string } {
+  checkCall(`call of mirrors.${method}`, options, { ...namesOf(defaults), ...more });
+  const { timeoutMs: _timeoutMs, signal: _signal, onProgress, ...fields } = options;
+  checkFunction('onProgress', onProgress);
+  return { ...filled(`call of mirrors.${method}`, defaults, fields), name: text('name', name) };
+}
+
+function definitionOf(definition: MirrorDefinition): wire.MirrorDefinition {
+  const { source, registry, options } = filled('mirror', wire.mirrorDefinition(), definition);
+  const withTls = <Part extends object>(
+    what: string,
+    defaults: Part,
+    part: WithTls<object>,
+  ): Part => ({
+    ...filled(what, defaults, part),
+    tls: part.tls && filled(`${what}'s tls`, wire.mirrorTls(), part.tls),
+  });
+  return {
+    source: source && withTls('mirror source', wire.mirrorSource(), source),
+    registry: registry && withTls('mirror registry', wire.mirrorRegistry(), registry),
+    options: options && filled('set of mirror options', wire.mirrorOptions(), options),
+  };
+}
+
+/** Each given field must have the type of its default. Errors never show a value, because it may be a password. */
+function filled<Fields extends object>(what: string, defaults: Fields, given: object): Fields {
+  checkNames(what, given, namesOf(defaults));
+  const entries = Object.entries(given).filter(([, value]) => value !== undefined);
+  for (const [field, value] of entries) {
+    const type = typeOf(Reflect.get(defaults, field) ?? {});
+    if (typeOf(value) !== type)
+      throw new RelevoError('INVALID_ARGUMENT', `${field} of a ${what} must be ${type}`);
+  }
+  return { ...defaults, ...Object.fromEntries(entries) };
+}
+
+function typeOf(value: unknown): string {
+  if (Array.isArray(value) && value.every((item) => typeof item === 'string'))
+    return 'an array of strings';
+  if (Number.isSafeInteger(value)) return 'a whole number';
+  return value === null ? 'null' : `of type ${typeof value}`;
+}
+
+const namesOf = (fields: object): Record<string, true> =>
+  Object.fromEntries(Object.keys(fields).map((name) => [name, true]));
