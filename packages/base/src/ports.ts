@@ -508,6 +508,14 @@ export interface WebSocketOptions {
   ) => string | undefined;
 }
 
+/** Certificates and the key are PEM text, or empty. Without `ca`, the CAs of Node.js are trusted. */
+export interface SocketTls {
+  readonly ca: string;
+  readonly certificate: string;
+  readonly key: string;
+  readonly skipsHostCheck: boolean;
+}
+
 /** Connections of bytes, for protocols other than gRPC. */
 export interface Sockets {
   /**
@@ -521,8 +529,13 @@ export interface Sockets {
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener>;
-  /** Rejects with an Error that names the address if nobody accepts the connection in time. */
-  connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void>;
+  /** Rejects with an Error that names the address if nobody accepts the connection in time. The simulator has no TLS. */
+  connect(
+    address: string,
+    timeoutMs: number,
+    connected: SocketHandler,
+    tls?: SocketTls,
+  ): Promise<void>;
 }
 
 // ------------------------------------------------------------------------------------------- Metrics

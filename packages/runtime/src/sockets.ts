@@ -1,12 +1,14 @@
 /** The `Sockets` port: TCP connections on Node.js. */
-import { connect, createServer } from 'node:net';
+import { connect, createServer, isIP } from 'node:net';
 import type { Server, Socket as NetSocket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import type {
   Listener,
   Origin,
   ProtocolMatcher,
   Socket,
   SocketHandler,
+  SocketTls,
   Sockets,
   WebSocketOptions,
 } from '@relevo/base/ports';
@@ -117,19 +119,28 @@ export class NodeSockets implements Sockets {
     if (this.#clients !== undefined) watchUse(socket, peer, this.#clients);
   }
 
-  connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void> {
+  connect(
+    address: string,
+    timeoutMs: number,
+    connected: SocketHandler,
+    tls?: SocketTls,
+  ): Promise<void> {
     const { host, port } = splitAddress(address);
     return new Promise((resolve, reject) => {
-      const socket = connect({ host, port, noDelay: true });
+      const socket = tls === undefined ? connect({ host, port }) : secureSocket(host, port, tls);
+      let isReached = false;
+      socket.setNoDelay().once('connect', () => (isReached = true));
       const timer = setTimeout(() => {
         socket.destroy(new Error(`no answer in ${timeoutMs} ms`));
       }, timeoutMs);
-      const failed = (error: Error): void => {
+      const failed = (error: NodeJS.ErrnoException): void => {
         clearTimeout(timer);
-        reject(new Error(`cannot connect to ${address}: ${error.message}`, { cause: error }));
+        // If a name has several addresses, the error has a code but no message.
+        const why = isReached ? handshakeFailure(error) : error.message || error.code;
+        reject(new Error(`cannot connect to ${address}: ${why}`, { cause: error }));
       };
       socket.once('error', failed);
-      socket.once('connect', () => {
+      socket.once(tls === undefined ? 'connect' : 'secureConnect', () => {
         clearTimeout(timer);
         socket.off('error', failed);
         new Connection(socket, connected, 'none');
@@ -137,6 +148,27 @@ export class NodeSockets implements Sockets {
       });
     });
   }
+}
+
+const secureSocket = (host: string, port: number, tls: SocketTls): NetSocket =>
+  connectTls({
+    host,
+    port,
+    rejectUnauthorized: true,
+    ...(isIP(host) === 0 && { servername: host }),
+    // As in Java, an intermediate CA may be the trust anchor.
+    ...(tls.ca !== '' && { ca: tls.ca, allowPartialTrustChain: true }),
+    ...(tls.key !== '' && { cert: tls.certificate, key: tls.key }),
+    ...(tls.skipsHostCheck && { checkServerIdentity: () => undefined }),
+  });
+
+function handshakeFailure({ code = '', message }: NodeJS.ErrnoException): string {
+  if (code.includes('ALTNAME')) return `its certificate is for another host name (${message})`;
+  if (code.includes('ALERT'))
+    return `it refuses the TLS handshake (${code}); check the client certificate`;
+  return /CERT|SIGNATURE/.test(code)
+    ? `its certificate is not trusted (${message}); check the CA in the trust store`
+    : `the TLS handshake failed (${code || message}); check that this port uses TLS`;
 }
 
 /** Connections that are not used for the longest time are closed first if there are too many. */

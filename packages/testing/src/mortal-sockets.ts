@@ -5,6 +5,7 @@ import type {
   Socket,
   SocketEvents,
   SocketHandler,
+  SocketTls,
   Sockets,
   WebSocketOptions,
 } from '@relevo/base/ports';
@@ -43,9 +44,14 @@ export class MortalSockets implements Sockets {
     };
   }
 
-  connect(address: string, timeoutMs: number, connected: SocketHandler): Promise<void> {
+  connect(
+    address: string,
+    timeoutMs: number,
+    connected: SocketHandler,
+    tls?: SocketTls,
+  ): Promise<void> {
     return this.#life.outcome(
-      this.#sockets.connect(address, timeoutMs, this.#untilDeath(connected)),
+      this.#sockets.connect(address, timeoutMs, this.#untilDeath(connected), tls),
     );
   }
 

@@ -1,0 +1,179 @@
+/**
+ * A connection to a broker of the source, for one request at a time. The deadline is for silence, so a large response may
+ * take as long as its bytes keep arriving. They are copied once.
+ */
+import { Buffer } from 'node:buffer';
+import { messageOf } from '@relevo/base/errors';
+import type { Ports, Socket, SocketEvents, SocketTls, TimerHandle } from '@relevo/base/ports';
+import { requestFrame } from '@relevo/kafka/frames';
+import { apiVersionsRequest } from '@relevo/kafka/gen/api-versions-request';
+import type { ApiVersion } from '@relevo/kafka/gen/api-versions-response';
+import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka/gen/apis';
+import type { ApiMessages } from '@relevo/kafka/gen/apis';
+import { Decoder } from '@relevo/kafka/wire';
+import { SourceError } from './source.ts';
+
+const SETUP_TIMEOUT_MS = 5_000;
+const SILENCE_MS = 15_000;
+/** Load balancers forget idle connections without closing them. */
+const IDLE_MS_MAX = 120_000;
+const RESPONSE_BYTES_MAX = 100 * 1024 * 1024;
+/** A response starts with its size and its correlation id. */
+const HEAD_BYTES = 8;
+const CLIENT_ID = 'relevo-mirror';
+const OTHER_PROTOCOL = 'answers in another protocol';
+
+export type SourcePorts = Pick<Ports, 'sockets' | 'timers' | 'clock' | 'random' | 'cryptography'>;
+
+export class Unreachable extends SourceError {}
+export class Disconnected extends SourceError {}
+export class Oversized extends SourceError {}
+
+interface CallOptions {
+  readonly versionMax?: number | undefined;
+  /** The broker may hold the request back for so long. */
+  readonly waitMs?: number;
+  readonly timeoutMs?: number;
+  readonly bytesMax?: number;
+  /** This is added to the error if no proper response comes. */
+  readonly advice?: string;
+}
+
+interface Pending extends CallOptions {
+  readonly resolve: (body: Uint8Array) => void;
+  readonly reject: (error: SourceError) => void;
+  head: Buffer;
+  body?: Uint8Array;
+  filled: number;
+}
+
+export class Connection {
+  readonly address: string;
+  /** No request should start after this time, because the login ends (KIP-368). */
+  expiresMs: number = Infinity;
+  readonly #deps: SourcePorts;
+  #versions: readonly ApiVersion[] = [{ apiKey: ApiVersionsApi.key, minVersion: 0, maxVersion: 0 }];
+  #socket: Socket | undefined;
+  #timer: TimerHandle | undefined;
+  #pending: Pending | undefined;
+  #failure: SourceError | undefined;
+  #correlationId = 0;
+  #activeMs = 0;
+  #throttledUntilMs = -Infinity;
+
+  constructor(address: string, deps: SourcePorts) {
+    this.address = address;
+    this.#deps = deps;
+  }
+
+  get isUsable(): boolean {
+    const nextMs = Math.max(this.#deps.clock.monotonicMs(), this.#throttledUntilMs);
+    return !this.#failure && nextMs < Math.min(this.expiresMs, this.#activeMs + IDLE_MS_MAX);
+  }
+
+  async open(tls: SocketTls | undefined): Promise<void> {
+    const connected = (socket: Socket): SocketEvents => {
+      this.#socket = socket;
+      if (this.#failure) socket.destroy();
+      const onEnd = (): void => this.close('has closed the connection', Disconnected);
+      return { onBytes: (bytes) => this.#receive(bytes), onEnd };
+    };
+    try {
+      await this.#deps.sockets.connect(this.address, SETUP_TIMEOUT_MS, connected, tls);
+    } catch (error) {
+      throw new Unreachable(messageOf(error), { cause: error });
+    }
+    const need = tls ? 'a client certificate that it trusts' : 'TLS (security.protocol)';
+    const advice = `check that this is a port for Kafka's protocol, and whether it needs ${need}`;
+    const options = { timeoutMs: SETUP_TIMEOUT_MS, advice };
+    this.#versions = (await this.call(ApiVersionsApi, () => apiVersionsRequest(), options)).apiKeys;
+    const has = (key: number, version: number): boolean =>
+      this.#versions.some((one) => one.apiKey === key && one.maxVersion >= version);
+    if (!has(FetchApi.key, 12) || !has(MetadataApi.key, 10))
+      throw this.error(
+        'lacks Fetch 12 or Metadata 10: a mirror needs a broker of Kafka 2.8 or later',
+      );
+  }
+
+  async call<Request, Response>(
+    api: ApiMessages<Request, Response>,
+    request: (version: number) => Request,
+    options: CallOptions,
+  ): Promise<Response> {
+    if (this.#failure) throw this.#failure;
+    const { clock, timers } = this.#deps;
+    const theirs = this.#versions.find((one) => one.apiKey === api.key);
+    const [oldest, newest] = api.request.versions;
+    const version = Math.min(newest, theirs?.maxVersion ?? -1, options.versionMax ?? newest);
+    if (version < Math.max(oldest, theirs?.minVersion ?? 0))
+      throw this.error(`has no version of Kafka's API ${api.key} that a mirror can use`);
+    const header = { apiKey: api.key, version, correlationId: ++this.#correlationId };
+    const frame = requestFrame(api.request, request(version), { ...header, clientId: CLIENT_ID });
+    const send = (): void => {
+      this.#activeMs = clock.monotonicMs();
+      this.#watch((options.timeoutMs ?? SILENCE_MS) + (options.waitMs ?? 0));
+      this.#socket?.send([frame]);
+    };
+    const body = await new Promise<Uint8Array>((resolve, reject) => {
+      this.#pending = { ...options, resolve, reject, head: Buffer.alloc(0), filled: 0 };
+      const delayMs = this.#throttledUntilMs - clock.monotonicMs();
+      if (delayMs > 0) this.#timer = timers.after(delayMs, send);
+      else send();
+    });
+    try {
+      const tags = new Decoder(body, true);
+      if (version >= api.response.flexibleFrom && api.key !== ApiVersionsApi.key) tags.skipTagged();
+      const response = api.response.decodeFrom(body, tags.position, version);
+      if (response instanceof Object && 'throttleTimeMs' in response)
+        this.#throttledUntilMs = clock.monotonicMs() + Number(response.throttleTimeMs);
+      return response;
+    } catch (error) {
+      throw this.error(`has sent an invalid response to API ${api.key}: ${messageOf(error)}`);
+    }
+  }
+
+  error(what: string, Kind: typeof SourceError = SourceError): SourceError {
+    return new Kind(`the source at ${this.address} ${what}`);
+  }
+
+  close(what = 'is no longer in use', Kind: typeof SourceError = SourceError): void {
+    const advice = this.#pending?.advice;
+    this.#failure ??= this.error(advice === undefined ? what : `${what}; ${advice}`, Kind);
+    this.#finish()?.reject(this.#failure);
+    this.#socket?.destroy();
+  }
+
+  #finish(): Pending | undefined {
+    const pending = this.#pending;
+    this.#pending = undefined;
+    this.#timer?.cancel();
+    return pending;
+  }
+
+  #watch(timeoutMs: number): void {
+    const leftMs = this.#activeMs + timeoutMs - this.#deps.clock.monotonicMs();
+    if (leftMs < 1) this.close(`has not answered for ${timeoutMs} ms`);
+    else this.#timer = this.#deps.timers.after(leftMs, () => this.#watch(timeoutMs));
+  }
+
+  #receive(bytes: Uint8Array): void {
+    const pending = this.#pending;
+    if (pending === undefined) return this.close(OTHER_PROTOCOL);
+    this.#activeMs = this.#deps.clock.monotonicMs();
+    const rest = bytes.subarray(HEAD_BYTES - pending.head.length);
+    if (pending.body === undefined) {
+      pending.head = Buffer.concat([pending.head, bytes.subarray(0, bytes.length - rest.length)]);
+      if (pending.head.length < HEAD_BYTES) return;
+      const size = pending.head.readInt32BE(0) - 4;
+      if (size < 0 || pending.head.readInt32BE(4) !== this.#correlationId)
+        return this.close(OTHER_PROTOCOL);
+      if (size > (pending.bytesMax ?? RESPONSE_BYTES_MAX))
+        return this.close(`sends a response of ${size} bytes, which is too large`, Oversized);
+      pending.body = Buffer.allocUnsafe(size);
+    }
+    if (pending.filled + rest.length > pending.body.length) return this.close(OTHER_PROTOCOL);
+    pending.body.set(rest, pending.filled);
+    pending.filled += rest.length;
+    if (pending.filled === pending.body.length) this.#finish()?.resolve(pending.body);
+  }
+}

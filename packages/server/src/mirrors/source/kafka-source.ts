@@ -1,0 +1,262 @@
+/** A `Source` that is an ordinary consumer to Kafka or Relevo, without a group or fetch sessions. */
+import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
+import { parseHostPort } from '@relevo/base/host-port';
+import { ZERO_UUID } from '@relevo/base/ids';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { SCRAM_MECHANISMS } from '@relevo/base/scram';
+import { FetchApi, ListOffsetsApi, MetadataApi } from '@relevo/kafka/gen/apis';
+import type { ApiMessages } from '@relevo/kafka/gen/apis';
+import { fetchRequest } from '@relevo/kafka/gen/fetch-request';
+import type { PartitionData } from '@relevo/kafka/gen/fetch-response';
+import { listOffsetsRequest } from '@relevo/kafka/gen/list-offsets-request';
+import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
+import type { MetadataResponseTopic } from '@relevo/kafka/gen/metadata-response';
+import { LOG_OVERHEAD, MAGIC_AT, sizeInBytesAt } from '@relevo/record/batch-header';
+import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import { ConnectionPool } from './connection-pool.ts';
+import type { Work } from './connection-pool.ts';
+import { Oversized, Unreachable } from './connection.ts';
+import type { SourcePorts } from './connection.ts';
+import { SourceError } from './source.ts';
+import type * as Api from './source.ts';
+
+const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
+
+/** Throws INVALID_REQUEST. */
+export function checkSource(settings: MirrorSource): void {
+  const { bootstrap, mechanism, username, password, tls } = settings;
+  const need = (isMet: boolean, what: string): void => {
+    if (!isMet) throw new ApiError('INVALID_REQUEST', `the source of a mirror needs ${what}`);
+  };
+  const areValid = bootstrap.every((one) => (parseHostPort(one)?.port ?? 0) > 0);
+  need(bootstrap.length > 0 && areValid, 'addresses of the form host:port, such as kafka-1:9092');
+  need(!settings.isRedacted, 'its credentials again: a description leaves them out');
+  need(!tls?.certificate === !tls?.key, 'a client certificate together with its key');
+  const texts = [tls?.ca, tls?.certificate, tls?.key];
+  need(
+    texts.every((one) => !one || one.includes('-----BEGIN ')),
+    'certificates and keys as PEM text',
+  );
+  if (mechanism + username + password === '') return;
+  need(MECHANISMS.includes(mechanism), `one of the SASL mechanisms ${MECHANISMS.join(', ')}`);
+  need(username !== '' && password !== '', `a user name and a password for ${mechanism}`);
+}
+
+export class KafkaSource implements Api.Source {
+  readonly #bootstrap: readonly string[];
+  readonly #pool: ConnectionPool;
+  readonly #brokers = new Map<number, string>();
+  /** Calls for any node go here. */
+  #preferred: string | undefined;
+  /** A leader was not where the metadata said. The preferred broker may be cut off from its cluster. */
+  #isStale = false;
+  #turn = 0;
+
+  /** With `clusterId`, brokers of other clusters are refused. Default: the cluster of the first connection. */
+  constructor(settings: MirrorSource, deps: SourcePorts, clusterId?: string) {
+    this.#bootstrap = settings.bootstrap;
+    this.#pool = new ConnectionPool(settings, deps, clusterId);
+  }
+
+  async metadata(names?: readonly string[]): Promise<Api.SourceMetadata> {
+    const topics = names?.map((name) => ({ name, topicId: ZERO_UUID })) ?? null;
+    const request = { ...metadataRequest(), topics, allowAutoTopicCreation: false };
+    const answer = await this.call('any', MetadataApi, () => request);
+    if (answer.errorCode !== 0 || answer.brokers.length === 0) {
+      this.#isStale = true;
+      throw new SourceError(`the source at ${this.#preferred} knows no brokers; try again later`);
+    }
+    this.#brokers.clear();
+    for (const { nodeId, host, port } of answer.brokers)
+      this.#brokers.set(nodeId, host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`);
+    const all = answer.topics.map(topicOf);
+    this.#isStale ||= all.some((one) => one.partitions.some(({ leader }) => leader < 0));
+    const [clusterId, nodes] = [answer.clusterId ?? '', [...this.#brokers.keys()]];
+    return { clusterId, nodes, topics: new Map(all.map((one) => [one.name, one])) };
+  }
+
+  async offsets(all: readonly Api.SourcePartition[], which: Api.SourceBound): Promise<number[]> {
+    const found = new Map<string, { readonly errorCode: number; readonly offset: number }>();
+    const ask = async (leader: number): Promise<void> => {
+      const topics = byTopic(
+        all.filter((one) => one.leader === leader),
+        (one) => ({
+          partitionIndex: one.partition,
+          currentLeaderEpoch: one.leaderEpoch,
+          timestamp: which === 'earliest' ? -2 : -1,
+        }),
+      ).map(({ topic, partitions }) => ({ name: topic, partitions }));
+      const isolationLevel = which === 'stable' ? 1 : 0;
+      const request = listOffsetsRequest({ replicaId: -1, isolationLevel, topics });
+      // Later versions only add look-ups in remote storage.
+      const answer = await this.call(leader, ListOffsetsApi, () => request, 7);
+      for (const { name, partitions } of answer.topics)
+        for (const one of partitions) found.set(`${name}-${one.partitionIndex}`, one);
+    };
+    await Promise.all([...new Set(all.map((one) => one.leader))].filter((id) => id >= 0).map(ask));
+    return all.map((one) => {
+      const answer = found.get(`${one.topic}-${one.partition}`);
+      if (answer?.errorCode === 0 && answer.offset >= 0) return answer.offset;
+      const number = answer?.errorCode || ERRORS.LEADER_NOT_AVAILABLE.number;
+      throw new SourceError(this.#refusal(one, number).message);
+    });
+  }
+
+  async fetch(
+    node: number,
+    positions: readonly Api.SourcePosition[],
+    limits: Api.FetchLimits,
+  ): Promise<Api.SourceRead[]> {
+    const { maxWaitMs, maxBytes, partitionMaxBytes } = limits;
+    const topics = byTopic(positions, (one) => ({
+      partition: one.partition,
+      currentLeaderEpoch: one.leaderEpoch,
+      fetchOffset: one.offset,
+      lastFetchedEpoch: one.lastEpoch,
+      logStartOffset: -1,
+      partitionMaxBytes,
+    }));
+    const request = fetchRequest({ maxWaitMs, minBytes: 1, maxBytes, topics });
+    const versionMax = topics.some((one) => one.topicId === ZERO_UUID) ? 12 : undefined;
+    const options = { versionMax, waitMs: maxWaitMs, bytesMax: maxBytes + RPC_MESSAGE_BYTES_MAX };
+    try {
+      const answer = await this.#at(node, (one) => one.call(FetchApi, () => request, options));
+      const found = new Map<string, PartitionData>();
+      for (const { topic, topicId, partitions } of answer.responses)
+        for (const one of partitions) found.set(`${topic || topicId}-${one.partitionIndex}`, one);
+      return positions.map((one) => {
+        if (answer.errorCode !== 0) return this.#refusal(one, answer.errorCode);
+        const data = found.get(`${one.topicId}-${one.partition}`);
+        return this.#readOf(one, data ?? found.get(`${one.topic}-${one.partition}`));
+      });
+    } catch (error) {
+      if (!(error instanceof Oversized)) throw error;
+      const message = `a batch is larger than 32 MiB: ${error.message}`;
+      if (positions.length <= 1) return [{ kind: 'refused', code: 'MESSAGE_TOO_LARGE', message }];
+      // Bisection finds the partition with the large batch, so that the others go on.
+      const half = positions.length >> 1;
+      const less = { ...limits, maxWaitMs: 0, maxBytes: Math.ceil(maxBytes / 2) };
+      const first = await this.fetch(node, positions.slice(0, half), less);
+      return [...first, ...(await this.fetch(node, positions.slice(half), less))];
+    }
+  }
+
+  call<Request, Response>(
+    node: number | 'any',
+    api: ApiMessages<Request, Response>,
+    request: (version: number) => Request,
+    versionMax?: number,
+  ): Promise<Response> {
+    const work: Work<Response> = (connection) => connection.call(api, request, { versionMax });
+    return node === 'any' ? this.#atAny(work) : this.#at(node, work);
+  }
+
+  close(): void {
+    this.#pool.close();
+  }
+
+  async #at<Result>(node: number, work: Work<Result>): Promise<Result> {
+    if (!this.#brokers.has(node)) await this.metadata([]);
+    const address = this.#brokers.get(node);
+    try {
+      if (address === undefined) throw new SourceError(`the source's broker ${node} is down`);
+      return await this.#pool.use(address, work);
+    } catch (error) {
+      this.#isStale = true;
+      this.#brokers.delete(node);
+      if (!(error instanceof Unreachable)) throw error;
+      const advice = `the source advertises this address for its broker ${node} (advertised.listeners)`;
+      throw new SourceError(`${error.message}; ${advice}`, { cause: error });
+    }
+  }
+
+  /** Asks the preferred address, and if that fails, all others at once. */
+  async #atAny<Result>(work: Work<Result>): Promise<Result> {
+    const known = [...this.#brokers.values()];
+    if (this.#isStale) this.#preferred = known[this.#turn++ % known.length];
+    this.#isStale = false;
+    const all = [...new Set([...this.#bootstrap, ...known])];
+    const [first, failures] = [this.#preferred, new Map<string, unknown>()];
+    for (const addresses of [
+      all.filter((one) => one === first),
+      all.filter((one) => one !== first),
+    ]) {
+      const tries = addresses.map(async (one) => [one, await this.#pool.use(one, work)] as const);
+      try {
+        const [address, result] = await Promise.any(tries);
+        this.#preferred = address;
+        return result;
+      } catch (error) {
+        if (!(error instanceof AggregateError)) throw error;
+        addresses.forEach((one, at) => failures.set(one, error.errors[at]));
+      }
+    }
+    this.#preferred = undefined;
+    // A broker that refuses says more than one that is down.
+    const errors = all.map((one) => failures.get(one));
+    throw errors.find((one) => !(one instanceof Unreachable)) ?? errors[0];
+  }
+
+  #readOf(position: Api.SourcePosition, data: PartitionData | undefined): Api.SourceRead {
+    if (data === undefined) return { kind: 'throttled' };
+    if (data.errorCode !== 0) return this.#refusal(position, data.errorCode);
+    const { divergingEpoch, logStartOffset, highWatermark } = data;
+    if (divergingEpoch.endOffset >= 0)
+      return { kind: 'diverging', endOffset: divergingEpoch.endOffset };
+    if (data.preferredReadReplica >= 0) {
+      const why =
+        'its replica.selector.class points to a follower, and a mirror reads only leaders';
+      return this.#refusal(position, ERRORS.NOT_LEADER_OR_FOLLOWER.number, why);
+    }
+    const bytes = data.records ?? new Uint8Array(0);
+    let end = 0;
+    // All record formats have their length at the same place.
+    while (end + LOG_OVERHEAD <= bytes.length) {
+      const size = sizeInBytesAt(bytes, end);
+      if (size <= MAGIC_AT && end === 0)
+        return this.#refusal(position, ERRORS.CORRUPT_MESSAGE.number);
+      if (size <= MAGIC_AT || end + size > bytes.length) break;
+      end += size;
+    }
+    return { kind: 'records', batches: bytes.subarray(0, end), logStartOffset, highWatermark };
+  }
+
+  #refusal(
+    of: Api.SourcePartition,
+    number: number,
+    why?: string,
+  ): Api.SourceRead & { kind: 'refused' } {
+    const code = errorCodeOf(number);
+    const facts = ERRORS[code];
+    this.#isStale ||= facts.retriable;
+    const text = facts.number === number ? `${facts.meaning} (${code})` : `Kafka's error ${number}`;
+    const address = this.#brokers.get(of.leader) ?? this.#bootstrap.join();
+    const message = `the source at ${address} does not serve ${of.topic}-${of.partition}: ${why ?? text}`;
+    return { kind: 'refused', code, message };
+  }
+}
+
+function topicOf(answer: MetadataResponseTopic): Api.SourceTopic {
+  const { topicId, isInternal } = answer;
+  const topic = answer.name ?? '';
+  const partitions = answer.partitions
+    .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
+    .map(({ partitionIndex: partition, leaderId: leader, leaderEpoch }) => {
+      return { topic, topicId, partition, leader, leaderEpoch };
+    });
+  return { name: topic, id: topicId, error: errorCodeOf(answer.errorCode), isInternal, partitions };
+}
+
+/** Only neighbours are joined, because a broker fills its response in the order of the request. */
+function byTopic<From extends Api.SourcePartition, To>(
+  all: readonly From[],
+  convert: (one: From) => To,
+): { topic: string; topicId: string; partitions: To[] }[] {
+  const topics: ReturnType<typeof byTopic<From, To>> = [];
+  for (const one of all) {
+    const { topic, topicId } = one;
+    if (topics.at(-1)?.topic !== topic) topics.push({ topic, topicId, partitions: [] });
+    topics.at(-1)?.partitions.push(convert(one));
+  }
+  return topics;
+}

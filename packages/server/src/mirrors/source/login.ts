@@ -1,0 +1,62 @@
+/** The client's side of SASL: PLAIN (RFC 4616) and SCRAM (RFC 5802). */
+import { Buffer } from 'node:buffer';
+import {
+  ITERATIONS_MAX,
+  ITERATIONS_MIN,
+  SCRAM_MECHANISMS,
+  hashOf,
+  scramKeys,
+  xor,
+} from '@relevo/base/scram';
+import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka/gen/apis';
+import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import type { Connection, SourcePorts } from './connection.ts';
+
+/** A connection is replaced when this part of its login's lifetime has passed. */
+const LIFETIME_USE = 0.8;
+
+const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+
+export async function logIn(
+  connection: Connection,
+  { mechanism, username, password }: MirrorSource,
+  { clock, cryptography, random }: SourcePorts,
+): Promise<void> {
+  const options = { advice: 'check the user name, the password and sasl.mechanism' };
+  const offer = await connection.call(SaslHandshakeApi, () => ({ mechanism }), options);
+  if (offer.errorCode !== 0) {
+    const others = offer.mechanisms.join(' or ');
+    const advice = others
+      ? `set sasl.mechanism to ${others}`
+      : 'use a security.protocol without SASL';
+    throw connection.error(`does not offer ${mechanism}; ${advice}`);
+  }
+  const exchange = async (text: string): Promise<string> => {
+    const request = { authBytes: Buffer.from(text) };
+    const answer = await connection.call(SaslAuthenticateApi, () => request, options);
+    // The source's own message is left out, because it may quote what was sent.
+    if (answer.errorCode !== 0)
+      throw connection.error(`refuses the ${mechanism} login of "${username}"; ${options.advice}`);
+    connection.expiresMs =
+      clock.monotonicMs() + LIFETIME_USE * (answer.sessionLifetimeMs || Infinity);
+    return Buffer.from(answer.authBytes).toString();
+  };
+  const scram = SCRAM_MECHANISMS.find((one) => one === mechanism);
+  if (scram === undefined) return void (await exchange(`\0${username}\0${password}`));
+
+  const ours = base64(random.bytes(18));
+  const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${ours}`;
+  const challenge = await exchange(`n,,${first}`);
+  const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(challenge) ?? [];
+  const [hash, iterations] = [hashOf(scram), Number(count)];
+  if (!nonce.startsWith(ours) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)
+    throw connection.error('has sent an invalid SCRAM challenge');
+  const salted = await cryptography.pbkdf2(hash, password, Buffer.from(salt, 'base64'), iterations);
+  const keys = scramKeys(cryptography, scram, salted);
+  const final = `c=biws,r=${nonce}`;
+  const sign = (key: Uint8Array): Uint8Array =>
+    cryptography.hmac(hash, key, `${first},${challenge},${final}`);
+  const proof = await exchange(`${final},p=${base64(xor(keys.clientKey, sign(keys.storedKey)))}`);
+  if (proof.split(',')[0] !== `v=${base64(sign(keys.serverKey))}`)
+    throw connection.error('cannot prove that it knows the password; check the address');
+}
