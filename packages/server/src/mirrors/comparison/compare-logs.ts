@@ -1,0 +1,280 @@
+/**
+ * Compares a range of two logs that compact independently. Records at shared offsets must be equal. A record that only
+ * one log has makes its key a suspect, until a later shared record of that key is committed. At the end of the range:
+ *
+ *     only one log has                 that is no difference if the other log
+ *     a suspect's last value           has replaced it after the range
+ *     a suspect's last tombstone       has no older value, which a second pass checks
+ *     a record of an open transaction  has aborted or replaced it after the range
+ *     a marker                         has no record of its transaction
+ *
+ * If there are too many suspects, the keys are split by their digests, and each half gets its own passes.
+ */
+import { bytesEqual } from '@relevo/base/bytes';
+import { KeyDigest, SECRET_BYTES } from '@relevo/log/compaction/key-digest';
+import { MAGIC_AT, sequenceAfter } from '@relevo/record/batch-header';
+import { decodeControlBatch } from '@relevo/record/control-batch';
+import { verifyCrc } from '@relevo/record/validate';
+import { LastValues } from './last-values.ts';
+import type { Version } from './last-values.ts';
+import { LogCursor } from './log-cursor.ts';
+import type { ComparedLog, CursorDeps } from './log-cursor.ts';
+
+const SUSPECTS_MAX = 250_000;
+const SLICES_MAX = 1_024;
+const SIDES = ['source', 'copy'] as const;
+const OTHER = { source: 'copy', copy: 'source' } as const;
+export type Side = (typeof SIDES)[number];
+
+export interface Comparison extends Record<Side, ComparedLog> {
+  readonly isCompacted: boolean;
+  /** It has the range. Each pass updates `offset` and `records`. */
+  readonly progress: { startOffset: number; endOffset: number; offset: number; records: number };
+  readonly suspectsMax?: number;
+}
+
+export interface Finding {
+  /** A compaction between two reads can cause a `suspected` difference, but not the same one twice. */
+  readonly kind: 'certain' | 'suspected' | 'unknown';
+  readonly text: string;
+}
+
+/** Returns nothing if the logs are equal. */
+export async function compareLogs(
+  deps: CursorDeps,
+  logs: Comparison,
+): Promise<Finding | undefined> {
+  const hash = new KeyDigest(deps.random.bytes(SECRET_BYTES));
+  const units = new Uint16Array(hash.digest.buffer);
+  const slices = [{ index: 0, count: 1 }];
+  let unknown: Finding | undefined;
+  for (const { index, count } of slices) {
+    if (count > SLICES_MAX)
+      return { kind: 'unknown', text: 'too many keys are compacted on one side only' };
+    const keyOf: KeyOf = ({ record, header }) => {
+      if (record === undefined || record.keyLength < 0 || header.isControl) return undefined;
+      hash.take(record.bytes, record.keyAt, record.keyAt + record.keyLength);
+      return (units[0] ?? 0) % count === index ? String.fromCharCode(...units) : undefined;
+    };
+    const found = await new Pass(deps, logs, keyOf).run();
+    if (found === 'full')
+      slices.push({ index, count: 2 * count }, { index: index + count, count: 2 * count });
+    else if (found?.kind === 'unknown') unknown = found;
+    else if (found !== undefined) return found;
+  }
+  return unknown;
+}
+
+type KeyOf = (cursor: LogCursor) => string | undefined;
+/** A log lacks this record. `producerId` is -1 unless its transaction is open at the end of the range. */
+type Missing = Version & { readonly key: string; readonly producerId: number };
+
+const lacks = (side: Side, offset: number, what = 'record'): string =>
+  `offset ${offset}: the ${side} lacks this ${what}`;
+
+class Pass {
+  readonly #deps: CursorDeps;
+  readonly #logs: Comparison;
+  readonly #keyOf: KeyOf;
+  /** Each key has the last offset that only one log has. A second pass has a fixed set of keys. */
+  readonly #suspects: Map<string, number>;
+  readonly #isSecond: boolean;
+  readonly #values = { source: new LastValues(), copy: new LastValues() };
+  #sourceRecords = 0;
+  #firstMissing: number | undefined;
+
+  constructor(deps: CursorDeps, logs: Comparison, keyOf: KeyOf, keys: readonly string[] = []) {
+    [this.#deps, this.#logs, this.#keyOf, this.#isSecond] = [deps, logs, keyOf, keys.length > 0];
+    this.#suspects = new Map(keys.map((key) => [key, Infinity]));
+  }
+
+  async run(): Promise<Finding | 'full' | undefined> {
+    const found = await this.#merge();
+    if (found !== undefined) return found;
+    const deleted: string[] = [];
+    const [here, there] = [this.#missingIn('copy', deleted), this.#missingIn('source', deleted)];
+    const late = (await this.#explain('copy', here)) ?? (await this.#explain('source', there));
+    if (late !== undefined) return late;
+    if (deleted.length > 0 && !this.#isSecond)
+      return new Pass(this.#deps, this.#logs, this.#keyOf, deleted).run();
+    const { isCompacted, progress } = this.#logs;
+    const wasCompacted = this.#sourceRecords < progress.endOffset - progress.startOffset;
+    if (isCompacted || wasCompacted || this.#firstMissing === undefined) return undefined;
+    const text = `${lacks('copy', this.#firstMissing)}, which is a loss unless the topic was once compacted`;
+    return { kind: 'unknown', text };
+  }
+
+  async #merge(): Promise<Finding | 'full' | undefined> {
+    const { progress, suspectsMax = SUSPECTS_MAX } = this.#logs;
+    const { startOffset: start, endOffset: end } = progress;
+    const values = this.#values;
+    const source = new LogCursor(this.#deps, this.#logs.source, start, end);
+    const copy = new LogCursor(this.#deps, this.#logs.copy, start, end);
+    progress.records = 0;
+    await Promise.all([source.nextBatch(), copy.nextBatch()]);
+    while (source.offset < end || copy.offset < end) {
+      const isShared = source.offset === copy.offset;
+      const side = source.offset < copy.offset || (isShared && !source.record) ? 'source' : 'copy';
+      const cursor = side === 'source' ? source : copy;
+      const { offset, header, batch, record } = cursor;
+      progress.offset = Math.max(start, offset);
+      const mayBeSkipped =
+        isShared &&
+        !source.record &&
+        !copy.record &&
+        this.#suspects.size === 0 &&
+        offset >= start &&
+        header.nextOffset <= end;
+      if (mayBeSkipped && bytesEqual(batch.subarray(MAGIC_AT), copy.batch.subarray(MAGIC_AT))) {
+        this.#noteShared(source, header.recordCount);
+        await Promise.all([source.nextBatch(), copy.nextBatch()]);
+      } else if (record === undefined) {
+        if (!verifyCrc(batch, 0, batch.length, this.#deps.crc32c))
+          return { kind: 'certain', text: `offset ${offset}: the ${side}'s batch has a wrong CRC` };
+        await cursor.open();
+      } else {
+        if (offset >= start) {
+          const found = isShared ? differenceOf(source, copy) : this.#noteUnshared(side, cursor);
+          if (found !== undefined) return found;
+          if (isShared) this.#noteShared(cursor, 1);
+        }
+        if (
+          this.#suspects.size + values.source.openVersions + values.copy.openVersions >
+          suspectsMax
+        )
+          return 'full';
+        const first = cursor.nextRecord();
+        if (first) await first;
+        const second = isShared && source.nextRecord();
+        if (second) await second;
+      }
+    }
+    return undefined;
+  }
+
+  #suspectAt(cursor: LogCursor): string | undefined {
+    const key = this.#suspects.size === 0 ? undefined : this.#keyOf(cursor);
+    return key !== undefined && this.#suspects.has(key) ? key : undefined;
+  }
+
+  #noteShared(cursor: LogCursor, count: number): void {
+    const { source, copy } = this.#values;
+    this.#sourceRecords += count;
+    if (!cursor.header.isControl) this.#logs.progress.records += count;
+    const key = this.#suspectAt(cursor);
+    source.note(cursor, key);
+    for (const one of copy.note(cursor, key) ?? (key === undefined ? [] : [key])) {
+      // An open transaction may still commit an older record of the key, and must then find the newer one.
+      if (
+        copy.of(one).offset <= (this.#suspects.get(one) ?? -1) ||
+        source.isOpen(one) ||
+        copy.isOpen(one)
+      )
+        continue;
+      for (const map of [this.#suspects, source.committed, copy.committed]) map.delete(one);
+    }
+  }
+
+  #noteUnshared(side: Side, cursor: LogCursor): Finding | undefined {
+    const { offset, header, record } = cursor;
+    if (header.isControl && this.#values[OTHER[side]].open.has(header.producerId))
+      return { kind: 'suspected', text: lacks(OTHER[side], offset, 'transaction marker') };
+    if (side === 'source') {
+      if (record?.keyLength === -1 && !this.#logs.isCompacted)
+        return { kind: 'certain', text: lacks('copy', offset) };
+      this.#sourceRecords++;
+      this.#firstMissing ??= offset;
+    }
+    const key = this.#isSecond ? this.#suspectAt(cursor) : this.#keyOf(cursor);
+    if (key !== undefined && !this.#isSecond) this.#suspects.set(key, offset);
+    this.#values[side].note(cursor, key);
+    return undefined;
+  }
+
+  /** Adds the keys to `deleted` for which the log lacks a tombstone, and may have an older value. */
+  #missingIn(side: Side, deleted: string[]): Missing[] {
+    const [own, other] = [this.#values[side], this.#values[OTHER[side]]];
+    const missing: Missing[] = [];
+    for (const [key, version] of other.committed) {
+      const { offset, hasValue } = own.of(key);
+      if (offset >= version.offset) continue;
+      if (hasValue || version.hasValue) missing.push({ key, producerId: -1, ...version });
+      else if (offset < 0) deleted.push(key);
+    }
+    for (const [producerId, versions] of other.open) {
+      for (const [key, version] of versions) {
+        const known = own.open.get(producerId)?.get(key)?.offset ?? -1;
+        if (version.offset > Math.max(known, other.of(key).offset))
+          missing.push({ key, producerId, ...version });
+      }
+    }
+    return missing.sort((a, b) => b.offset - a.offset);
+  }
+
+  /** Reads a log after the range, until each record that it lacks has turned out to be replaced or aborted. */
+  async #explain(side: Side, missing: Missing[]): Promise<Finding | undefined> {
+    if (missing.length === 0) return undefined;
+    const [log, values, start] = [
+      this.#logs[side],
+      this.#values[side],
+      this.#logs.progress.endOffset,
+    ];
+    const outcomes = new Map(missing.map(({ producerId }) => [producerId, 'open']));
+    const end = await log.highWatermark();
+    const cursor = new LogCursor(this.#deps, log, start, end);
+    let unseen = end - start;
+    await cursor.nextBatch();
+    for (let first = missing.at(-1); first !== undefined; first = missing.at(-1)) {
+      if (values.of(first.key).offset > first.offset || outcomes.get(first.producerId) === 'abort')
+        missing.pop();
+      else if (cursor.offset >= end) {
+        const text = lacks(side, first.offset);
+        const mayHaveExpired =
+          unseen > 0 ||
+          missing.some((one) => !one.hasValue && outcomes.get(one.producerId) === 'commit');
+        if (!mayHaveExpired) return { kind: 'suspected', text };
+        return {
+          kind: 'unknown',
+          text: `${text}, but may have deleted its key after offset ${start - 1}`,
+        };
+      } else if (cursor.record === undefined) await cursor.open();
+      else {
+        const { isControl, producerId } = cursor.header;
+        if (cursor.offset >= start) {
+          unseen--;
+          values.note(cursor, this.#suspectAt(cursor));
+          if (isControl && outcomes.get(producerId) === 'open')
+            outcomes.set(producerId, decodeControlBatch(cursor.batch).type);
+        }
+        await cursor.nextRecord();
+      }
+    }
+    return undefined;
+  }
+}
+
+/** Compaction changes the other fields of a batch. */
+const FIELDS = Object.entries<(cursor: LogCursor) => unknown>({
+  'transaction marker': ({ header, record }) => header.isControl && [record?.key, record?.value],
+  key: ({ record }) => record?.key,
+  value: ({ record }) => record?.value,
+  'list of headers': ({ record }) => record?.headers,
+  timestamp: ({ record }) => record?.timestamp,
+  'timestamp type': ({ header }) => header.timestampType,
+  'producer id': ({ header }) => header.producerId,
+  'producer epoch': ({ header }) => header.producerEpoch,
+  'transactional flag': ({ header }) => header.isTransactional,
+  'sequence number': ({ header: { baseSequence, baseOffset }, offset }) =>
+    baseSequence < 0 ? -1 : sequenceAfter(baseSequence, offset - baseOffset),
+});
+
+function differenceOf(source: LogCursor, copy: LogCursor): Finding | undefined {
+  const field = FIELDS.find(([, of]) => !isEqual(of(source), of(copy)));
+  return field && { kind: 'certain', text: `offset ${copy.offset}: the ${field[0]} differs` };
+}
+
+function isEqual(a: unknown, b: unknown): boolean {
+  if (a instanceof Uint8Array && b instanceof Uint8Array) return bytesEqual(a, b);
+  if (!Array.isArray(a) || !Array.isArray(b)) return a === b;
+  return a.length === b.length && a.every((one, index) => isEqual(one, b[index]));
+}

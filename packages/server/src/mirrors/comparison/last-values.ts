@@ -1,0 +1,50 @@
+/** Follows the last committed record of some keys in one log. Keys are given as digests. */
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { decodeControlBatch } from '@relevo/record/control-batch';
+import type { LogCursor } from './log-cursor.ts';
+
+export interface Version {
+  readonly offset: number;
+  readonly hasValue: boolean;
+}
+
+const ABSENT: Version = { offset: -1, hasValue: false };
+
+export class LastValues {
+  readonly committed: Map<string, Version> = new Map();
+  /** These are the open transactions, by producer id. */
+  readonly open: Map<number, Map<string, Version>> = new Map();
+  openVersions = 0;
+
+  of(key: string): Version {
+    return this.committed.get(key) ?? ABSENT;
+  }
+
+  isOpen(key: string): boolean {
+    for (const versions of this.open.values()) if (versions.has(key)) return true;
+    return false;
+  }
+
+  /** Notes the cursor's batch, and its record if `key` is given. Returns what a marker has committed. */
+  note({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
+    const open = this.#transactionOf(header);
+    if (header.isControl) {
+      this.open.delete(header.producerId);
+      this.openVersions -= open?.size ?? 0;
+      if (!open?.size || decodeControlBatch(batch).type !== 'commit') return undefined;
+      for (const [one, version] of open)
+        if (version.offset > this.of(one).offset) this.committed.set(one, version);
+      return open.keys();
+    }
+    if (key === undefined || record === undefined) return undefined;
+    if (open?.has(key) === false) this.openVersions++;
+    (open ?? this.committed).set(key, { offset: record.offset, hasValue: record.hasValue });
+    return undefined;
+  }
+
+  #transactionOf({ isTransactional, producerId }: BatchHeader): Map<string, Version> | undefined {
+    if (!isTransactional) return undefined;
+    if (!this.open.has(producerId)) this.open.set(producerId, new Map());
+    return this.open.get(producerId);
+  }
+}

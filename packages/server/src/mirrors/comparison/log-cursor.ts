@@ -1,0 +1,72 @@
+/** Walks through a range of a log. A batch is decoded only on request, and batches without records are skipped. */
+import { defined } from '@relevo/base/assert';
+import type { Ports } from '@relevo/base/ports';
+import { readBatchHeader } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { openRecords } from '@relevo/record/records';
+import type { RecordCursor } from '@relevo/record/records';
+import { pause } from '../../services/core/patience.ts';
+
+const STEPS_PER_TURN = 1_000;
+
+export interface CursorDeps extends Pick<Ports, 'timers' | 'random' | 'crc32c'> {
+  readonly codecs: Pick<CompressionCodecs, 'decompress'>;
+}
+
+export interface ComparedLog {
+  /** Returns whole batches, of which the last one ends after `offset`. */
+  read(offset: number): Promise<Uint8Array>;
+  highWatermark(): Promise<number>;
+}
+
+export class LogCursor {
+  /** This is the offset of `record`, or else that of the batch. It is infinite at the end. */
+  offset = -1;
+  record: RecordCursor | undefined;
+  batch: Uint8Array = new Uint8Array();
+  #header: BatchHeader | undefined;
+  #unread: Uint8Array = new Uint8Array();
+  #steps = 0;
+  readonly #deps: CursorDeps;
+  readonly #range: { log: ComparedLog; start: number; end: number };
+
+  constructor(deps: CursorDeps, log: ComparedLog, start: number, end: number) {
+    this.#deps = deps;
+    this.#range = { log, start, end };
+  }
+
+  get header(): BatchHeader {
+    return defined(this.#header, 'a batch has been read');
+  }
+
+  async nextBatch(): Promise<void> {
+    const { log, start, end } = this.#range;
+    [this.record, this.offset] = [undefined, Infinity];
+    for (let next = this.#header?.nextOffset ?? start; next < end; next = this.header.nextOffset) {
+      if (++this.#steps % STEPS_PER_TURN === 0) await pause(this.#deps.timers, 0);
+      if (this.#unread.length === 0) this.#unread = await log.read(next);
+      this.#header = readBatchHeader(this.#unread);
+      const { sizeInBytes, recordCount, baseOffset } = this.#header;
+      this.batch = this.#unread.subarray(0, sizeInBytes);
+      this.#unread = this.#unread.subarray(sizeInBytes);
+      if (recordCount === 0 || baseOffset >= end) continue;
+      this.offset = baseOffset;
+      return;
+    }
+  }
+
+  /** Moves to the batch's first record, which may be before the range. */
+  async open(): Promise<void> {
+    this.record = await openRecords(this.batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+    await this.nextRecord();
+  }
+
+  /** Returns a promise only if the caller has to wait. */
+  nextRecord(): Promise<void> | undefined {
+    if (!this.record?.next() || this.record.offset >= this.#range.end) return this.nextBatch();
+    this.offset = this.record.offset;
+    return ++this.#steps % STEPS_PER_TURN === 0 ? pause(this.#deps.timers, 0) : undefined;
+  }
+}

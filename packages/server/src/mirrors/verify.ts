@@ -1,0 +1,338 @@
+/**
+ * Compares mirrored topics with their source, one partition at a time. The ranges and first batches of many partitions
+ * are fetched together, so a small partition needs no request of its own. `comparison/compare-logs.ts` has the rules.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER, brokerId, partitionName } from '@relevo/base/ids';
+import type { Clock } from '@relevo/base/ports';
+import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkpointOf } from '@relevo/controller/parts/mirrors';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { CLEANUP_POLICY } from '@relevo/controller/topic-config';
+import { BatchError } from '@relevo/record/batch-error';
+import { endOffsetOf } from '@relevo/record/validate';
+import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
+import type { Fetched, Leaders } from '../peers/leaders.ts';
+import { pause } from '../services/core/patience.ts';
+import { EARLIEST, LATEST } from '../services/groups/log-offsets.ts';
+import type { LogOffsets } from '../services/groups/log-offsets.ts';
+import { compareLogs } from './comparison/compare-logs.ts';
+import type { Finding, Side } from './comparison/compare-logs.ts';
+import type { ComparedLog, CursorDeps } from './comparison/log-cursor.ts';
+import type { Link } from './link.ts';
+import { SourceError } from './source/source.ts';
+import type { SourcePartition, SourceRead, SourceTopic } from './source/source.ts';
+
+const PROGRESS_MS = 1_000;
+const RETRY_MS = 60_000;
+const READ_BYTES = 4 * 1024 * 1024;
+const PARTITIONS_PER_REQUEST = 100;
+/** A partition is compared again if retention or compaction may have interfered. */
+const ATTEMPTS_MAX = 10;
+
+export interface VerifyDeps extends CursorDeps {
+  readonly clock: Clock;
+  readonly image: () => ClusterImage;
+  readonly leaders: Pick<Leaders, 'fetch'>;
+  readonly offsets: Pick<LogOffsets, 'find'>;
+}
+
+/** If it cannot tell for some partitions, it reports all others and then fails. */
+export async function* verifyTopics(
+  deps: VerifyDeps,
+  link: Link,
+  topics: readonly MirroredTopic[],
+): AsyncGenerator<VerifiedPartition> {
+  const run = new Verification(deps, link);
+  const results = run.results(topics);
+  try {
+    for (let next = results.next(); ;) {
+      const step = await new Promise<Awaited<typeof next> | undefined>((resolve, reject) => {
+        const timer = deps.timers.after(PROGRESS_MS, () => resolve(undefined));
+        void next.then(resolve, reject).finally(() => timer.cancel());
+      });
+      if (step?.done) return;
+      const report = step?.value ?? run.current;
+      if (report !== undefined) yield { ...report };
+      if (step !== undefined) next = results.next();
+    }
+  } finally {
+    run.isStopped = true;
+  }
+}
+
+interface Task {
+  readonly entry: MirroredTopic;
+  readonly report: { -readonly [Field in keyof VerifiedPartition]: VerifiedPartition[Field] };
+  /** These are the answers for the start of the range. */
+  fetched: Partial<Record<Side, SourceRead | Fetched | undefined>>;
+}
+
+class Verification {
+  current: VerifiedPartition | undefined;
+  isStopped = false;
+  readonly #deps: VerifyDeps;
+  readonly #link: Link;
+  readonly #atSource = new Map<string, SourceTopic | undefined>();
+  #nextFetchMs = 0;
+
+  constructor(deps: VerifyDeps, link: Link) {
+    [this.#deps, this.#link] = [deps, link];
+  }
+
+  async *results(topics: readonly MirroredTopic[]): AsyncGenerator<VerifiedPartition, void> {
+    await this.#refresh(topics);
+    const tasks = topics.flatMap((entry) => this.#tasksOf(entry));
+    const groups: Task[][] = [];
+    while (tasks.length > 0) groups.push(tasks.splice(0, PARTITIONS_PER_REQUEST));
+    for (const group of groups) {
+      await this.#retrying(group, async (some) => {
+        const ends = await this.#offsets('copy', some, 'latest');
+        some.forEach(({ report }, index) => (report.endOffset = ends[index] ?? 0));
+      });
+    }
+    const unknown: string[] = [];
+    for (const group of groups) {
+      await this.#retrying(group, (some) => this.#prepare(some));
+      for (const task of group) {
+        const { report } = task;
+        this.current = report;
+        const found = await this.#compare(task);
+        task.fetched = {};
+        report.difference ||= found?.text ?? '';
+        if (report.difference === '') report.offset = report.endOffset;
+        this.current = undefined;
+        if (found?.kind === 'unknown') unknown.push(`${nameOf(task)} (${found.text})`);
+        else yield { ...report, isDone: true };
+      }
+    }
+    if (unknown.length === 0) return;
+    const more = unknown.length > 1 ? ` and ${unknown.length - 1} more` : '';
+    const advice =
+      'verify when the mirror has no lag and before its promotion, or resync the topic';
+    throw new SourceError(
+      `cannot tell whether both sides are equal in ${unknown[0]}${more}: ${advice}`,
+    );
+  }
+
+  #tasksOf(entry: MirroredTopic): Task[] {
+    const { name: topic, topicId, phase } = entry;
+    const [image, source] = [this.#deps.image(), this.#atSource.get(topic)];
+    // Partitions that were added after the promotion are no copies.
+    const here = (image.topicsById.get(topicId)?.partitions ?? []).filter(
+      (_, index) => phase !== 'promoted' || checkpointOf(image, topicId, index).finalOffset >= 0,
+    ).length;
+    const there = source?.partitions.length ?? 0;
+    return Array.from({ length: Math.max(1, here, there) }, (_, partition) => {
+      let difference = '';
+      if (here === 0) difference = 'the copy of the topic was deleted';
+      else if (there === 0) difference = 'the source lacks this topic';
+      else if (source?.id !== entry.sourceTopicId)
+        difference = 'the topic has another id at the source: it was created again';
+      else if (partition >= Math.min(here, there))
+        difference = `the ${here < there ? 'copy' : 'source'} lacks this partition`;
+      const range = { startOffset: 0, endOffset: 0, offset: 0, records: 0, lag: 0 };
+      return {
+        entry,
+        report: { topic, partition, isDone: false, difference, ...range },
+        fetched: {},
+      };
+    });
+  }
+
+  async #prepare(tasks: readonly Task[]): Promise<void> {
+    // The copy's log start follows the source's, so it must be read first.
+    const ownStarts = await this.#offsets('copy', tasks, 'earliest');
+    const starts = await this.#offsets('source', tasks, 'earliest');
+    const ends = await this.#offsets('source', tasks, 'latest');
+    const image = this.#deps.image();
+    for (const [index, { entry, report }] of tasks.entries()) {
+      const [ownStart = 0, start = 0, end = 0] = [ownStarts[index], starts[index], ends[index]];
+      const { finalOffset, stopReason } = checkpointOf(image, entry.topicId, report.partition);
+      const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
+      if (finalOffset >= 0) report.endOffset = Math.min(report.endOffset, finalOffset);
+      report.offset = report.startOffset = Math.min(Math.max(start, ownStart), report.endOffset);
+      report.lag = Math.max(0, end - Math.max(start, report.endOffset));
+      if (end < report.endOffset)
+        report.difference = `the source ends at offset ${end}, and the copy at ${report.endOffset}`;
+      else if (entry.phase === 'promoted' && report.endOffset < finalOffset)
+        report.difference = `the copy lacks offsets ${report.endOffset} to ${finalOffset - 1}`;
+      else if (ownStart > start && !isPromoted)
+        report.difference = `the copy lacks offsets ${start} to ${ownStart - 1}`;
+      else if (start > report.endOffset && stopReason !== '')
+        report.difference = `the source has deleted offsets ${report.endOffset} to ${start - 1}, which the copy lacks`;
+    }
+    const filled = tasks.filter(({ report }) => report.startOffset < report.endOffset);
+    await this.#fetch('source', filled);
+    await this.#fetch('copy', filled);
+  }
+
+  async #compare(task: Task): Promise<Finding | undefined> {
+    const policy = this.#deps
+      .image()
+      .topicsById.get(task.entry.topicId)
+      ?.config.get(CLEANUP_POLICY);
+    const logs = { source: this.#logOf('source', task), copy: this.#logOf('copy', task) };
+    const comparison = {
+      ...logs,
+      isCompacted: policy?.includes('compact') ?? false,
+      progress: task.report,
+    };
+    let before: Finding | undefined;
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      if (attempt > 0) await this.#retrying([task], (some) => this.#prepare(some));
+      if (task.report.difference !== '') return undefined;
+      try {
+        const found = await compareLogs(this.#deps, comparison);
+        if (found === undefined || found.kind === 'certain' || found.text === before?.text)
+          return found;
+        before = found;
+      } catch (error) {
+        if (error instanceof BatchError)
+          return {
+            kind: 'unknown',
+            text: `a batch from offset ${task.report.offset} on cannot be read: ${error.message}`,
+          };
+        if (!isOutOfRange(error)) throw error;
+      }
+    }
+    return { kind: 'unknown', text: 'its records are removed faster than they are compared' };
+  }
+
+  #logOf(side: Side, task: Task): ComparedLog {
+    const read = async (offset: number): Promise<Uint8Array> => {
+      const batchesOf = (answer: Task['fetched'][Side]): Uint8Array | undefined =>
+        answer?.kind === 'records' && (endOffsetOf(answer.batches) ?? 0) > offset
+          ? answer.batches
+          : undefined;
+      const first = offset === task.report.startOffset && batchesOf(task.fetched[side]);
+      if (first) return first;
+      const fresh: Task = { ...task, fetched: {} };
+      await this.#fetch(side, [fresh], offset);
+      const [answer, where] = [fresh.fetched[side], `offset ${offset} of the ${side}`];
+      if (answer?.kind === 'refused')
+        throw new ApiError(answer.code, `${where}: ${answer.message || answer.code}`);
+      return (
+        batchesOf(answer) ?? Promise.reject(new SourceError(`a read at ${where} gives no records`))
+      );
+    };
+    return {
+      read: (offset) => this.#retrying([task], () => read(offset)),
+      highWatermark: async () =>
+        (await this.#retrying([task], () => this.#offsets(side, [task], 'latest')))[0] ?? 0,
+    };
+  }
+
+  async #fetch(side: Side, tasks: readonly Task[], from?: number): Promise<void> {
+    const { clock, timers, leaders, image } = this.#deps;
+    const rate = this.#link.options.bytesPerSecond || Infinity;
+    const maxBytes = Math.min(READ_BYTES, rate);
+    const partitionMaxBytes = Math.ceil(maxBytes / tasks.length);
+    const nodes = tasks.map((task) =>
+      side === 'source'
+        ? this.#partitionOf(task).leader
+        : (image().topicsById.get(task.entry.topicId)?.partitions[task.report.partition]?.leader ??
+          NO_BROKER),
+    );
+    for (const node of new Set(nodes)) {
+      if (node < 0) throw new ApiError('LEADER_NOT_AVAILABLE', `the ${side} has no leader`);
+      const led = tasks.filter((_, index) => nodes[index] === node);
+      if (side === 'copy') {
+        const common = { maxBytes: partitionMaxBytes, lastEpoch: undefined, damaged: false };
+        const partitions = led.map(
+          ({ entry: { topicId }, report: { partition, startOffset } }) => ({
+            ...{ topicId, partition, offset: from ?? startOffset, ...common },
+          }),
+        );
+        const answers = await leaders.fetch(brokerId(node), {
+          partitions,
+          upTo: 'committed',
+          maxWaitMs: 0,
+          maxBytes,
+        });
+        for (const { entry, report, fetched } of led)
+          fetched.copy = answers.find(
+            (one) => one.topicId === entry.topicId && one.partition === report.partition,
+          );
+        continue;
+      }
+      await pause(timers, this.#nextFetchMs - clock.monotonicMs());
+      if (this.isStopped) return;
+      this.#nextFetchMs = clock.monotonicMs();
+      const positions = led.map((task) => ({
+        ...this.#partitionOf(task),
+        offset: from ?? task.report.startOffset,
+        lastEpoch: -1,
+      }));
+      const answers = await this.#link.source.fetch(node, positions, {
+        maxWaitMs: 0,
+        maxBytes,
+        partitionMaxBytes,
+      });
+      led.forEach(({ fetched }, index) => (fetched.source = answers[index]));
+      for (const one of answers)
+        if (one.kind === 'records') this.#nextFetchMs += (1_000 * one.batches.length) / rate;
+    }
+  }
+
+  #offsets(side: Side, tasks: readonly Task[], which: 'earliest' | 'latest'): Promise<number[]> {
+    if (side === 'source')
+      return this.#link.source.offsets(
+        tasks.map((task) => this.#partitionOf(task)),
+        which,
+      );
+    const spec = which === 'earliest' ? EARLIEST : LATEST;
+    return Promise.all(
+      tasks.map(({ report }) => this.#deps.offsets.find(report.topic, report.partition, spec)),
+    );
+  }
+
+  #partitionOf({ entry, report }: Task): SourcePartition {
+    const found = this.#atSource.get(entry.name)?.partitions[report.partition];
+    if (found?.topicId === entry.sourceTopicId) return found;
+    throw new SourceError(`the source no longer has topic "${entry.name}"`);
+  }
+
+  async #refresh(topics: readonly MirroredTopic[]): Promise<void> {
+    const names = [...new Set(topics.map(({ name }) => name))];
+    const metadata = await this.#link.source.metadata(names);
+    for (const name of names) {
+      const topic = metadata.topics.get(name);
+      if (topic?.partitions.length === 0 && topic.error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+        throw new SourceError(`the source does not describe topic "${name}": ${topic.error}`);
+      this.#atSource.set(name, topic);
+    }
+  }
+
+  /** `call` gets the tasks that have no difference yet. */
+  async #retrying<Result>(
+    tasks: readonly Task[],
+    call: (some: Task[]) => Promise<Result>,
+  ): Promise<Result> {
+    const { clock, timers, random } = this.#deps;
+    let endMs: number | undefined;
+    this.current ??= tasks[0]?.report;
+    for (let attempt = 0; !this.isStopped; attempt++) {
+      try {
+        if (attempt > 0) await this.#refresh(tasks.map(({ entry }) => entry));
+        return await call(tasks.filter(({ report }) => report.difference === ''));
+      } catch (error) {
+        if (isOutOfRange(error) || error instanceof BatchError) throw error;
+        endMs ??= clock.monotonicMs() + RETRY_MS;
+        const isFinal =
+          error instanceof ApiError && !error.retriable && !(error instanceof SourceError);
+        const what = tasks.length === 1 ? tasks.map(nameOf).join() : 'the mirror';
+        if (isFinal || clock.monotonicMs() >= endMs)
+          throw new SourceError(`cannot verify ${what}: ${messageOf(error)}`, { cause: error });
+        await pause(timers, backoffMs(FAILOVER_RETRY, attempt, random));
+      }
+    }
+    throw new SourceError('the verification was stopped');
+  }
+}
+
+const nameOf = ({ report }: Task): string => partitionName(report.topic, report.partition);
+
+const isOutOfRange = (error: unknown): boolean =>
+  error instanceof ApiError && error.code === 'OFFSET_OUT_OF_RANGE';
