@@ -5,8 +5,7 @@ import { pointText, pointsText, restoreText, statusText } from '../backup/backup
 import { choosePoint, parsePoint } from '../backup/point-choice.ts';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { LINE_EVERY_MS } from '../moves/following.ts';
-import { progressBar } from '../moves/moves-view.ts';
+import { progressOn } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { bytesText, count, plural } from '../units.ts';
 
@@ -176,21 +175,5 @@ function waiting(out: Output, wait: boolean): PointRestoreOptions {
       const text = `${count(ready)} of ${plural(partitions, 'partition')} loaded; Ctrl-C ends only the wait`;
       show(ready / (partitions || 1), text, problems[0]);
     },
-  };
-}
-
-/** A bar on a terminal, and otherwise a line now and then. With --json, stderr has only the error. */
-function progressOn(out: Output): (part: number, text: string, problem?: string) => void {
-  let lineMs = performance.now();
-  return (part, text, problem) => {
-    if (out.json) return;
-    const line = `${progressBar(part)}  ${text}`;
-    if (performance.now() - lineMs >= LINE_EVERY_MS) {
-      lineMs = performance.now();
-      out.progressDone();
-      if (!out.progressTerminal) out.note(line);
-      if (problem !== undefined) out.note(`warning: ${problem}`);
-    }
-    out.progress(line);
   };
 }

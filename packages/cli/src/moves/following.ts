@@ -4,6 +4,7 @@ import { Option } from 'commander';
 import type { Admin, ListedMoves, ProgressOptions } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
+import type { Output } from '../output.ts';
 import { quantityBetween } from '../quantity-options.ts';
 import { durationText } from '../units.ts';
 import { bytesLeft, movesSummary, progressBar, stallLines } from './moves-view.ts';
@@ -90,4 +91,20 @@ export async function withProgress(
   }
   out.progressDone();
   return performance.now() - startedMs;
+}
+
+/** A bar on a terminal, and otherwise a line now and then. With --json, stderr has only the error. */
+export function progressOn(out: Output): (part: number, text: string, problem?: string) => void {
+  let lineMs = performance.now();
+  return (part, text, problem) => {
+    if (out.json) return;
+    const line = `${progressBar(part)}  ${text}`;
+    if (performance.now() - lineMs >= LINE_EVERY_MS) {
+      lineMs = performance.now();
+      out.progressDone();
+      if (!out.progressTerminal) out.note(line);
+      if (problem !== undefined) out.note(`warning: ${problem}`);
+    }
+    out.progress(line);
+  };
 }
