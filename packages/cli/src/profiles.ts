@@ -158,9 +158,9 @@ export const withoutSecrets = (settings: Profile): Profile =>
     ]),
   );
 
-/** A `group` or `from` that was meant for `consume` must not grant a right, or hide events. */
+/** A `group` or `from` that was meant for `consume` must not grant a right, hide events, or change a mirror. */
 const isSpared = (command: Command, setting: string): boolean =>
-  /^(acl|audit|quota|schema|user)\b/.test(pathOf(command)) &&
+  /^(acl|audit|mirror|quota|schema|user)\b/.test(pathOf(command)) &&
   setting !== 'json' &&
   !setting.includes('.');
 

@@ -105,6 +105,10 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'list, create and verify restore points; restore a topic or a cluster',
     load: async () => (await import('./commands/backup.ts')).backupCommand,
   },
+  mirror: {
+    summary: 'copy topics from Kafka or Relevo with their offsets, and take them over',
+    load: async () => (await import('./commands/mirror.ts')).mirrorCommand,
+  },
   doctor: {
     summary: 'find out why a client cannot work with a cluster',
     load: async () => (await import('./commands/doctor.ts')).doctorCommand,

@@ -51,6 +51,10 @@ export async function printSuggestions(
       fromCluster(host, given, async (admin) =>
         (await admin.schemas.list(WITHIN)).map(({ subject }) => subject),
       ),
+    mirrors: (given) =>
+      fromCluster(host, given, async (admin) =>
+        (await admin.mirrors.list(WITHIN)).map(({ name }) => name),
+      ),
     profiles: () => orNothing(() => Object.keys(readProfiles(host.env).profiles)),
   });
   host.stdout.write(linesOf(found));

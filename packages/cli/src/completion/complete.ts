@@ -21,6 +21,7 @@ export interface Lookups {
   readonly groups: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly transactionalIds: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly queues: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
+  readonly mirrors: (given: ReadonlyMap<string, string>) => Promise<readonly string[]>;
   readonly profiles: () => readonly string[];
 }
 
@@ -124,13 +125,14 @@ async function valuesOf(
   if (long === '--share') return named(await queues(given), 'queue');
   if (long === '--profile') return named(profiles(), 'profile');
   if (/<(?:file|dir|directory|path)>/.test(flags)) return 'files';
+  if (flags.endsWith('<addresses>')) return [];
   return named(USUAL_VALUES[long] ?? []);
 }
 
 async function operandsOf(
   argument: Argument,
   command: Command,
-  { topics, groups, queues, subjects, transactionalIds, profiles }: Lookups,
+  { topics, groups, queues, mirrors, subjects, transactionalIds, profiles }: Lookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (argument.argChoices !== undefined) return named(argument.argChoices);
@@ -146,6 +148,8 @@ async function operandsOf(
       return named(await subjects(given), 'subject');
     case 'queue':
       return named(await queues(given), 'queue');
+    case 'mirror':
+      return command.name() === 'create' ? [] : named(await mirrors(given), 'mirror');
     case 'application':
       return named(applicationIds(await topics(given)), 'stream application');
     case 'dir':

@@ -121,5 +121,5 @@ const timeLeft = ({ remainingMs }: RunningMove): string | undefined =>
   remainingMs < 0 ? undefined : secondsText(remainingMs);
 
 /** Estimates have no fractions of a second. */
-const secondsText = (ms: number): string =>
+export const secondsText = (ms: number): string =>
   durationText(Math.max(1, Math.ceil(ms / 1000)) * 1000).replace('.0 s', ' s');

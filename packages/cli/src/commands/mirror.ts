@@ -1,0 +1,237 @@
+/** `relevo mirror`: copies topics from Kafka or Relevo, and takes them over. */
+import { Command } from 'commander';
+import { printableCopy } from '@relevo/base/printable';
+import type { MirrorStatus } from '@relevo/client';
+import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
+import { watch } from '../live-display.ts';
+import { commaList, definitionFrom, withDefinitionOptions } from '../mirror/definition.ts';
+import type { DefinitionOptions } from '../mirror/definition.ts';
+import * as view from '../mirror/mirror-view.ts';
+import { LINE_EVERY_MS, progressOn } from '../moves/following.ts';
+import type { Output } from '../output.ts';
+import { quantityBetween } from '../quantity-options.ts';
+import { plural } from '../units.ts';
+
+const WATCHED_ROWS_MAX = 12;
+const EXAMPLES = `
+To move from Kafka:
+  relevo mirror create old --from kafka-1:9092 --topics 'shop.*'
+  relevo mirror status old --watch
+  relevo mirror verify old
+  relevo mirror promote old --execute    # after its clients have stopped`;
+const PATTERNS = `
+A pattern is a name, '*', or a regular expression for the whole name: 'shop.*'.
+Separate several with commas, or repeat the option.`;
+
+type Options = Readonly<
+  Partial<Record<'watch' | 'execute' | 'force' | 'deleteTopics', boolean>>
+> & {
+  readonly topics?: readonly string[];
+  readonly quietTime?: number;
+};
+
+export function mirrorCommand(host: Host): Command {
+  const mirror = new Command('mirror')
+    .description('Copy topics from Kafka or Relevo with their offsets, and take them over.')
+    .addHelpText('after', EXAMPLES);
+  const add = (name: string, description: string): Command =>
+    mirror.command(`${name} <mirror>`).description(description);
+  const addForTopics = (name: string, description: string, unnamed = 'all'): Command =>
+    add(name, description)
+      .option('--topics <patterns>', `these topics (default: ${unnamed})`, someTopics)
+      .addHelpText('after', PATTERNS);
+  withDefinitionOptions(add('create', 'report what would not carry over, and start to copy'))
+    .option('--dry-run', 'only report; exit code 1 if something blocks it')
+    .addHelpText('after', `${PATTERNS}\n${EXAMPLES}`)
+    .action(action(host, create));
+  mirror.command('list').description('list the mirrors').action(action(host, list));
+  add('status', 'show progress, lag and time left; exit code 1 if there is a problem')
+    .option('-w, --watch', 'refresh until Ctrl-C')
+    .action(action(host, status));
+  addForTopics('verify', 'compare both sides; exit code 1 if records differ').action(
+    action(host, verify),
+  );
+  addForTopics('promote', 'copy the rest and allow writes; only checks, unless --execute is given')
+    .option('--execute', 'promote the topics; this cannot be undone')
+    .option(
+      '--quiet-time <duration>',
+      'how long the source must stand still (default: 3s)',
+      quantityBetween(1, 60_000, 'ms'),
+    )
+    .action(action(host, promote));
+  addForTopics('failover', 'if the source is gone: allow writes at once; this cannot be undone')
+    .option('--force', 'also if the source still answers')
+    .action(action(host, failover));
+  add('pause', 'stop copying; the topics stay read-only').action(action(host, toggle('pause')));
+  add('resume', 'go on copying').action(action(host, toggle('resume')));
+  withDefinitionOptions(add('alter', 'change the given options, and keep the others'))
+    .addHelpText('after', `${PATTERNS}\nA list replaces the stored one, and '' clears it.`)
+    .action(action(host, alter));
+  addForTopics('resync', 'delete topics here, and copy them again', 'the stopped ones').action(
+    action(host, resync),
+  );
+  add('delete', 'delete a mirror; its promoted topics stay')
+    .option('--delete-topics', 'also delete its topics that are not promoted')
+    .action(action(host, remove));
+  mirror.commands.forEach(withClusterOptions);
+  return mirror;
+}
+
+/** An empty variable in a script must not select all topics. */
+function someTopics(text: string, before?: readonly string[]): readonly string[] {
+  if (commaList(text).length === 0) throw usageError('--topics needs a name or a pattern');
+  return commaList(text, before);
+}
+
+async function create(
+  { connect, out, host }: CommandContext,
+  name: string,
+  options: DefinitionOptions,
+): Promise<void> {
+  const { parts, warnings } = await definitionFrom(host, options);
+  if (!parts.source?.bootstrap?.length) throw usageError("give the source's address with --from");
+  if (!parts.options?.topics?.length) throw usageError("choose topics with --topics; '*' is all");
+  const { mirrors } = (await connect()).admin;
+  const checked = await mirrors.create(name, parts, { validateOnly: true });
+  const plan = { ...checked, warnings: [...warnings, ...checked.warnings] };
+  if (!out.json) out.result(plan, (shown) => view.planText(shown, out.style));
+  const created = options['dryRun'] !== true && plan.blockers.length === 0;
+  if (created) await mirrors.create(name, parts);
+  out.result({ name, ...plan, created }, () => (created ? `created mirror ${name}` : ''));
+  if (plan.blockers.length > 0)
+    throw new CommandError('the mirror is blocked; nothing was changed');
+  hint(out, created ? `to follow: relevo mirror status ${name} --watch` : 'nothing was changed');
+}
+
+async function alter(
+  { connect, out, host }: CommandContext,
+  name: string,
+  options: DefinitionOptions,
+): Promise<void> {
+  const { mirrors } = (await connect()).admin;
+  const { definition } = await mirrors.status(name);
+  const { parts, warnings } = await definitionFrom(host, options, definition);
+  if (!Object.values(parts).some(Boolean)) throw usageError('name what to change; see --help');
+  const plan = await mirrors.alter(name, parts);
+  out.result({ name, ...plan, warnings: [...warnings, ...plan.warnings], altered: true }, (shown) =>
+    `${view.planText(shown, out.style)}\naltered mirror ${name}`.trimStart(),
+  );
+}
+
+async function list({ connect, out }: CommandContext): Promise<void> {
+  const mirrors = await (await connect()).admin.mirrors.list();
+  out.result({ mirrors }, (shown) => view.listText(shown.mirrors, out.style));
+}
+
+async function status(context: CommandContext, name: string, options: Options): Promise<ExitCode> {
+  const { out } = context;
+  const { mirrors } = (await context.connect()).admin;
+  // A wrong name or a missing right also ends --watch.
+  const found = await mirrors.status(name);
+  if (options.watch !== true) {
+    out.result(found, (shown) => view.statusText(shown, out.style));
+    return view.problemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
+  }
+  await watch(context, out.terminal || out.json ? 1000 : LINE_EVERY_MS, async () => {
+    const now = await mirrors.status(name, { signal: context.signal });
+    if (out.json) return JSON.stringify(now);
+    return view.statusText(printableCopy(now), out.style, WATCHED_ROWS_MAX);
+  });
+  return EXIT.ok;
+}
+
+async function verify(
+  { connect, out }: CommandContext,
+  name: string,
+  { topics = [] }: Options,
+): Promise<ExitCode> {
+  const { mirrors } = (await connect()).admin;
+  const show = progressOn(out);
+  const partitions = await mirrors.verify(name, {
+    topics,
+    onProgress: ({ topic, partition, startOffset, endOffset, offset }) =>
+      show((offset - startOffset) / (endOffset - startOffset || 1), `of ${topic}-${partition}`),
+  });
+  if (!out.json) out.progressDone();
+  const equal = partitions.every(({ difference }) => difference === '');
+  const behind = partitions.some(({ lag }) => lag > 0);
+  out.result({ name, equal, behind, partitions }, (all) =>
+    view.verdictText(all.partitions, out.style),
+  );
+  return equal ? EXIT.ok : EXIT.failed;
+}
+
+async function promote(
+  { connect, out }: CommandContext,
+  name: string,
+  { topics = [], execute = false, quietTime: quietMs = 0 }: Options,
+): Promise<void> {
+  const { mirrors } = (await connect()).admin;
+  if (!out.json) out.progress('checking that the source stands still…');
+  const plan = await mirrors.promote(name, { topics, execute, quietMs, onProgress: waiting(out) });
+  if (!out.json) out.progressDone();
+  out.result({ name, ...plan, executed: execute }, (shown) => view.planText(shown, out.style));
+  if (plan.blockers.length > 0)
+    throw new CommandError('the promotion is blocked; nothing was changed');
+  if (!out.json)
+    out.line(`${execute ? 'promoted' : 'would promote'} ${plural(plan.topics.length, 'topic')}`);
+  hint(
+    out,
+    execute ? 'now start the clients here' : 'nothing was changed; add --execute to promote',
+  );
+}
+
+async function failover(
+  { connect, out }: CommandContext,
+  name: string,
+  { topics = [], force = false }: Options,
+): Promise<void> {
+  const { mirrors } = (await connect()).admin;
+  const promoted = await mirrors.failover(name, { topics, force, onProgress: waiting(out) });
+  if (!out.json) out.progressDone();
+  out.result({ name, topics: promoted }, (shown) => view.failoverText(shown.topics, out.style));
+}
+
+const toggle =
+  (verb: 'pause' | 'resume') =>
+  async ({ connect, out }: CommandContext, name: string): Promise<void> => {
+    await (await connect()).admin.mirrors[verb](name);
+    out.result({ name, paused: verb === 'pause' }, () => `${verb}d mirror ${name}`);
+  };
+
+async function resync(
+  { connect, out }: CommandContext,
+  name: string,
+  given: Options,
+): Promise<void> {
+  const topics = await (await connect()).admin.mirrors.resync(name, { topics: given.topics ?? [] });
+  out.result({ name, topics }, (shown) =>
+    topics.length === 0
+      ? 'no topic is stopped; choose others with --topics'
+      : `deleted, and copying again, ${view.namesText(shown.topics, 'topic')}`,
+  );
+}
+
+async function remove(
+  { connect, out }: CommandContext,
+  name: string,
+  { deleteTopics = false }: Options,
+): Promise<void> {
+  const topics = await (await connect()).admin.mirrors.delete(name, { deleteTopics });
+  const rest = topics.length === 0 ? '' : ` and ${view.namesText(topics, 'topic')}`;
+  out.result({ name, deleted: true, topics }, () => `deleted mirror ${name}${rest}`);
+}
+
+function waiting(out: Output): (status: MirrorStatus) => void {
+  const show = progressOn(out);
+  return (now) => {
+    const done = now.topics.filter(({ state }) => state === 'promoted').length;
+    const text = `${done} of ${plural(now.topics.length, 'topic')} promoted; Ctrl-C ends only the wait`;
+    show(done / (now.topics.length || 1), text, view.problemsOf(now)[0]);
+  };
+}
+
+function hint(out: Output, text: string): void {
+  if (!out.json) out.note(text);
+}

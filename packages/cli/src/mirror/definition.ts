@@ -1,0 +1,104 @@
+/** The options of `relevo mirror create` and `alter`, and the definition that they make. */
+import { Option, type Command } from 'commander';
+import type { MirrorDefinition, MirrorStatus } from '@relevo/client';
+import { readClientProperties } from '../client-properties.ts';
+import { integerBetween, type Host } from '../context.ts';
+import { usageError } from '../exit-codes.ts';
+import { pathOption } from '../path-option.ts';
+import { quantityBetween } from '../quantity-options.ts';
+
+const FIELDS = {
+  topics: 'topics',
+  exclude: 'excludedTopics',
+  groups: 'groups',
+  excludeGroups: 'excludedGroups',
+  followLogStart: 'followLogStart',
+  acls: 'acls',
+  rate: 'bytesPerSecond',
+  replicationFactor: 'replicationFactor',
+  refresh: 'refreshMs',
+};
+
+export interface DefinitionOptions extends Readonly<Record<string, unknown>> {
+  readonly from?: readonly string[];
+  readonly commandConfig?: string;
+  readonly registry?: string | false;
+}
+
+/** Parses a list that may be repeated. A comma in braces or brackets, or after a backslash, is part of a pattern. */
+export const commaList = (text: string, before: readonly string[] = []): readonly string[] =>
+  [...before, ...(text.match(/(?:\\.|\{[^}]*\}|\[[^\]]*\]|[^,])+/g) ?? [])]
+    .map((item) => item.trim())
+    .filter(Boolean);
+
+const rate = (text: string): number => quantityBetween(0, 1e12, 'bytes')(text.replace(/\/s$/, ''));
+
+export const withDefinitionOptions = (command: Command): Command =>
+  command
+    .option('--from <addresses>', "host:port of some of the source's Kafka listeners", commaList)
+    .option('--command-config <file>', "a client.properties with the source's TLS and login")
+    .option('--topics <patterns>', 'copy these topics, also future ones', commaList)
+    .option('--exclude <patterns>', 'but not these topics', commaList)
+    .option('--groups <patterns>', 'copy the offsets of these groups (default: all)', commaList)
+    .option('--exclude-groups <patterns>', 'but not of these groups', commaList)
+    .addOption(
+      new Option(
+        '--follow-log-start [patterns]',
+        'these topics go on if unread records are deleted',
+      )
+        .preset('*')
+        .argParser(commaList),
+    )
+    .option('--acls', 'copy ACLs')
+    .option('--no-acls', 'do not copy ACLs (the default)')
+    .option('--registry <url>', 'copy schemas from here (default: schema.registry.url in the file)')
+    .option('--no-registry', 'do not copy schemas')
+    .option('--rate <bytes>', 'read at most this much per second, such as 50MiB; 0: no limit', rate)
+    .option('--replication-factor <n>', 'for new topics; 0: the default', integerBetween(0, 32_767))
+    .option(
+      '--refresh <duration>',
+      'how often to look for new topics, settings and group offsets (default: 5s)',
+      quantityBetween(0, 3_600_000, 'ms'),
+    );
+
+/** Returns only the parts that the options name. `stored` fills them up, but brokers never hand out its credentials. */
+export async function definitionFrom(
+  { env }: Host,
+  given: DefinitionOptions,
+  stored?: MirrorStatus['definition'],
+): Promise<{ readonly parts: MirrorDefinition; readonly warnings: readonly string[] }> {
+  const { from, commandConfig: path, registry: url } = given;
+  if ([...(from ?? []), url || ''].some((address) => address.includes('@')))
+    throw usageError('others can see a login in an address: put it into the --command-config file');
+  const file = path === undefined ? undefined : await readClientProperties(pathOption(path, env));
+  const warnings = [...(file?.warnings ?? [])];
+
+  const bootstrap =
+    from ?? [file, stored].map((one) => one?.source?.bootstrap).find((one) => one?.length);
+  const source = (from ?? file) && { ...(file ?? stored)?.source, bootstrap: bootstrap ?? [] };
+  if (source && stored?.source?.tls && !source.tls)
+    warnings.push('the source is now read without TLS');
+  if (source && stored?.source?.mechanism && !source.mechanism)
+    warnings.push('the source is now read without a SASL login');
+
+  // A new password for the source must not bring back a registry that was left out.
+  const isFromFile = file?.registry && (stored === undefined || stored.registry !== undefined);
+  const address = url ?? (isFromFile ? file.registry?.url || stored?.registry?.url : undefined);
+  const registry = address ? { ...(file?.registry ?? stored?.registry), url: address } : undefined;
+  if (registry && stored?.registry?.isRedacted && !registry.authorization && !registry.tls?.key)
+    warnings.push('the registry is now read without a login');
+  if (source?.isRedacted || registry?.isRedacted) {
+    const whose = source?.isRedacted ? 'source' : 'registry';
+    throw usageError(
+      `the stored login is never sent to a new address: add --command-config with the TLS and login of the ${whose}`,
+    );
+  }
+
+  const changes = Object.entries(FIELDS).flatMap(([flag, field]) =>
+    given[flag] === undefined ? [] : [[field, given[flag]] as const],
+  );
+  const options =
+    changes.length > 0 ? { ...stored?.options, ...Object.fromEntries(changes) } : undefined;
+  const isRemoved = stored !== undefined && (url === false || url === '');
+  return { parts: { source, registry: isRemoved ? {} : registry, options }, warnings };
+}

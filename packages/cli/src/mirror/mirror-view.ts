@@ -1,0 +1,137 @@
+/** What `relevo mirror` prints. The arguments must be printable copies, because the source chooses much of their text. */
+import type {
+  MirroredTopicStatus,
+  MirrorPlan,
+  MirrorStatus,
+  VerifiedPartition,
+} from '@relevo/client';
+import { progressBar, secondsText } from '../moves/moves-view.ts';
+import { table } from '../output.ts';
+import type { Style } from '../style.ts';
+import { isoTime } from '../time.ts';
+import { bytesText, count, plural } from '../units.ts';
+
+const NAMES_MAX = 20;
+
+export function planText({ topics, groups, warnings, blockers }: MirrorPlan, style: Style): string {
+  const rows = topics.map(({ name, partitions, lag }) => [name, partitions, known(lag)]);
+  return [
+    ...(rows.length > 0
+      ? [table(['topic', 'partitions', 'offsets to copy'], rows, style), '']
+      : []),
+    ...(groups.length > 0 ? [`with the offsets of ${namesText(groups, 'group')}`] : []),
+    ...warnings.map((warning) => `${style.yellow('warning:')} ${warning}`),
+    ...blockers.map((blocker) => `${style.red('blocked:')} ${blocker}`),
+  ].join('\n');
+}
+
+export function listText(mirrors: readonly MirrorStatus[], style: Style): string {
+  if (mirrors.length === 0) return 'there are no mirrors';
+  const rows = mirrors.map((one) => [
+    one.name,
+    sourceOf(one),
+    one.state,
+    one.topics.length,
+    known(one.lag),
+    problemsOf(one).length,
+  ]);
+  return table(['mirror', 'source', 'state', 'topics', 'lag', 'problems'], rows, style);
+}
+
+/** Topics that need attention come first, so that they are among the `rowsMax`. */
+export function statusText(status: MirrorStatus, style: Style, rowsMax: number = Infinity): string {
+  const { name, state, topics, lag, bytesPerSecond, timeLeftMs } = status;
+  const rows = topics
+    .toSorted((a, b) => Number(b.problem !== '') - Number(a.problem !== '') || b.lag - a.lag)
+    .slice(0, rowsMax)
+    .map((one) => [one.name, one.state, one.partitions.length, barOf([one]), known(one.lag)]);
+  const gaps = topics.flatMap((topic) => {
+    const skipped = sum(topic.partitions.map((one) => one.skipped));
+    return skipped > 0
+      ? `${topic.name}: the source deleted ${plural(skipped, 'unread offset')}`
+      : [];
+  });
+  const notes = [
+    ...problemsOf(status).map((problem) => `${style.red('problem:')} ${problem}`),
+    ...[...status.warnings, ...gaps].map((warning) => `${style.yellow('warning:')} ${warning}`),
+  ];
+  const left = timeLeftMs < 0 ? 'time left unknown' : `${secondsText(timeLeftMs)} left`;
+  const pace = `lag ${lag < 0 ? 'unknown' : count(lag)}, ${bytesText(bytesPerSecond)}/s${lag > 0 ? `, ${left}` : ''}`;
+  const bar = barOf(topics.filter((one) => !['promoted', 'deleted'].includes(one.state)));
+  return [
+    `mirror ${name} from ${sourceOf(status)}: ${style.bold(state)}`,
+    ...(state === 'promoted' ? [] : [`${bar ?? ''}  ${pace}`.trim()]),
+    '',
+    table(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
+    ...(topics.length > rowsMax ? [`… and ${plural(topics.length - rowsMax, 'more topic')}`] : []),
+    ...shortened(notes, rowsMax / 2),
+  ].join('\n');
+}
+
+export const problemsOf = ({ problems, topics }: MirrorStatus): readonly string[] => [
+  ...problems,
+  ...topics.flatMap(({ name, problem, stranded }) => [
+    ...(problem === '' ? [] : [`${name}: ${problem}`]),
+    ...(stranded > 0
+      ? [`${name}: the source has ${plural(stranded, 'offset')} that this cluster lacks`]
+      : []),
+  ]),
+];
+
+export function verdictText(partitions: readonly VerifiedPartition[], style: Style): string {
+  const all = plural(partitions.length, 'partition');
+  const differences = partitions.flatMap(({ topic, partition, difference }) =>
+    difference === '' ? [] : `${topic}-${partition}: ${difference}`,
+  );
+  if (differences.length > 0)
+    return [...differences, `${style.red('DIFFERENT')}: ${differences.length} of ${all}`].join(
+      '\n',
+    );
+  const compared = `${plural(sum(partitions.map((one) => one.records)), 'record')} in ${all}`;
+  const lag = sum(partitions.map((one) => one.lag));
+  return lag === 0
+    ? `${style.green('equal')}: ${compared}`
+    : `${style.yellow('equal so far, but behind')}: ${compared}; the source has ${plural(lag, 'more offset')}`;
+}
+
+export function failoverText(topics: readonly MirroredTopicStatus[], style: Style): string {
+  const partitions = topics.flatMap((topic) =>
+    topic.partitions.map((one) => ({ ...one, id: `${topic.name}-${one.partition}` })),
+  );
+  const rows = partitions.map(({ id, endOffset, lag, sourceSeenMs }) => [
+    id,
+    known(endOffset),
+    known(lag),
+    sourceSeenMs > 0 ? isoTime(sourceSeenMs) : 'unknown',
+  ]);
+  const aborts = partitions.flatMap(({ id, aborted }) =>
+    aborted.map(
+      (one) =>
+        `${id}: aborted the transaction of producer ${one.producerId} from offset ${one.firstOffset}`,
+    ),
+  );
+  return [
+    table(['partition', 'end offset', 'last known lag', 'as of'], rows, style),
+    '',
+    ...(aborts.length > 0 ? aborts : ['no transaction was open']),
+    `${plural(topics.length, 'topic')} can now be written to; what the source got after these times is missing too`,
+  ].join('\n');
+}
+
+export const namesText = (names: readonly string[], kind: string): string =>
+  `${plural(names.length, kind)}: ${shortened(names, NAMES_MAX).join(', ')}`;
+
+function barOf(topics: readonly MirroredTopicStatus[]): string | undefined {
+  const partitions = topics.flatMap((topic) => topic.partitions);
+  if (partitions.length === 0 || partitions.some((one) => one.lag < 0)) return undefined;
+  const copied = sum(partitions.map((one) => one.endOffset - one.startOffset));
+  const lag = sum(partitions.map((one) => one.lag));
+  return progressBar(lag === 0 ? 1 : copied / (copied + lag));
+}
+
+const shortened = (items: readonly string[], max: number): readonly string[] =>
+  items.length > max ? [...items.slice(0, max), `… and ${count(items.length - max)} more`] : items;
+const sourceOf = ({ definition }: MirrorStatus): string =>
+  definition?.source?.bootstrap.join(',') || 'an unknown address';
+const known = (value: number): number | undefined => (value < 0 ? undefined : value);
+const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0);
