@@ -13,8 +13,9 @@ const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
 const REGISTRY = 'schema.registry.';
 const OF_LIBRDKAFKA = /^\s*(sasl\.password|ssl\.(ca|key)\.location)\s*=/m;
 const OF_JAVA = /^\s*(sasl\.jaas|ssl\.truststore)\./m;
+/** It also matches comments, so that options inside them do not count. */
 const JAAS_OPTION =
-  /(\w+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([\w$.-]+))(?=[\s;]|\w+=|$)/g;
+  /\/\*.*?\*\/|\/\/.*|(\w+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|'((?:\\.|[^'\\])*)'|([\w$.-]+))(?=[\s;]|\w+=|$)/g;
 const ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f' };
 
 interface Properties {

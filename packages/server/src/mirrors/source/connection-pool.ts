@@ -1,22 +1,31 @@
 /** Lends each call a connection of its own, which is logged in and known to lead to the right cluster. */
 import { Semaphore } from '@relevo/base/semaphore';
 import { MetadataApi } from '@relevo/kafka/gen/apis';
+import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import { metadataRequest } from '@relevo/kafka/gen/metadata-request';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import { Connection, Disconnected } from './connection.ts';
-import type { SourcePorts } from './connection.ts';
+import { Connection, Disconnected, Oversized } from './connection.ts';
+import type { CallOptions, SourcePorts } from './connection.ts';
 import { logIn } from './login.ts';
 import { SourceError } from './source.ts';
 
-const CALLS_PER_ADDRESS_MAX = 8;
+const CONCURRENT_CALLS_MAX = 4;
 
-export type Work<Result> = (connection: Connection) => Promise<Result>;
+type Work<Result> = (connection: Connection) => Promise<Result>;
+
+/** There is one for each address and API, so that waiting or throttled fetches delay nothing else. */
+interface Queue {
+  readonly slots: Semaphore;
+  throttledUntilMs?: number;
+  failure?: unknown;
+}
 
 export class ConnectionPool {
   readonly #settings: MirrorSource;
   readonly #deps: SourcePorts;
   readonly #connections = new Map<Connection, 'idle' | 'busy'>();
-  readonly #queues = new Map<string, { readonly slots: Semaphore; failure?: unknown }>();
+  readonly #queues = new Map<string, Queue>();
+  readonly #sleepers = new Set<() => void>();
   #clusterId: string | undefined;
   #isClosed = false;
 
@@ -26,27 +35,55 @@ export class ConnectionPool {
     this.#clusterId = clusterId;
   }
 
-  use<Result>(address: string, work: Work<Result>): Promise<Result> {
-    const queue = this.#queues.get(address) ?? { slots: new Semaphore(CALLS_PER_ADDRESS_MAX) };
-    this.#queues.set(address, queue);
+  call<Request, Response>(
+    address: string,
+    api: ApiMessages<Request, Response>,
+    request: (version: number) => Request,
+    options: CallOptions,
+  ): Promise<Response> {
+    const key = `${address} ${api.key}`;
+    const queue = this.#queues.get(key) ?? { slots: new Semaphore(CONCURRENT_CALLS_MAX) };
+    this.#queues.set(key, queue);
+    const work: Work<Response> = (one) =>
+      one
+        .call(api, request, options)
+        .finally(() => (queue.throttledUntilMs = one.throttledUntilMs));
     const before = queue.failure;
     return queue.slots.run(async () => {
       // Waiting calls share a failure, so that their timeouts do not add up.
       if (queue.failure !== before) throw queue.failure;
+      await this.#sleepUntil(queue.throttledUntilMs);
       return this.#run(address, work, this.#takeIdle(address)).catch((error: unknown) => {
-        throw (queue.failure = error);
+        if (!(error instanceof Oversized)) queue.failure = error;
+        throw error;
       });
     });
   }
 
   close(): void {
     this.#isClosed = true;
+    for (const wake of this.#sleepers) wake();
     for (const connection of this.#connections.keys()) this.#drop(connection);
+  }
+
+  async #sleepUntil(timeMs = -Infinity): Promise<void> {
+    const delayMs = timeMs - this.#deps.clock.monotonicMs();
+    if (delayMs <= 0 || this.#isClosed) return;
+    await new Promise<void>((resolve) => {
+      const wake = (): void => {
+        timer.cancel();
+        this.#sleepers.delete(wake);
+        resolve();
+      };
+      const timer = this.#deps.timers.after(delayMs, wake);
+      this.#sleepers.add(wake);
+    });
   }
 
   #takeIdle(address: string): Connection | undefined {
     for (const [connection, state] of this.#connections) {
-      if (state === 'busy') continue;
+      if (state === 'busy' || connection.throttledUntilMs > this.#deps.clock.monotonicMs())
+        continue;
       if (!connection.isUsable) this.#drop(connection);
       else if (connection.address === address) return connection;
     }

@@ -29,7 +29,7 @@ export class Unreachable extends SourceError {}
 export class Disconnected extends SourceError {}
 export class Oversized extends SourceError {}
 
-interface CallOptions {
+export interface CallOptions {
   readonly versionMax?: number | undefined;
   /** The broker may hold the request back for so long. */
   readonly waitMs?: number;
@@ -51,6 +51,8 @@ export class Connection {
   readonly address: string;
   /** No request should start after this time, because the login ends (KIP-368). */
   expiresMs: number = Infinity;
+  /** The broker reads nothing from this connection before this time (KIP-219). */
+  throttledUntilMs: number = -Infinity;
   readonly #deps: SourcePorts;
   #versions: readonly ApiVersion[] = [{ apiKey: ApiVersionsApi.key, minVersion: 0, maxVersion: 0 }];
   #socket: Socket | undefined;
@@ -59,7 +61,6 @@ export class Connection {
   #failure: SourceError | undefined;
   #correlationId = 0;
   #activeMs = 0;
-  #throttledUntilMs = -Infinity;
 
   constructor(address: string, deps: SourcePorts) {
     this.address = address;
@@ -67,8 +68,8 @@ export class Connection {
   }
 
   get isUsable(): boolean {
-    const nextMs = Math.max(this.#deps.clock.monotonicMs(), this.#throttledUntilMs);
-    return !this.#failure && nextMs < Math.min(this.expiresMs, this.#activeMs + IDLE_MS_MAX);
+    const endMs = Math.min(this.expiresMs, this.#activeMs + IDLE_MS_MAX);
+    return !this.#failure && this.#deps.clock.monotonicMs() < endMs;
   }
 
   async open(tls: SocketTls | undefined): Promise<void> {
@@ -101,7 +102,7 @@ export class Connection {
     options: CallOptions,
   ): Promise<Response> {
     if (this.#failure) throw this.#failure;
-    const { clock, timers } = this.#deps;
+    const { clock } = this.#deps;
     const theirs = this.#versions.find((one) => one.apiKey === api.key);
     const [oldest, newest] = api.request.versions;
     const version = Math.min(newest, theirs?.maxVersion ?? -1, options.versionMax ?? newest);
@@ -109,23 +110,18 @@ export class Connection {
       throw this.error(`has no version of Kafka's API ${api.key} that a mirror can use`);
     const header = { apiKey: api.key, version, correlationId: ++this.#correlationId };
     const frame = requestFrame(api.request, request(version), { ...header, clientId: CLIENT_ID });
-    const send = (): void => {
-      this.#activeMs = clock.monotonicMs();
-      this.#watch((options.timeoutMs ?? SILENCE_MS) + (options.waitMs ?? 0));
-      this.#socket?.send([frame]);
-    };
     const body = await new Promise<Uint8Array>((resolve, reject) => {
       this.#pending = { ...options, resolve, reject, head: Buffer.alloc(0), filled: 0 };
-      const delayMs = this.#throttledUntilMs - clock.monotonicMs();
-      if (delayMs > 0) this.#timer = timers.after(delayMs, send);
-      else send();
+      this.#activeMs = Math.max(clock.monotonicMs(), this.throttledUntilMs);
+      this.#watch((options.timeoutMs ?? SILENCE_MS) + (options.waitMs ?? 0));
+      this.#socket?.send([frame]);
     });
     try {
       const tags = new Decoder(body, true);
       if (version >= api.response.flexibleFrom && api.key !== ApiVersionsApi.key) tags.skipTagged();
       const response = api.response.decodeFrom(body, tags.position, version);
       if (response instanceof Object && 'throttleTimeMs' in response)
-        this.#throttledUntilMs = clock.monotonicMs() + Number(response.throttleTimeMs);
+        this.throttledUntilMs = clock.monotonicMs() + Number(response.throttleTimeMs);
       return response;
     } catch (error) {
       throw this.error(`has sent an invalid response to API ${api.key}: ${messageOf(error)}`);

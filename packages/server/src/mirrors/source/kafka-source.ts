@@ -14,13 +14,14 @@ import type { MetadataResponseTopic } from '@relevo/kafka/gen/metadata-response'
 import { LOG_OVERHEAD, MAGIC_AT, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { ConnectionPool } from './connection-pool.ts';
-import type { Work } from './connection-pool.ts';
 import { Oversized, Unreachable } from './connection.ts';
 import type { SourcePorts } from './connection.ts';
 import { SourceError } from './source.ts';
 import type * as Api from './source.ts';
 
 const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
+
+type Work<Result> = (address: string) => Promise<Result>;
 
 /** Throws INVALID_REQUEST. */
 export function checkSource(settings: MirrorSource): void {
@@ -120,7 +121,9 @@ export class KafkaSource implements Api.Source {
     const versionMax = topics.some((one) => one.topicId === ZERO_UUID) ? 12 : undefined;
     const options = { versionMax, waitMs: maxWaitMs, bytesMax: maxBytes + RPC_MESSAGE_BYTES_MAX };
     try {
-      const answer = await this.#at(node, (one) => one.call(FetchApi, () => request, options));
+      const answer = await this.#at(node, (to) =>
+        this.#pool.call(to, FetchApi, () => request, options),
+      );
       const found = new Map<string, PartitionData>();
       for (const { topic, topicId, partitions } of answer.responses)
         for (const one of partitions) found.set(`${topic || topicId}-${one.partitionIndex}`, one);
@@ -147,7 +150,7 @@ export class KafkaSource implements Api.Source {
     request: (version: number) => Request,
     versionMax?: number,
   ): Promise<Response> {
-    const work: Work<Response> = (connection) => connection.call(api, request, { versionMax });
+    const work: Work<Response> = (to) => this.#pool.call(to, api, request, { versionMax });
     return node === 'any' ? this.#atAny(work) : this.#at(node, work);
   }
 
@@ -160,7 +163,7 @@ export class KafkaSource implements Api.Source {
     const address = this.#brokers.get(node);
     try {
       if (address === undefined) throw new SourceError(`the source's broker ${node} is down`);
-      return await this.#pool.use(address, work);
+      return await work(address);
     } catch (error) {
       this.#isStale = true;
       this.#brokers.delete(node);
@@ -181,7 +184,7 @@ export class KafkaSource implements Api.Source {
       all.filter((one) => one === first),
       all.filter((one) => one !== first),
     ]) {
-      const tries = addresses.map(async (one) => [one, await this.#pool.use(one, work)] as const);
+      const tries = addresses.map(async (one) => [one, await work(one)] as const);
       try {
         const [address, result] = await Promise.any(tries);
         this.#preferred = address;

@@ -1,0 +1,111 @@
+import { X509Certificate, createPrivateKey } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createCertificate } from '@relevo/runtime/certificate-authority';
+import { afterAll, expect, test } from 'vitest';
+import { readClientProperties } from '#compiled/client-properties';
+
+const folder = mkdtempSync(join(tmpdir(), 'relevo-properties-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+function read(text: string, encoding: BufferEncoding = 'utf8') {
+  writeFileSync(join(folder, 'client.properties'), text, encoding);
+  return readClientProperties(join(folder, 'client.properties'));
+}
+
+const SASL = 'security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n';
+const JAAS = `${SASL}sasl.jaas.config=a.PlainLoginModule required username="ann" `;
+
+test.each(['utf8', 'latin1', 'utf16le'] as const)(
+  "Confluent's template in %s",
+  async (encoding) => {
+    const text = String.raw`# A comment does not go on \
+bootstrap.servers : SASL_SSL\://a\:9092, b:9092
+  security.protocol sasl_ssl
+! sasl.mechanism=GSSAPI
+sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+   username='KEY' \
+   password='sé+/=#';
+sasl.mechanism=PLAIN
+schema.registry.url=https://registry
+basic.auth.credentials.source=USER_INFO
+basic.auth.user.info=a:b`;
+    expect(await read(text.replaceAll('\n', '\r\n'), encoding)).toMatchObject({
+      source: {
+        bootstrap: ['a:9092', 'b:9092'],
+        username: 'KEY',
+        password: 'sé+/=#',
+        tls: { ca: '', skipsHostCheck: false },
+      },
+      registry: { url: 'https://registry', authorization: 'Basic YTpi' },
+      warnings: [],
+    });
+  },
+);
+
+test.each([
+  [JAAS + String.raw`password="a\\"b\\\\c\u00e9; username=x";`, 'a"b\\cé; username=x'],
+  [`${JAAS}password = bare-word;`, 'bare-word'],
+  [`${JAAS}password="new" /* password="old" */;`, 'new'],
+  [`${SASL}sasl.password=a\\tb\\\nsasl.username=ann`, 'a\\tb\\'],
+])('the password of %j', async (text, password) => {
+  expect((await read(text)).source).toMatchObject({ username: 'ann', password });
+});
+
+test("a login is taken out of the registry's URL, and unused settings are reported", async () => {
+  expect(
+    await read('schema.registry.url=http://a:%62@one,http://two\nsasl.mechanism=PLAIN'),
+  ).toMatchObject({
+    registry: { url: 'http://one', authorization: 'Basic YTpi' },
+    warnings: [
+      expect.stringContaining('sasl.* is not used'),
+      expect.stringContaining('only the first'),
+    ],
+  });
+});
+
+test.each([
+  ['security.protocol=SASL_SSL', 'GSSAPI'],
+  [`${SASL}sasl.mechanism=AWS_MSK_IAM`, 'AWS_MSK_IAM, but'],
+  [`${SASL}sasl.mechanism=OAUTHBEARER`, 'OAUTHBEARER, but'],
+  ['security.protocol=SSL \\\nssl.key.password=hunter2', 'must be PLAINTEXT'],
+  [`${JAAS}\npassword="hunter2";`, 'ends with \\'],
+  [`${JAAS}password="hunter2" tokenauth=true;`, 'delegation token'],
+  [`${JAAS}password="\${file:/hunter2:key}";`, 'config provider'],
+  [`${JAAS}password='{{ CLUSTER_API_SECRET }}';`, 'placeholder'],
+  ['security.protocol=SSL\nssl.truststore.location=no.jks', 'no.jks does not exist'],
+  ['security.protocol=SSL\nssl.keystore.key=hunter2', 'ssl.keystore.key cannot be read'],
+])('%j is refused without its secret', async (text, expected) => {
+  const error = await read(text).catch(String);
+  expect(error).toContain(expected);
+  expect(error).not.toContain('hunter2');
+});
+
+test('PEM in files and inline, with encrypted keys', async () => {
+  const ca = await createCertificate({ subject: 'CN=ca' });
+  const own = await createCertificate({ subject: 'CN=ann' }, ca);
+  const [root, leaf] = [ca, own].map(({ cert }) => String(new X509Certificate(cert)));
+  const key = createPrivateKey(own.key);
+  const inline = (pem: string) => pem.trim().replaceAll('\n', ' \\\n  ');
+  for (const type of ['pkcs8', 'sec1'] as const) {
+    const locked = String(
+      key.export({ type, format: 'pem', cipher: 'aes-128-cbc', passphrase: 'pw' }),
+    );
+    writeFileSync(join(folder, 'own.pem'), [root, locked, leaf].join('\n'));
+    const trust = `security.protocol=SSL\nssl.truststore.certificates=${inline(ca.cert)}\n`;
+    for (const store of [
+      'ssl.keystore.location=own.pem',
+      'ssl.key.location=own.pem\nssl.certificate.location=own.pem',
+      `ssl.keystore.key=${inline(locked)}\nssl.keystore.certificate.chain=${inline(`${leaf}${root}`)}`,
+    ]) {
+      expect((await read(`${trust}${store}\nssl.key.password=pw`)).source.tls).toMatchObject({
+        ca: root,
+        certificate: `${leaf}${root}`,
+        key: key.export({ type: 'pkcs8', format: 'pem' }),
+      });
+      await expect(read(trust + store)).rejects.toThrow('passwords');
+    }
+    await expect(read(`${trust}ssl.key.pem=${inline(own.key)}`)).rejects.toThrow('its certificate');
+  }
+});
