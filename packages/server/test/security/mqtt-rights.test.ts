@@ -1,7 +1,7 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { replay } from '@relevo/controller/replay';
 import { decideAlterSecurity } from '@relevo/controller/security-commands';
-import { aclOf, bindingOf, matches } from '#compiled/doors/kafka/acl-bindings';
+import { aclOf, bindingOf, matches } from '@relevo/kafka/acl-bindings';
 import { Access } from '#compiled/services/core/access';
 import { MqttRights } from '#compiled/services/mqtt/rights';
 import { AclAuthorizer } from '#compiled/services/security/acl-authorizer';

@@ -1,8 +1,8 @@
 /** What a client may do, as a set of bits: bit N stands for the operation with number N of Kafka's AclOperation. */
 import type { Action } from '@relevo/base/rights';
+import { actionNumber } from '@relevo/kafka/acl-bindings';
 import type { Caller } from '../../services/core/caller.ts';
 import type { Topics } from '../../services/core/topics.ts';
-import { actionNumber } from './acl-bindings.ts';
 
 const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
 const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {

@@ -1,8 +1,9 @@
 /** DescribeAcls: the rules that match a filter, by resource. */
+import { bindingOf, matches } from '@relevo/kafka/acl-bindings';
+import type { Binding } from '@relevo/kafka/acl-bindings';
 import { DescribeAclsApi } from '@relevo/kafka/gen/apis';
 import { describeAclsResponse } from '@relevo/kafka/gen/describe-acls-response';
-import { bindingOf, checkEnabled, matches } from '../acl-bindings.ts';
-import type { Binding } from '../acl-bindings.ts';
+import { checkEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';

@@ -1,8 +1,9 @@
 /** CreateAcls: adds rules. One that exists is no error. */
+import { aclOf } from '@relevo/kafka/acl-bindings';
 import { CreateAclsApi } from '@relevo/kafka/gen/apis';
 import { createAclsResponse } from '@relevo/kafka/gen/create-acls-response';
 import { aclRecord } from '../../../services/security/security-records.ts';
-import { aclOf, checkEnabled } from '../acl-bindings.ts';
+import { checkEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';

@@ -1,9 +1,10 @@
 /** DeleteAcls: removes the rules that match filters, and tells which those were. */
+import { bindingOf, checkFilter, matches } from '@relevo/kafka/acl-bindings';
 import { DeleteAclsApi } from '@relevo/kafka/gen/apis';
 import { deleteAclsResponse } from '@relevo/kafka/gen/delete-acls-response';
 import { checkCount } from '../../../services/core/request-limits.ts';
 import { removalOf } from '../../../services/security/security-records.ts';
-import { bindingOf, checkEnabled, checkFilter, matches } from '../acl-bindings.ts';
+import { checkEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';

@@ -2,9 +2,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { ACTIONS, KAFKA_RESOURCE_TYPES, RESOURCE_TYPES, coversName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
-import type { AclCreation } from '@relevo/kafka/gen/create-acls-request';
-import type { DeleteAclsFilter } from '@relevo/kafka/gen/delete-acls-request';
-import type { SecurityAdmin } from '../../services/security/security-admin.ts';
+import type { AclCreation } from './gen/create-acls-request.ts';
+import type { DeleteAclsFilter } from './gen/delete-acls-request.ts';
 
 const ANY = 1;
 /** The number of the first action, and of the first type of resource. */
@@ -93,13 +92,4 @@ export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
     [ANY, operation].includes(filter.operation) &&
     [ANY, permissionType].includes(filter.permissionType)
   );
-}
-
-/** Tools such as MirrorMaker learn in this way that ACLs have no effect. */
-export function checkEnabled({ mode }: SecurityAdmin): void {
-  if (mode === 'off')
-    throw new ApiError(
-      'SECURITY_DISABLED',
-      'rights are not checked in this cluster: set acl.mode to learn or enforce',
-    );
 }

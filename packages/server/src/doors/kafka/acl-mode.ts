@@ -1,0 +1,11 @@
+import { ApiError } from '@relevo/base/errors';
+import type { SecurityAdmin } from '../../services/security/security-admin.ts';
+
+/** Tools such as MirrorMaker learn in this way that ACLs have no effect. */
+export function checkEnabled({ mode }: SecurityAdmin): void {
+  if (mode === 'off')
+    throw new ApiError(
+      'SECURITY_DISABLED',
+      'rights are not checked in this cluster: set acl.mode to learn or enforce',
+    );
+}
