@@ -5,7 +5,7 @@ import type { Acl } from '@relevo/base/rights';
 import type { AclCreation } from './gen/create-acls-request.ts';
 import type { DeleteAclsFilter } from './gen/delete-acls-request.ts';
 
-const ANY = 1;
+export const ANY = 1;
 /** The number of the first action, and of the first type of resource. */
 const FIRST = 2;
 const PATTERN = { match: 2, literal: 3, prefixed: 4 };

@@ -42,6 +42,7 @@ export class RemoteRegistryError extends Error {
 
 const CONCURRENT_SUBJECTS = 8;
 const PAGES_MAX = 1_000;
+const PAGE_SIZE = 1_000;
 const MODES = /^(|READWRITE|READONLY|READONLY_OVERRIDE|IMPORT)$/;
 const CONTEXT_PREFIX = ':.';
 
@@ -71,6 +72,25 @@ export async function readRegistry(
     histories.push(...(await Promise.all(reading)));
   }
   return { defaults, subjects, versions: ordered(histories), unsupported: unsupported.sort() };
+}
+
+/** Maps each subject to the ids of its versions, with few requests. It is undefined if the registry lacks the route. */
+export async function readIndex(get: Get): Promise<Map<string, Map<number, number>> | undefined> {
+  const index = new Map<string, Map<number, number>>();
+  for (let page = 0, count = 0; page < PAGES_MAX; page++) {
+    const [path, before] = [`/schemas?deleted=true&offset=${count}&limit=${PAGE_SIZE}`, count];
+    const answer = await get(path);
+    if (answer === undefined) return undefined;
+    for (const { subject, version, id } of listOf(path, answer, isJsonObject)) {
+      const name = expected(path, subject, isString);
+      const ids = index.get(name) ?? new Map<number, number>();
+      const { size } = ids;
+      index.set(name, ids.set(expected(path, version, isInteger), expected(path, id, isInteger)));
+      count += ids.size - size;
+    }
+    if (count === before) return index;
+  }
+  throw new RemoteRegistryError(`the list of schemas has more than ${PAGES_MAX} pages`);
 }
 
 /** Some registries cut the list short, and others ignore `offset`. */

@@ -10,6 +10,7 @@ import { codecs } from '@relevo/runtime/compression';
 import type { HttpServer } from '@relevo/runtime/http-server';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
 import { createPorts, type ProcessPorts } from '@relevo/runtime/ports';
+import { registryGet } from '@relevo/runtime/registry-get';
 import { readConfig } from './config/config-file.ts';
 import type { NodeConfig } from './config/node-config.ts';
 import { serviceLinksIn } from './config/service-links.ts';
@@ -70,7 +71,11 @@ export async function runBroker(
     .gauge('relevo_build_info', 'Version of Relevo and of Node.js; the value is always 1.', running)
     .set(1);
   const stop = stopSignal(ports);
-  const node = createNode(config, { ...ports, ...secrets, objectStore, codecs }, options);
+  const node = createNode(
+    config,
+    { ...ports, ...secrets, objectStore, registryGet, codecs },
+    options,
+  );
   node.settings.watch('log.level', (level) => ports.logger.setLevel(level));
   node.settings.onChange((current) => Object.assign(clientLimits, clientLimitsOf(current)));
   // Subscribed before the start, because the node can already fail while it starts: a peer may

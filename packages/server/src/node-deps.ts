@@ -1,5 +1,6 @@
 import type { Cipher, ObjectStore } from '@relevo/base/object-store';
 import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports';
+import type { RegistryGet } from '@relevo/base/registry-get';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
 /** The ports, the cluster secrets, and the codecs for checking and reading batches. */
@@ -20,5 +21,7 @@ export interface NodeDeps extends Ports {
   readonly objectStore?: ObjectStore | undefined;
   /** From `archive.secret.file`. */
   readonly archiveCipher?: Cipher | undefined;
+  /** Mirrors read other schema registries with it. */
+  readonly registryGet?: RegistryGet | undefined;
   readonly codecs: CompressionCodecs;
 }

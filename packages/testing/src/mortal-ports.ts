@@ -14,6 +14,7 @@ import { memory } from '@relevo/runtime/memory';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { createNetwork } from '@relevo/runtime/network';
 import type { Network } from '@relevo/runtime/network';
+import { registryGet } from '@relevo/runtime/registry-get';
 import type { NodeConfig } from '@relevo/server/config/node-config';
 import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
 import type { NodeDeps } from '@relevo/server/node-deps';
@@ -64,6 +65,7 @@ export function mortalPorts(
     certificates,
     tlsRefusal,
     objectStore: mortalStore(life, config),
+    registryGet: (request) => life.outcome(registryGet(request)),
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
 }

@@ -52,9 +52,12 @@ export interface Quota extends QuotaEntity {
 
 type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean };
 
+/** `mirror` has copied the rule, and may remove it. A client that adds the same rule takes it over. */
+export type AccessRule = Put<'accessRule', Acl> & { readonly mirror?: string | undefined };
+
 export type SecurityRecord =
   | Put<'userCredential', Credential>
-  | Put<'accessRule', Acl>
+  | AccessRule
   | Put<'roleMember', RoleMember>
   | Put<'clientQuota', Quota>;
 
@@ -64,7 +67,7 @@ export type SecurityChange = SecurityRecord | UserDeletion;
 export interface SecurityState {
   /** By `credentialKey`. */
   readonly credentials: ReadonlyMap<string, Put<'userCredential', Credential>>;
-  readonly acls: ReadonlyMap<string, Put<'accessRule', Acl>>;
+  readonly acls: ReadonlyMap<string, AccessRule>;
   readonly roleMembers: ReadonlyMap<string, Put<'roleMember', RoleMember>>;
   /** By `quotaKey`. */
   readonly quotas: ReadonlyMap<string, Put<'clientQuota', Quota>>;
@@ -102,7 +105,12 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
     },
   },
   accessRule: {
-    parse: (fields) => ({ ...fields, ...parseRight(fields), kind: 'accessRule' }),
+    parse: ({ mirror, ...fields }) => ({
+      ...fields,
+      ...parseRight(fields),
+      ...(mirror !== undefined && { mirror }),
+      kind: 'accessRule',
+    }),
     flaw: ({ principal, host, name }) =>
       flawOfText('the principal', principal, 1, NAME_MAX) ??
       flawOfText('the host', host, 0) ??

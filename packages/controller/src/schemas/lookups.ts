@@ -45,9 +45,15 @@ export function settingsOf({ subjectSettings }: SchemasState, subject: string): 
     compatibility: valueOf('compatibility'),
     mode: isOverridden ? 'READONLY_OVERRIDE' : valueOf('mode'),
     normalize: valueOf('normalize'),
-    own: [...(own?.keys() ?? [])].sort(),
+    own: [...(own?.keys() ?? [])].filter((name) => name !== COPIED_BY).sort(),
   };
 }
+
+/** This setting names the mirror that copies a subject. Clients neither see nor set it. */
+export const COPIED_BY = 'mirror';
+
+export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): string =>
+  valueIn(subjectSettings, subject)?.get(COPIED_BY)?.value ?? '';
 
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
   entriesIn(subjects).map(([name]) => name);

@@ -7,10 +7,10 @@ import { ApiError } from '@relevo/base/errors';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';
 import type { ClusterImage } from '../image.ts';
 import { valueIn } from '../parts/buckets.ts';
+import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
 import { ALL_SUBJECTS, sizeOf } from '../parts/schemas.ts';
 import type {
   SchemaEntry,
-  SchemaIds,
   SchemaRecord,
   SchemaReference,
   SchemaVersion,
@@ -19,6 +19,8 @@ import type {
 } from '../parts/schemas.ts';
 import { flawOfRecord } from '../records.ts';
 import {
+  existingVersion,
+  mirrorOf,
   referrersOf,
   schemaOf,
   schemasNamed,
@@ -54,12 +56,23 @@ export interface SubjectSettingsChange {
   readonly force: boolean;
 }
 
+/** A mirror makes this change, in any mode of the subject. Each part can be empty. */
+export interface SubjectCopy {
+  readonly schema: StoredSchema | undefined;
+  readonly version: number;
+  readonly deleted: boolean;
+  readonly settings: ReadonlyMap<string, string>;
+  /** The ids up to this one are left to the source. */
+  readonly lastId: number;
+}
+
 export interface SchemaChange {
   readonly subject: string;
   readonly change:
     | { readonly case: 'addition'; readonly value: VersionAddition }
     | { readonly case: 'deletion'; readonly value: VersionDeletion }
     | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
+    | { readonly case: 'copy'; readonly value: SubjectCopy }
     | { readonly case: undefined };
 }
 
@@ -72,7 +85,7 @@ export interface SchemaChangeAnswer {
 }
 
 interface Plan {
-  readonly records: readonly Exclude<SchemaRecord, SchemaIds>[];
+  readonly records: readonly SchemaRecord[];
   readonly response: SchemaChangeAnswer;
 }
 
@@ -118,12 +131,15 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
   const plan =
     change.case === 'addition'
       ? planAddition(image, subject, change.value)
-      : planSettings(image, subject, change.value);
+      : change.case === 'copy'
+        ? planCopy(image, subject, change.value)
+        : planSettings(image, subject, change.value);
   let growth = 0;
   for (const record of plan.records) {
     const invalid = flawOfRecord(record);
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
+    if (record.kind === 'schemaIds') continue;
     // A full registry must still be able to leave the mode READONLY.
     const isKnown =
       subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
@@ -154,8 +170,36 @@ function writableMode(state: SchemasState, subject: string): string {
   throw notPermitted(`Subject ${subject} is in read-only mode: set the mode READWRITE first`);
 }
 
+/** Whether the subject belongs to a topic that was created or promoted here. No mirror changes it. */
+export function isLocalSubject(image: ClusterImage, subject: string): boolean {
+  const topic = image.topicsByName.get(/^(.+)-(?:key|value)$/.exec(subject)?.[1] ?? '');
+  const entry = topic && image.mirroredTopics.get(topic.id);
+  return topic !== undefined && !(entry && followsSource(entry));
+}
+
+function planCopy(state: SchemasState, subject: string, copy: SubjectCopy): Plan {
+  const { schema, version, deleted, settings, lastId } = copy;
+  const records: SchemaRecord[] = [];
+  for (const [name, value] of settings)
+    records.push({ kind: 'subjectSetting', subject, name, value });
+  if (lastId > state.lastSchemaId) records.push({ kind: 'schemaIds', last: lastId });
+  if (schema === undefined) return { records, response: DONE };
+  for (const reference of schema.references) existingVersion(state, reference, true);
+  const { id } = schema;
+  const entry = entryFor(state, schema);
+  const known = valueIn(state.subjects, subject)?.get(version);
+  if (known !== undefined && known.id !== id)
+    throw notPermitted(
+      `it has the id ${id} there, but ${known.id} here: delete this version permanently here`,
+    );
+  if (!valueIn(state.schemas, id)?.text) records.push(entry);
+  if (known?.deleted !== deleted)
+    records.push({ kind: 'schemaVersion', subject, version, id, deleted, removed: false });
+  return { records, response: DONE };
+}
+
 function planAddition(
-  state: SchemasState,
+  state: ClusterImage,
   subject: string,
   { schema, version: wanted, basis }: VersionAddition,
 ): Plan {
@@ -170,6 +214,12 @@ function planAddition(
     return { records: [], response: { ...DONE, id, guid, version: same.version } };
   if (basis !== basisOf(state, subject, schema.references)) return STALE;
   checkMode(state, subject, schema.id);
+  // The source would give the same version number to another schema.
+  const mirror = mirrorOf(state, subject);
+  if (topicsOfMirror(state, mirror).some(followsSource) && !isLocalSubject(state, subject))
+    throw notPermitted(
+      `Subject ${subject} is copied by mirror "${mirror}": register the schema at the source, or promote the mirror first`,
+    );
   const next = (versions.at(-1)?.version ?? 0) + 1;
   const version = wanted || next;
   if (schema.id === 0 && version !== next)

@@ -42,12 +42,21 @@ export class TopicOffsets {
     if (offset === NONE) return undefined;
     return {
       offset,
-      leaderEpoch: this.#leaderEpochs[partition] ?? -1,
+      leaderEpoch: Math.max(this.storedEpoch(partition), -1),
       metadata: this.#metadata?.get(partition) ?? '',
       committedMs: this.#committedMs[partition] ?? 0,
       movedMs: this.#movedMs[partition] ?? 0,
       expiresMs: this.#expiresMs?.get(partition) ?? -1,
     };
+  }
+
+  isOf(topicId: string): boolean {
+    return this.topicId === topicId || this.topicId === ZERO_UUID;
+  }
+
+  /** Values below -1 are explained in `mirrored-offsets.ts`. */
+  storedEpoch(partition: number): number {
+    return this.#leaderEpochs[partition] ?? -1;
   }
 
   /** Undefined for a mark, too. */

@@ -91,6 +91,18 @@ export interface CommitInTransaction extends CommitOffsets {
   readonly isAnonymous: boolean;
 }
 
+/** A coordinator accepts copies only from the round of a mirror that began last. */
+export interface OffsetRound {
+  readonly mirror: string;
+  readonly round: string;
+}
+
+export interface CopyOffsets extends OffsetRound {
+  readonly group: string;
+  readonly topicId: string;
+  readonly offsets: readonly Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'>[];
+}
+
 export interface FetchedOffset extends CommittedOffset {
   /** With `requireStable`: an open transaction may change the offset, so it is reported as -1. */
   readonly isUnstable?: true;
@@ -219,6 +231,9 @@ export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
   /** Ends a transaction for all groups of the coordinator. */
   readonly writeMarker: [ShardMarker & { readonly transactionVersion: number }, undefined];
+  readonly beginOffsetRound: [OffsetRound, undefined];
+  /** The answer has warnings about offsets that stay as they are. */
+  readonly copyOffsets: [CopyOffsets, readonly string[]];
   readonly fetchOffsets: [FetchOffsets, readonly FetchedOffset[]];
   readonly deleteOffsets: [DeleteOffsets, readonly OffsetRefusal[]];
   readonly listGroups: [undefined, readonly GroupSummary[]];

@@ -30,6 +30,7 @@ import type {
 } from './group-calls.ts';
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
+import { MirroredOffsets, isHeld } from './mirrored-offsets.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
@@ -63,6 +64,7 @@ interface Recorded<Response> {
 
 export class GroupOffsets {
   readonly committed: CommittedOffsets = new CommittedOffsets();
+  readonly mirrored: MirroredOffsets;
   readonly #pending = new PendingOffsets();
   readonly #settings: GroupSettings;
   readonly #topics: TopicCatalog;
@@ -75,6 +77,10 @@ export class GroupOffsets {
     this.#settings = settings;
     this.#topics = deps.topics;
     this.#deps = deps;
+    this.mirrored = new MirroredOffsets({
+      ...{ ...deps, committed: this.committed, pending: this.#pending },
+      refusalOf: (offset) => this.#refusalOf(offset, () => undefined),
+    });
   }
 
   commit(request: CommitOffsets, now: Now): Recorded<readonly OffsetRefusal[]> {
@@ -209,9 +215,9 @@ export class GroupOffsets {
   }
 
   /** True if the topic was deleted and created again since the commits. */
-  #isOfOldTopic(topic: string, { topicId }: TopicOffsets): boolean {
+  #isOfOldTopic(topic: string, offsets: TopicOffsets): boolean {
     const current = this.#topics.find(topic)?.topicId;
-    return current !== undefined && topicId !== ZERO_UUID && current !== topicId;
+    return current !== undefined && !offsets.isOf(current);
   }
 
   delete({ group, topics }: DeleteOffsets): Recorded<readonly OffsetRefusal[]> {
@@ -302,7 +308,9 @@ export class GroupOffsets {
         );
         for (const partition of expired) records.push(tombstone(group, topic, partition));
         if (expired.length < offsets.count) isEmpty = false;
-        checked += offsets.count;
+        const renewal = this.mirrored.renewal(group, topic, offsets, rules, nowMs);
+        records.push(...renewal.records);
+        checked += offsets.count + (EXPIRY_SLICE * renewal.bytes) / COMMIT_BYTES_MAX;
       }
       if (isEmpty) {
         const deletion = rules.deletion();
@@ -326,7 +334,7 @@ export class GroupOffsets {
     const topic = liveNameOf(this.#topics, storageName);
     const isGone = topic === undefined || this.#isOfOldTopic(topic, offsets);
     if (isGone) return [...offsets.partitions()];
-    if (rules.reads(topic)) return [];
+    if (rules.reads(topic) || this.#topics.isMirrored?.(owner?.topicId ?? '') === true) return [];
     return [...offsets.partitions()].filter((partition) =>
       this.#isExpired(offsets, partition, rules, nowMs),
     );
@@ -334,7 +342,7 @@ export class GroupOffsets {
 
   #isExpired(offsets: TopicOffsets, partition: number, rules: OffsetRules, nowMs: number): boolean {
     const stored = offsets.get(partition);
-    if (stored === undefined) return false;
+    if (stored === undefined || isHeld(offsets, partition)) return false;
     if (stored.expiresMs >= 0) return nowMs >= stored.expiresMs;
     const usedMs = Math.max(stored.committedMs, rules.stoppedMs(offsets.topicId, partition));
     if (this.#settings.isExpiryPaused?.(nowMs) === true) return false;

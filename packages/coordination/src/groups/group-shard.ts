@@ -188,6 +188,13 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         const isNew = this.#producers.isNew(request, request.transactionVersion);
         return { response: undefined, ...(isNew && { marker: request }) };
       }
+      case 'beginOffsetRound':
+        this.#offsets.mirrored.begin(request);
+        return { response: undefined };
+      case 'copyOffsets': {
+        const isSettled = (this.#classic.groups.get(request.group)?.state ?? 'Stable') === 'Stable';
+        return this.#offsets.mirrored.copy(request, isSettled, now.wallMs);
+      }
       case 'fetchOffsets':
         return { response: this.#offsets.fetch(request) };
       case 'deleteOffsets':
@@ -288,7 +295,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
   /** A member that got old offsets would process records again, and the new coordinator would accept its commit. */
   needsLatest({ kind }: GroupRequest): boolean {
     if (isMutated('replaced-coordinator-answers')) return false;
-    return kind === 'fetchOffsets' || kind === 'describeGroup';
+    return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
   }
 
   /** A classic group has its assignment before the record is written. The next coordinator would not know these owners. */

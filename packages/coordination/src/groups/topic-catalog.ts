@@ -17,6 +17,8 @@ export interface TopicCatalog {
   storedAs(storageName: string): CatalogTopic | undefined;
   /** Whether the topic is deleted, but can be restored. Its state must be kept, and not shown. */
   isHidden(topicId: string): boolean;
+  /** Whether a mirror still copies the topic's group offsets, or would if it were not paused. Default: false. */
+  isMirrored?(topicId: string): boolean;
 }
 
 /** The name under which the offsets of a topic are stored. Empty, which no offset has, if it does not exist. */

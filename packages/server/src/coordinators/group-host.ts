@@ -8,7 +8,7 @@ import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 /** Kinds of calls that name a group. */
 export type CallOfGroup = Exclude<
   GroupCallKind,
-  'listGroups' | 'lowestOffsets' | 'renewMembers' | 'writeMarker'
+  'listGroups' | 'lowestOffsets' | 'renewMembers' | 'writeMarker' | 'beginOffsetRound'
 >;
 
 export interface ListedGroups {

@@ -12,6 +12,7 @@ import type {
   GroupNotice,
   GroupSummary,
   MemberInEpoch,
+  OffsetRound,
   RenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
@@ -193,6 +194,10 @@ export class Groups implements GroupHost {
   /** For members whose groups are in this partition of `__consumer_offsets`. */
   renewMembers(partition: number, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
     return this.#coordinators.callShard(partition, 'renewMembers', members);
+  }
+
+  beginOffsetRound(partition: number, round: OffsetRound): Promise<void> {
+    return this.#coordinators.callShard(partition, 'beginOffsetRound', round);
   }
 
   async listHere(): Promise<readonly GroupSummary[]> {

@@ -1,5 +1,6 @@
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 
@@ -28,6 +29,11 @@ export class ImageCatalog implements TopicCatalog {
 
   isHidden(topicId: string): boolean {
     return this.#image().hiddenTopics.has(topicId as Uuid);
+  }
+
+  isMirrored(topicId: string): boolean {
+    const entry = this.#image().mirroredTopics.get(topicId as Uuid);
+    return entry !== undefined && followsSource(entry);
   }
 
   *names(): Iterable<string> {

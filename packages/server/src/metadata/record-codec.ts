@@ -105,6 +105,8 @@ function bodyOf(record: LogRecord): WireBody {
   switch (record.kind) {
     case 'topicCreation':
       return { case: 'topicCreation', value: { storageName: undefined, ...record } };
+    case 'accessRule':
+      return { case: 'accessRule', value: { mirror: undefined, ...record } };
     case 'partitionsCreation': {
       const { topicId, first, replicas, placedByHand } = record;
       const replicationFactor = replicas[0]?.length ?? 0;

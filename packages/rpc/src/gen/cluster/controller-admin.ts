@@ -698,6 +698,8 @@ export type SchemaChangeChange =
   | { readonly case: 'addition'; readonly value: VersionAddition }
   | { readonly case: 'deletion'; readonly value: VersionDeletion }
   | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
+  /** Needs metadata.version 15. */
+  | { readonly case: 'copy'; readonly value: SubjectCopy }
   | { readonly case: undefined };
 
 /** Creates a SchemaChange. Missing fields get proto3's default. */
@@ -726,6 +728,9 @@ function sizeSchemaChange(message: SchemaChange, encoder: Encoder): number {
       size +=
         1 + encoder.close(encoder.open(), sizeSubjectSettingsChange(message.change.value, encoder));
       break;
+    case 'copy':
+      size += 1 + encoder.close(encoder.open(), sizeSubjectCopy(message.change.value, encoder));
+      break;
     case undefined:
       break;
   }
@@ -753,6 +758,11 @@ function writeSchemaChange(message: SchemaChange, encoder: Encoder): void {
       encoder.nested();
       writeSubjectSettingsChange(message.change.value, encoder);
       break;
+    case 'copy':
+      encoder.byte(42);
+      encoder.nested();
+      writeSubjectCopy(message.change.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -776,12 +786,105 @@ function readSchemaChange(decoder: Decoder, end: number): SchemaChange {
       case 34:
         change = { case: 'settings', value: readSubjectSettingsChange(decoder, decoder.end()) };
         break;
+      case 42:
+        change = { case: 'copy', value: readSubjectCopy(decoder, decoder.end()) };
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
   return { subject, change };
+}
+
+export interface SubjectCopy {
+  readonly schema: SchemaEntry | undefined;
+  readonly version: number;
+  readonly deleted: boolean;
+  readonly settings: ReadonlyMap<string, string>;
+  readonly lastId: number;
+}
+
+/** Creates a SubjectCopy. Missing fields get proto3's default. */
+export const subjectCopy = (init: Partial<SubjectCopy> = {}): SubjectCopy => ({
+  schema: init.schema,
+  version: init.version ?? 0,
+  deleted: init.deleted ?? false,
+  settings: init.settings ?? new Map(),
+  lastId: init.lastId ?? 0,
+});
+
+export const SubjectCopyCodec: MessageCodec<SubjectCopy> = messageCodec(
+  sizeSubjectCopy,
+  writeSubjectCopy,
+  readSubjectCopy,
+);
+
+function sizeSubjectCopy(message: SubjectCopy, encoder: Encoder): number {
+  let size = 0;
+  if (message.schema !== undefined)
+    size += 1 + encoder.close(encoder.open(), SchemaEntryCodec.size(message.schema, encoder));
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  if (message.deleted) size += 1 + 1;
+  for (const [key, value] of message.settings) size += 1 + mapEntrySize(key, value, encoder);
+  if (message.lastId !== 0) size += 1 + int32Size(message.lastId);
+  return size;
+}
+
+function writeSubjectCopy(message: SubjectCopy, encoder: Encoder): void {
+  if (message.schema !== undefined) {
+    encoder.byte(10);
+    encoder.nested();
+    SchemaEntryCodec.write(message.schema, encoder);
+  }
+  if (message.version !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.version);
+  }
+  if (message.deleted) {
+    encoder.byte(24);
+    encoder.bool(message.deleted);
+  }
+  for (const [key, value] of message.settings) {
+    encoder.byte(34);
+    writeMapEntry(key, value, encoder);
+  }
+  if (message.lastId !== 0) {
+    encoder.byte(40);
+    encoder.int32(message.lastId);
+  }
+}
+
+function readSubjectCopy(decoder: Decoder, end: number): SubjectCopy {
+  let schema: SchemaEntry | undefined = undefined;
+  let version: number = 0;
+  let deleted: boolean = false;
+  const settings = new Map<string, string>();
+  let lastId: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        schema = SchemaEntryCodec.read(decoder, decoder.end());
+        break;
+      case 16:
+        version = decoder.int32();
+        break;
+      case 24:
+        deleted = decoder.bool();
+        break;
+      case 34:
+        readMapEntry(decoder, settings);
+        break;
+      case 40:
+        lastId = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { schema, version, deleted, settings, lastId };
 }
 
 export interface VersionAddition {

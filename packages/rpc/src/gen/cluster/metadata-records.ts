@@ -2692,6 +2692,8 @@ export interface AccessRule {
   readonly name: string;
   readonly prefixed: boolean;
   readonly deny: boolean;
+  /** This mirror has copied the rule. Needs metadata.version 15. */
+  readonly mirror: string | undefined;
 }
 
 /** Creates a AccessRule. Missing fields get proto3's default. */
@@ -2704,6 +2706,7 @@ export const accessRule = (init: Partial<AccessRule> = {}): AccessRule => ({
   name: init.name ?? '',
   prefixed: init.prefixed ?? false,
   deny: init.deny ?? false,
+  mirror: init.mirror,
 });
 
 export const AccessRuleCodec: MessageCodec<AccessRule> = messageCodec(
@@ -2722,6 +2725,7 @@ function sizeAccessRule(message: AccessRule, encoder: Encoder): number {
   if (message.name !== '') size += 1 + encoder.stringSize(message.name);
   if (message.prefixed) size += 1 + 1;
   if (message.deny) size += 1 + 1;
+  if (message.mirror !== undefined) size += 1 + encoder.stringSize(message.mirror);
   return size;
 }
 
@@ -2758,6 +2762,10 @@ function writeAccessRule(message: AccessRule, encoder: Encoder): void {
     encoder.byte(64);
     encoder.bool(message.deny);
   }
+  if (message.mirror !== undefined) {
+    encoder.byte(74);
+    encoder.string(message.mirror);
+  }
 }
 
 function readAccessRule(decoder: Decoder, end: number): AccessRule {
@@ -2769,6 +2777,7 @@ function readAccessRule(decoder: Decoder, end: number): AccessRule {
   let name: string = '';
   let prefixed: boolean = false;
   let deny: boolean = false;
+  let mirror: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2796,12 +2805,15 @@ function readAccessRule(decoder: Decoder, end: number): AccessRule {
       case 64:
         deny = decoder.bool();
         break;
+      case 74:
+        mirror = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { removed, principal, host, action, type, name, prefixed, deny };
+  return { removed, principal, host, action, type, name, prefixed, deny, mirror };
 }
 
 export interface RoleMember {

@@ -328,10 +328,348 @@ function readStrandedOffsets(decoder: Decoder, end: number): StrandedOffsets {
   return { topic, count };
 }
 
+export interface OffsetRound {
+  readonly mirror: string;
+  readonly round: string;
+  /** These are partitions of __consumer_offsets. */
+  readonly partitions: readonly number[];
+}
+
+/** Creates a OffsetRound. Missing fields get proto3's default. */
+export const offsetRound = (init: Partial<OffsetRound> = {}): OffsetRound => ({
+  mirror: init.mirror ?? '',
+  round: init.round ?? '',
+  partitions: init.partitions ?? [],
+});
+
+export const OffsetRoundCodec: MessageCodec<OffsetRound> = messageCodec(
+  sizeOffsetRound,
+  writeOffsetRound,
+  readOffsetRound,
+);
+
+function sizeOffsetRound(message: OffsetRound, encoder: Encoder): number {
+  let size = 0;
+  if (message.mirror !== '') size += 1 + encoder.stringSize(message.mirror);
+  if (message.round !== '') size += 1 + encoder.stringSize(message.round);
+  if (message.partitions.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.partitions) packed += int32Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writeOffsetRound(message: OffsetRound, encoder: Encoder): void {
+  if (message.mirror !== '') {
+    encoder.byte(10);
+    encoder.string(message.mirror);
+  }
+  if (message.round !== '') {
+    encoder.byte(18);
+    encoder.string(message.round);
+  }
+  if (message.partitions.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.partitions) encoder.int32(item);
+  }
+}
+
+function readOffsetRound(decoder: Decoder, end: number): OffsetRound {
+  let mirror: string = '';
+  let round: string = '';
+  const partitions: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        mirror = decoder.string();
+        break;
+      case 18:
+        round = decoder.string();
+        break;
+      case 24:
+        partitions.push(decoder.int32());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) partitions.push(decoder.int32());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { mirror, round, partitions };
+}
+
+export interface OffsetCopies {
+  readonly mirror: string;
+  readonly round: string;
+  readonly copies: readonly OffsetCopy[];
+}
+
+/** Creates a OffsetCopies. Missing fields get proto3's default. */
+export const offsetCopies = (init: Partial<OffsetCopies> = {}): OffsetCopies => ({
+  mirror: init.mirror ?? '',
+  round: init.round ?? '',
+  copies: init.copies ?? [],
+});
+
+export const OffsetCopiesCodec: MessageCodec<OffsetCopies> = messageCodec(
+  sizeOffsetCopies,
+  writeOffsetCopies,
+  readOffsetCopies,
+);
+
+function sizeOffsetCopies(message: OffsetCopies, encoder: Encoder): number {
+  let size = 0;
+  if (message.mirror !== '') size += 1 + encoder.stringSize(message.mirror);
+  if (message.round !== '') size += 1 + encoder.stringSize(message.round);
+  for (const item of message.copies)
+    size += 1 + encoder.close(encoder.open(), sizeOffsetCopy(item, encoder));
+  return size;
+}
+
+function writeOffsetCopies(message: OffsetCopies, encoder: Encoder): void {
+  if (message.mirror !== '') {
+    encoder.byte(10);
+    encoder.string(message.mirror);
+  }
+  if (message.round !== '') {
+    encoder.byte(18);
+    encoder.string(message.round);
+  }
+  for (const item of message.copies) {
+    encoder.byte(26);
+    encoder.nested();
+    writeOffsetCopy(item, encoder);
+  }
+}
+
+function readOffsetCopies(decoder: Decoder, end: number): OffsetCopies {
+  let mirror: string = '';
+  let round: string = '';
+  const copies: OffsetCopy[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        mirror = decoder.string();
+        break;
+      case 18:
+        round = decoder.string();
+        break;
+      case 26:
+        copies.push(readOffsetCopy(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { mirror, round, copies };
+}
+
+export interface OffsetCopy {
+  readonly group: string;
+  readonly topicId: string;
+  readonly offsets: readonly CopiedOffset[];
+}
+
+/** Creates a OffsetCopy. Missing fields get proto3's default. */
+export const offsetCopy = (init: Partial<OffsetCopy> = {}): OffsetCopy => ({
+  group: init.group ?? '',
+  topicId: init.topicId ?? '',
+  offsets: init.offsets ?? [],
+});
+
+export const OffsetCopyCodec: MessageCodec<OffsetCopy> = messageCodec(
+  sizeOffsetCopy,
+  writeOffsetCopy,
+  readOffsetCopy,
+);
+
+function sizeOffsetCopy(message: OffsetCopy, encoder: Encoder): number {
+  let size = 0;
+  if (message.group !== '') size += 1 + encoder.stringSize(message.group);
+  if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  for (const item of message.offsets)
+    size += 1 + encoder.close(encoder.open(), sizeCopiedOffset(item, encoder));
+  return size;
+}
+
+function writeOffsetCopy(message: OffsetCopy, encoder: Encoder): void {
+  if (message.group !== '') {
+    encoder.byte(10);
+    encoder.string(message.group);
+  }
+  if (message.topicId !== '') {
+    encoder.byte(18);
+    encoder.string(message.topicId);
+  }
+  for (const item of message.offsets) {
+    encoder.byte(26);
+    encoder.nested();
+    writeCopiedOffset(item, encoder);
+  }
+}
+
+function readOffsetCopy(decoder: Decoder, end: number): OffsetCopy {
+  let group: string = '';
+  let topicId: string = '';
+  const offsets: CopiedOffset[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        group = decoder.string();
+        break;
+      case 18:
+        topicId = decoder.string();
+        break;
+      case 26:
+        offsets.push(readCopiedOffset(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { group, topicId, offsets };
+}
+
+export interface CopiedOffset {
+  readonly partition: number;
+  readonly offset: number;
+  readonly metadata: string;
+}
+
+/** Creates a CopiedOffset. Missing fields get proto3's default. */
+export const copiedOffset = (init: Partial<CopiedOffset> = {}): CopiedOffset => ({
+  partition: init.partition ?? 0,
+  offset: init.offset ?? 0,
+  metadata: init.metadata ?? '',
+});
+
+export const CopiedOffsetCodec: MessageCodec<CopiedOffset> = messageCodec(
+  sizeCopiedOffset,
+  writeCopiedOffset,
+  readCopiedOffset,
+);
+
+function sizeCopiedOffset(message: CopiedOffset, encoder: Encoder): number {
+  let size = 0;
+  if (message.partition !== 0) size += 1 + int32Size(message.partition);
+  if (message.offset !== 0) size += 1 + int64Size(message.offset);
+  if (message.metadata !== '') size += 1 + encoder.stringSize(message.metadata);
+  return size;
+}
+
+function writeCopiedOffset(message: CopiedOffset, encoder: Encoder): void {
+  if (message.partition !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.partition);
+  }
+  if (message.offset !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.offset);
+  }
+  if (message.metadata !== '') {
+    encoder.byte(26);
+    encoder.string(message.metadata);
+  }
+}
+
+function readCopiedOffset(decoder: Decoder, end: number): CopiedOffset {
+  let partition: number = 0;
+  let offset: number = 0;
+  let metadata: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        partition = decoder.int32();
+        break;
+      case 16:
+        offset = decoder.int64();
+        break;
+      case 26:
+        metadata = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { partition, offset, metadata };
+}
+
+export interface OffsetCopyOutcome {
+  readonly warnings: readonly string[];
+  readonly failures: readonly string[];
+}
+
+/** Creates a OffsetCopyOutcome. Missing fields get proto3's default. */
+export const offsetCopyOutcome = (init: Partial<OffsetCopyOutcome> = {}): OffsetCopyOutcome => ({
+  warnings: init.warnings ?? [],
+  failures: init.failures ?? [],
+});
+
+export const OffsetCopyOutcomeCodec: MessageCodec<OffsetCopyOutcome> = messageCodec(
+  sizeOffsetCopyOutcome,
+  writeOffsetCopyOutcome,
+  readOffsetCopyOutcome,
+);
+
+function sizeOffsetCopyOutcome(message: OffsetCopyOutcome, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.warnings) size += 1 + encoder.stringSize(item);
+  for (const item of message.failures) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeOffsetCopyOutcome(message: OffsetCopyOutcome, encoder: Encoder): void {
+  for (const item of message.warnings) {
+    encoder.byte(10);
+    encoder.string(item);
+  }
+  for (const item of message.failures) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
+}
+
+function readOffsetCopyOutcome(decoder: Decoder, end: number): OffsetCopyOutcome {
+  const warnings: string[] = [];
+  const failures: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        warnings.push(decoder.string());
+        break;
+      case 18:
+        failures.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { warnings, failures };
+}
+
 export interface MirrorPeersService {
   readonly getMirrorProgress: Method<MirrorName, MirrorProgress, 'unary'>;
   /** Answers when this cluster has every schema that the source had before the call. */
   readonly copySchemas: Method<MirrorName, MirrorName, 'unary'>;
+  /**
+   * These two go to the coordinators of groups. packages/server/src/mirrors/group-offsets.ts explains them.
+   */
+  readonly beginOffsetRound: Method<OffsetRound, MirrorName, 'unary'>;
+  readonly copyOffsets: Method<OffsetCopies, OffsetCopyOutcome, 'unary'>;
 }
 export const MirrorPeersService: MirrorPeersService = {
   getMirrorProgress: {
@@ -347,5 +685,19 @@ export const MirrorPeersService: MirrorPeersService = {
     audience: 'cluster',
     request: MirrorNameCodec,
     response: MirrorNameCodec,
+  },
+  beginOffsetRound: {
+    path: '/relevo.cluster.v1.MirrorPeers/BeginOffsetRound',
+    kind: 'unary',
+    audience: 'cluster',
+    request: OffsetRoundCodec,
+    response: MirrorNameCodec,
+  },
+  copyOffsets: {
+    path: '/relevo.cluster.v1.MirrorPeers/CopyOffsets',
+    kind: 'unary',
+    audience: 'cluster',
+    request: OffsetCopiesCodec,
+    response: OffsetCopyOutcomeCodec,
   },
 };

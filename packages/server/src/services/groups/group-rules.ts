@@ -29,6 +29,7 @@ import { checkCount } from '../core/request-limits.ts';
 /** Other services make the remaining calls. */
 export type ClientCall = Exclude<
   CallOfGroup,
+  | 'copyOffsets'
   | 'commitInTransaction'
   | 'memberDisconnected'
   | 'describeShareGroup'

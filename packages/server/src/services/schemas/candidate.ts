@@ -48,9 +48,13 @@ export class Candidate {
   #equivalent: SchemaVersion | undefined;
 
   /** Throws INVALID_SCHEMA. */
-  constructor(state: SchemasState, request: NewSchema) {
+  constructor(
+    state: SchemasState,
+    request: NewSchema,
+    settings?: Record<'mode' | 'normalize', string>,
+  ) {
     checkLimits(request);
-    const { mode, normalize } = settingsOf(state, request.subject);
+    const { mode, normalize } = settings ?? settingsOf(state, request.subject);
     const references = request.references.map((to) => resolved(state, to, mode === 'IMPORT'));
     const { schema } = parseWithImports(state, { ...request, references });
     const isNormalized = request.normalize || normalize === 'true';

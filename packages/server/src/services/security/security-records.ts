@@ -8,7 +8,12 @@ import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/s
 import type { ScramMechanism } from '@relevo/base/scram';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { SECURITY_RECORDS } from '@relevo/controller/parts/security';
-import type { QuotaEntity, RoleMember, SecurityRecord } from '@relevo/controller/parts/security';
+import type {
+  AccessRule,
+  QuotaEntity,
+  RoleMember,
+  SecurityRecord,
+} from '@relevo/controller/parts/security';
 import { flawOfRecord } from '@relevo/controller/records';
 import { z } from 'zod';
 import { canonicalHost } from '../core/caller.ts';
@@ -86,11 +91,11 @@ export function checkManaged(passwords: Passwords, user: string): void {
     );
 }
 
-export function aclRecord(acl: PlainFields<Acl>, removed: boolean): SecurityRecord {
+export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: string): AccessRule {
   if (acl.type === 'cluster' && acl.name !== CLUSTER_NAME)
     throw invalid(`the name of the cluster in a rule must be ${CLUSTER_NAME}`);
   if (!acl.principal.includes(':')) throw invalid('the principal must be User:NAME or Role:NAME');
-  const record = parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed }));
+  const record = parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed, mirror }));
   valid(record);
   const flaw = record.type === 'mqttTopic' ? flawOfMqttRule(record) : undefined;
   if (flaw !== undefined) throw invalid(flaw);

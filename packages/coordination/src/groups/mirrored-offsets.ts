@@ -1,0 +1,120 @@
+/**
+ * The offsets of groups in mirrored topics. Their records have two leader epochs that no client can commit, and that clients
+ * see as -1. Such an offset is held: it does not expire. The first search for expired offsets after the promotion commits it
+ * again as an ordinary one, so it gets a full retention time.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
+import { recordOf } from '../record-of.ts';
+import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
+import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
+import type { CopyOffsets, OffsetRound, OffsetToCommit } from './group-calls.ts';
+import type { OffsetRules } from './offset-rules.ts';
+import type { PendingOffsets } from './pending-offsets.ts';
+import type { TopicCatalog } from './topic-catalog.ts';
+
+/** Only a mirror has written the offset, so it follows the source in both directions. */
+const COPIED = -2;
+/** The group has committed here itself, so a mirror can only raise the offset. */
+const OWN = -3;
+/** The other offsets of the group in this topic wait for the next search. */
+const RENEWAL_BYTES_MAX = 500_000;
+
+interface MirroredOffsetsDeps {
+  readonly topics: TopicCatalog;
+  readonly committed: CommittedOffsets;
+  readonly pending: PendingOffsets;
+  readonly rulesOf: (group: string) => OffsetRules;
+  readonly refusalOf: (offset: OffsetToCommit) => CallRefusal | undefined;
+}
+
+export const isHeld = (offsets: TopicOffsets, partition: number): boolean =>
+  offsets.storedEpoch(partition) < -1;
+
+export class MirroredOffsets {
+  readonly #deps: MirroredOffsetsDeps;
+  /** A new coordinator knows no round, and so refuses all that began before it. */
+  readonly #rounds = new Map<string, string>();
+
+  constructor(deps: MirroredOffsetsDeps) {
+    this.#deps = deps;
+  }
+
+  begin({ mirror, round }: OffsetRound): void {
+    this.#rounds.set(mirror, round);
+  }
+
+  /** `isSettled` is false while the topics of the group's members are unknown. */
+  copy(
+    request: CopyOffsets,
+    isSettled: boolean,
+    nowMs: number,
+  ): { response: string[]; records?: CoordinatorRecord[] } {
+    const { topics, committed, pending, rulesOf, refusalOf } = this.#deps;
+    const { mirror, round, group, topicId } = request;
+    const found = topics.byId(topicId);
+    if (this.#rounds.get(mirror) !== round || !found || topics.isMirrored?.(topicId) !== true)
+      throw new ApiError('NOT_COORDINATOR', 'a coordinator or the topic has changed meanwhile');
+    const { name, storageName: topic = name } = found;
+    const stored = committed.topics(group).get(topic);
+    const records: CoordinatorRecord[] = [];
+    let isAhead = false;
+    for (const copied of request.offsets) {
+      const { partition, offset, metadata } = copied;
+      const key = { group, topic, partition };
+      const known = stored?.isOf(topicId) === true ? stored.get(partition) : undefined;
+      const isOwn = known !== undefined && stored?.storedEpoch(partition) !== COPIED;
+      if (pending.has(key) || (isOwn && known.offset > offset)) isAhead = true;
+      else if (known?.offset !== offset || (!isOwn && known.metadata !== metadata)) {
+        const refusal = refusalOf({ ...copied, topic: name, leaderEpoch: -1 });
+        if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
+        const value = { ...copied, topicId, leaderEpoch: isOwn ? OWN : COPIED };
+        records.push(
+          recordOf(offsetCommitRecord, key, {
+            ...value,
+            commitTimestamp: nowMs,
+            expireTimestamp: -1,
+          }),
+        );
+      }
+    }
+    if (rulesOf(group).reads(name)) {
+      if (!isSettled && records.length > 0)
+        throw new ApiError('REBALANCE_IN_PROGRESS', 'it is rebalancing here');
+      return {
+        response: [`group "${group}" has members here, so its offsets in "${name}" are not copied`],
+      };
+    }
+    const warning = `group "${group}" has committed offsets in "${name}" here, which the mirror does not rewind: delete them to follow the source again`;
+    return { records, response: isAhead ? [warning] : [] };
+  }
+
+  /** Holds the offsets of an idle group while their topic is mirrored, and releases them afterwards. */
+  renewal(
+    group: string,
+    topic: string,
+    offsets: TopicOffsets,
+    rules: OffsetRules,
+    nowMs: number,
+  ): { records: CoordinatorRecord[]; bytes: number } {
+    const { topics, pending } = this.#deps;
+    const renewal = { records: [] as CoordinatorRecord[], bytes: 0 };
+    const found = topics.storedAs(topic);
+    if (!found || !offsets.isOf(found.topicId) || rules.reads(found.name)) return renewal;
+    const holds = topics.isMirrored?.(found.topicId) === true;
+    for (const partition of offsets.partitions()) {
+      const known = isHeld(offsets, partition) !== holds && offsets.get(partition);
+      if (!known || pending.has({ group, topic, partition })) continue;
+      const value = { ...known, topicId: found.topicId, leaderEpoch: holds ? OWN : -1 };
+      const record = recordOf(
+        offsetCommitRecord,
+        { group, topic, partition },
+        { ...value, commitTimestamp: nowMs, expireTimestamp: -1 },
+      );
+      renewal.records.push(record);
+      renewal.bytes += record.key.length + (record.value?.length ?? 0);
+      if (renewal.bytes > RENEWAL_BYTES_MAX) break;
+    }
+    return renewal;
+  }
+}

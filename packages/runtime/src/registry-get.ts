@@ -1,0 +1,46 @@
+/** GET requests to another schema registry. Redirects are not followed, because the login would go with them. */
+import { get as httpGet, type IncomingMessage } from 'node:http';
+import { Agent, get as httpsGet } from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { RegistryAnswer, RegistryRequest } from '@relevo/base/registry-get';
+
+const TIMEOUT_MS = 30_000;
+const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+/** Hosted registries limit the rate of requests. */
+const BUSY_STATUSES = [429, 502, 503, 504];
+const RETRY_DELAYS_MS = [200, 1_000, 3_000, 10_000];
+
+/** Requests that check the host must not reuse these connections. */
+const anyHost = new Agent({ keepAlive: true, checkServerIdentity: () => undefined });
+
+export async function registryGet(request: RegistryRequest): Promise<RegistryAnswer> {
+  for (let attempt = 0; ; attempt++) {
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    const answer = await getOnce(request, signal).catch((error: unknown) => {
+      if (signal.aborted) throw new Error(`no answer in ${TIMEOUT_MS / 1000} s`);
+      throw error instanceof AggregateError ? error.errors[0] : error;
+    });
+    const delayMs = BUSY_STATUSES.includes(answer.status) ? RETRY_DELAYS_MS[attempt] : undefined;
+    if (delayMs === undefined) return answer;
+    await sleep(delayMs);
+  }
+}
+
+async function getOnce(request: RegistryRequest, signal: AbortSignal): Promise<RegistryAnswer> {
+  const { origin, authorization, skipsHostCheck, ...options } = request;
+  const headers = {
+    accept: 'application/vnd.schemaregistry.v1+json, application/json',
+    // Without it, Confluent's registry leaves out the GUID.
+    'confluent-accept-unknown-properties': 'true',
+    ...(authorization && { authorization }),
+  };
+  const get = origin.startsWith('https:') ? httpsGet : httpGet;
+  const agent = get === httpsGet && skipsHostCheck === true ? anyHost : undefined;
+  const answer = await new Promise<IncomingMessage>((resolve, reject) => {
+    get(origin, { ...options, headers, agent, signal }, resolve).on('error', reject);
+  });
+  let text = '';
+  for await (const chunk of answer.setEncoding('utf8'))
+    if ((text += chunk).length > ANSWER_BYTES_MAX) throw new Error('the answer is too large');
+  return { status: answer.statusCode ?? 0, location: answer.headers.location, text };
+}

@@ -1,0 +1,242 @@
+/** Copies ACLs. Each copied rule names its mirror, which removes it when the source has, and never touches another rule. */
+import { ApiError, errorCodeOf } from '@relevo/base/errors';
+import { aclKey, coversName } from '@relevo/base/rights';
+import type { Acl } from '@relevo/base/rights';
+import type { ClusterImage } from '@relevo/controller/image';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { AccessRule } from '@relevo/controller/parts/security';
+import { ANY, aclOf } from '@relevo/kafka/acl-bindings';
+import {
+  DescribeAclsApi,
+  DescribeClientQuotasApi,
+  DescribeUserScramCredentialsApi,
+} from '@relevo/kafka/gen/apis';
+import type { SecurityAdmin } from '../services/security/security-admin.ts';
+import { aclRecord } from '../services/security/security-records.ts';
+import { callerOf, finding } from './copy-support.ts';
+import type { Findings, Link } from './link.ts';
+import { SourceError } from './source/source.ts';
+
+const RULES_PER_CHANGE = 500;
+const USERS_SHOWN_MAX = 200;
+
+export interface AclCopyDeps {
+  readonly image: () => ClusterImage;
+  readonly securityAdmin: SecurityAdmin;
+}
+
+export class AclCopy {
+  readonly #deps: AclCopyDeps;
+
+  constructor(deps: AclCopyDeps) {
+    this.#deps = deps;
+  }
+
+  async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
+    const { image, securityAdmin } = this.#deps;
+    const warnings = await usersAndQuotas(link, image());
+    const { rules, code } = await readRules(link);
+    if (!link.options.acls) {
+      if (rules.length > 0 || code === 'CLUSTER_AUTHORIZATION_FAILED')
+        warnings.push('the source has ACLs: they are copied only with --acls');
+      return { warnings, blockers: [] };
+    }
+    if (code !== 'NONE') return { warnings, blockers: [refusal(code)] };
+    if (securityAdmin.mode !== 'enforce')
+      warnings.push('the copied ACLs have no effect until acl.mode is enforce');
+    const { changes, warnings: more } = plan(image(), link, rules, [...topics]);
+    warnings.push(
+      ...more,
+      ...finding(
+        "these ACLs will also apply to this cluster's own resources with such names",
+        changes.filter(isPattern).map(ruleText),
+      ),
+      ...finding(
+        'ACLs on the cluster are not copied',
+        rules.filter(({ type }) => type === 'cluster').map(ruleText),
+      ),
+      ...finding(
+        'the members of these principals are not copied',
+        changes.map(({ principal }) => principal).filter((one) => !one.startsWith('User:')),
+      ),
+    );
+    return { warnings, blockers: [] };
+  }
+
+  /** Returns warnings. */
+  async copy(link: Link): Promise<string[]> {
+    const { image, securityAdmin } = this.#deps;
+    if (!link.options.acls)
+      return finding(
+        'without --acls, these copied ACLs no longer follow the source',
+        copiedBy(image(), link).map(ruleText),
+      );
+    const { rules, code } = await readRules(link);
+    if (code !== 'NONE') throw new SourceError(refusal(code));
+    const current = (): Plan => {
+      const followed = topicsOfMirror(image(), link.name).filter(followsSource);
+      return plan(
+        image(),
+        link,
+        rules,
+        followed.map(({ name }) => name),
+      );
+    };
+    const { changes, warnings } = current();
+    for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
+      await securityAdmin.alter(
+        callerOf(link),
+        ['acls'],
+        () => current().changes.slice(0, RULES_PER_CHANGE),
+        '',
+        [],
+      );
+    return warnings;
+  }
+}
+
+interface Plan {
+  /** Changes that take rights away come first, so no part of the list allows more than the whole. */
+  readonly changes: AccessRule[];
+  readonly warnings: string[];
+}
+
+function plan(
+  image: ClusterImage,
+  link: Link,
+  rules: readonly Acl[],
+  followed: readonly string[],
+): Plan {
+  if (followed.length === 0) return { changes: [], warnings: [] };
+  const promoted = new Set(
+    topicsOfMirror(image, link.name).flatMap((one) => (followsSource(one) ? [] : one.name)),
+  );
+  const following = new Set(followed.filter((name) => !promoted.has(name)));
+  const mirrored = new Set([...following, ...promoted]);
+  const own = new Set(
+    [...image.topicsByName.values()].flatMap(({ name, internal }) =>
+      internal || mirrored.has(name) ? [] : name,
+    ),
+  );
+  const isFrozen = (rule: Acl): boolean => covers(rule, promoted) && !covers(rule, following);
+  const copied = copiedBy(image, link);
+  const users = new Set(
+    [...rules, ...copied.filter(isFrozen)].flatMap((rule) =>
+      !rule.deny && covers(rule, mirrored) ? rule.principal : [],
+    ),
+  );
+  const isSelected = (rule: Acl): boolean => {
+    if (rule.type !== 'group' && rule.type !== 'transactionalId') return covers(rule, mirrored);
+    if (rule.type === 'group' && !isPattern(rule)) return link.selectsGroup(rule.name);
+    return (
+      rule.deny || rule.principal === 'User:*' || users.has('User:*') || users.has(rule.principal)
+    );
+  };
+  // A pattern that is already here stays whole: its users may have created the other topics with it.
+  const isTooWide = (rule: Acl): boolean => covers(rule, own) && !image.acls.has(aclKey(rule));
+  const grants = rules.filter(
+    (rule) => !rule.deny && isPattern(rule) && isSelected(rule) && !isTooWide(rule),
+  );
+  const narrowed: Acl[] = [];
+  const wanted = rules.flatMap((rule) => {
+    if (rule.deny && grants.some((grant) => overlap(grant, rule))) return rule;
+    if (!isSelected(rule)) return [];
+    if (!isTooWide(rule)) return rule;
+    narrowed.push(rule);
+    return topicsOf(rule, mirrored).map((name) => ({ ...rule, name, prefixed: false }));
+  });
+  const byKey = new Map(wanted.map((rule) => [aclKey(rule), rule]));
+  const revoked = copied.filter((rule) => !byKey.has(aclKey(rule)));
+  const missing = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
+  const changes = [
+    ...revoked.map((rule) => ({ ...rule, removed: true })),
+    ...missing.map((rule) => aclRecord(rule, false, link.name)),
+  ].filter((rule) => !isFrozen(rule));
+  return {
+    changes: changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed)),
+    warnings: [
+      ...finding(
+        "these ACLs would cover this cluster's own topics, so they are copied for each mirrored topic instead",
+        narrowed.map(ruleText),
+      ),
+      ...finding(
+        "these ACLs of the source also cover this cluster's own topics",
+        wanted.filter((rule) => covers(rule, own)).map(ruleText),
+      ),
+      ...finding(
+        'these ACLs were removed at the source, and stay here because their topics are promoted',
+        revoked.filter(isFrozen).map(ruleText),
+      ),
+      ...finding(
+        'these ACLs of the source are not copied, because their topics are promoted',
+        missing.filter(isFrozen).map(ruleText),
+      ),
+    ],
+  };
+}
+
+const copiedBy = ({ acls }: ClusterImage, { name }: Link): AccessRule[] =>
+  [...acls.values()].filter(({ mirror }) => mirror === name);
+const isPattern = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
+const overlap = (a: Acl, b: Acl): boolean =>
+  a.type === b.type && (coversName(a, b.name) || coversName(b, a.name));
+const topicsOf = (rule: Acl, topics: ReadonlySet<string>): string[] =>
+  [...topics].filter((name) => coversName(rule, name));
+const covers = (rule: Acl, topics: ReadonlySet<string>): boolean =>
+  rule.type === 'topic' &&
+  (isPattern(rule) ? topicsOf(rule, topics).length > 0 : topics.has(rule.name));
+const ruleText = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
+  `${principal} may ${deny ? 'not ' : ''}${action} ${type} ${name}${prefixed ? '*' : ''}`;
+const refusal = (code: string): string =>
+  `the source does not show its ACLs (${code}): it needs an authorizer, and the mirror's user the right to describe the cluster; or leave out --acls`;
+
+async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string }> {
+  const { errorCode, resources } = await source.call('any', DescribeAclsApi, () => ({
+    ...{ resourceTypeFilter: ANY, patternTypeFilter: ANY, operation: ANY, permissionType: ANY },
+    ...{ resourceNameFilter: null, principalFilter: null, hostFilter: null },
+  }));
+  const rules = resources.flatMap(({ acls, patternType, ...resource }) =>
+    acls.map((acl) => aclOf({ ...acl, ...resource, resourcePatternType: patternType })),
+  );
+  return { rules, code: errorCodeOf(errorCode) };
+}
+
+/** Hosted sources often lack these two calls, which must not keep a mirror from starting. */
+async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): Promise<string[]> {
+  const warnings: string[] = [];
+  const ask = async <Answer extends { errorCode: number }>(
+    what: string,
+    call: Promise<Answer>,
+  ): Promise<Answer | undefined> => {
+    try {
+      const answer = await call;
+      if (answer.errorCode === 0) return answer;
+      throw new SourceError(errorCodeOf(answer.errorCode));
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      warnings.push(`${what} are not copied, and the source does not list them (${error.message})`);
+      return undefined;
+    }
+  };
+  const users = await ask(
+    'users',
+    source.call('any', DescribeUserScramCredentialsApi, () => ({ users: null })),
+  );
+  const quotas = await ask(
+    'quotas',
+    source.call('any', DescribeClientQuotasApi, () => ({ components: [], strict: false })),
+  );
+  const here = new Set([...credentials.values()].map(({ user }) => user));
+  const entities = quotas?.entries?.map(({ entity }) =>
+    entity.map((one) => `${one.entityType} ${one.entityName ?? '(default)'}`).join(' with '),
+  );
+  return [
+    ...warnings,
+    ...finding(
+      'these users need a new password here',
+      users?.results.flatMap(({ user }) => (here.has(user) ? [] : user)) ?? [],
+      USERS_SHOWN_MAX,
+    ),
+    ...finding('these quotas are not copied', entities ?? []),
+  ];
+}

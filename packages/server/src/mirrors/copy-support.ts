@@ -1,0 +1,53 @@
+/** What the copies of group offsets, schemas and ACLs have in common. */
+import { ApiError } from '@relevo/base/errors';
+import { callerFor } from '../services/core/caller.ts';
+import type { Caller } from '../services/core/caller.ts';
+import type { Link } from './link.ts';
+
+const SHOWN_MAX = 10;
+
+/** The audit log shows a mirror's changes under this user. */
+export const callerOf = ({ name }: Link): Caller =>
+  callerFor({ user: `mirror:${name}`, roles: [], isAdmin: true, host: '' });
+
+export function abridged(texts: readonly string[], max: number = SHOWN_MAX): string[] {
+  const all = [...new Set(texts)].sort();
+  return all.length > max ? [...all.slice(0, max), `and ${all.length - max} more`] : all;
+}
+
+/** Returns one finding that lists the names, or none if there are none. */
+export const finding = (text: string, names: readonly string[], max?: number): string[] =>
+  names.length === 0 ? [] : [`${text}: ${abridged(names, max).join(', ')}`];
+
+export const chunksOf = <Item>(items: readonly Item[], size: number): Item[][] =>
+  Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
+    items.slice(at * size, (at + 1) * size),
+  );
+
+export function groupBy<Key, Item>(
+  items: Iterable<Item>,
+  keyOf: (item: Item) => Key,
+): [Key, Item[]][] {
+  const groups = new Map<Key, Item[]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item]);
+  }
+  return [...groups];
+}
+
+/** Works on all items at once. An ApiError of one is added to `failures`, and does not hold up the others. */
+export async function tryEach<Item>(
+  items: Iterable<Item>,
+  failures: string[],
+  work: (item: Item) => Promise<unknown>,
+  prefixOf: (item: Item) => string = () => '',
+): Promise<void> {
+  const attempts = [...items].map((item) =>
+    work(item).catch((error: unknown) => {
+      if (!(error instanceof ApiError)) throw error;
+      failures.push(prefixOf(item) + error.message);
+    }),
+  );
+  await Promise.all(attempts);
+}

@@ -1,0 +1,220 @@
+/**
+ * Copies the offsets of groups. A round first tells their coordinators its random id, then reads the source's offsets and the
+ * high watermarks here, and then sends the lower of the two. A coordinator accepts only the round that began last. So what it
+ * writes was read after all that it has accepted before, whichever broker sends it, and however late.
+ */
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { partitionName, uuidFromBytes } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Random, Route } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { actionNumber } from '@relevo/kafka/acl-bindings';
+import { DescribeClusterApi } from '@relevo/kafka/gen/apis';
+import { describeClusterRequest } from '@relevo/kafka/gen/describe-cluster-request';
+import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { LocatedCoordinator } from '../coordinators/coordinators.ts';
+import type { Groups } from '../coordinators/groups.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import type { Connections } from '../peers/connections.ts';
+import { LATEST } from '../services/groups/log-offsets.ts';
+import type { LogOffsets } from '../services/groups/log-offsets.ts';
+import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
+import type { Findings, Link } from './link.ts';
+import { fetchOffsets, listGroups } from './source-groups.ts';
+import type { SourceGroup } from './source-groups.ts';
+import { SourceError } from './source/source.ts';
+
+export type { SourceGroup };
+
+const DEADLINE_MS = 10_000;
+/** This many fit into one decision of a coordinator, also with the longest metadata. */
+const OFFSETS_PER_COPY = 50;
+const CALL_CHARACTERS = 200_000;
+
+export interface GroupOffsetsDeps {
+  readonly random: Random;
+  readonly image: () => ClusterImage;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly brokerCalls: Connections;
+  readonly groups: Groups;
+  readonly offsets: LogOffsets;
+}
+
+export class GroupOffsets {
+  readonly #deps: GroupOffsetsDeps;
+  /** These groups had offsets in the last complete round. */
+  readonly #known = new Map<string, readonly string[]>();
+
+  constructor(deps: GroupOffsetsDeps) {
+    this.#deps = deps;
+  }
+
+  routes(): Route[] {
+    const { groups, standing } = this.#deps;
+    return [
+      route(methods.beginOffsetRound, async ({ partitions, ...round }) => {
+        await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
+        return { name: round.mirror };
+      }),
+      route(methods.copyOffsets, async ({ copies, ...round }) => {
+        // The coordinators must know if a topic no longer follows its source.
+        await standing.untilCurrent();
+        const [warnings, failures]: [string[], string[]] = [[], []];
+        const write = async (copy: OffsetCopy): Promise<number> =>
+          warnings.push(...(await groups.callHere('copyOffsets', { ...round, ...copy })));
+        await tryEach(copies, failures, write, ({ group }) => `group "${group}": `);
+        return { warnings, failures };
+      }),
+    ];
+  }
+
+  /** Returns the groups with offsets in these topics, sorted. Rejects if some may be missing. */
+  async read(link: Link, topics: ReadonlySet<string>): Promise<SourceGroup[]> {
+    const failures: string[] = [];
+    const found = await fetchOffsets(link, await listGroups(link, failures), failures, topics);
+    if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
+    return found;
+  }
+
+  async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
+    const failures: string[] = [];
+    const listed = await listGroups(link, failures);
+    const found = await fetchOffsets(link, listed, failures, topics);
+    const here = new Set((await this.#deps.groups.list()).groups.map(({ group }) => group));
+    const warnings = [
+      ...finding(
+        'the state of share groups (queues) is not copied',
+        listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
+      ),
+      ...finding(
+        'these groups also exist here, and get no offsets in topics that their members here read',
+        found.flatMap(({ group }) => (here.has(group) ? group : [])),
+      ),
+    ];
+    const { clusterAuthorizedOperations: rights } = await link.source.call(
+      'any',
+      DescribeClusterApi,
+      () => describeClusterRequest({ includeClusterAuthorizedOperations: true }),
+    );
+    if ((rights & (1 << actionNumber('describe'))) === 0)
+      warnings.push(
+        `the mirror's user may not describe the source cluster, so groups that it may not describe are left out unnoticed; it sees ${listed.length}`,
+      );
+    const state = (await link.source.metadata([GROUPS_TOPIC])).topics.get(GROUPS_TOPIC);
+    if (state?.error === 'TOPIC_AUTHORIZATION_FAILED')
+      warnings.push(
+        `the mirror's user may not describe ${GROUPS_TOPIC}, so a promotion can miss groups whose coordinator is down`,
+      );
+    return { warnings, blockers: abridged(failures) };
+  }
+
+  /** Returns warnings. It copies what it can, and rejects unless that is all. A later call for the mirror makes it fail. */
+  async copy(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
+    const { groups, brokerCalls, random } = this.#deps;
+    const followed = topics.filter(followsSource);
+    if (followed.length === 0) return [];
+    const [warnings, failures]: [string[], string[]] = [[], []];
+    const round = { mirror: link.name, round: uuidFromBytes(random.bytes(16)) };
+    const listed = await listGroups(
+      link,
+      failures,
+      this.#known.get(link.name)?.filter(link.selectsGroup),
+    );
+    const places = new Map<string, LocatedCoordinator>();
+    await tryEach(listed, failures, async ({ group }) =>
+      places.set(group, await groups.locate(group)),
+    );
+    await tryEach(
+      groupBy(places.values(), ({ brokerId }) => brokerId),
+      failures,
+      ([broker, led]) => {
+        const partitions = [...new Set(led.map(({ partition }) => partition))];
+        return brokerCalls.call(
+          broker,
+          methods.beginOffsetRound,
+          { ...round, partitions },
+          DEADLINE_MS,
+        );
+      },
+    );
+
+    const final = namesOf(followed.filter(({ phase }) => phase === 'promoting'));
+    const found = await fetchOffsets(link, listed, failures, namesOf(followed), final);
+    if (failures.length === 0)
+      this.#known.set(
+        link.name,
+        found.map(({ group }) => group),
+      );
+    const all = await this.#copiesOf(link, followed, found, failures);
+    await tryEach(
+      groupBy(all, ({ group }) => places.get(group)?.brokerId),
+      failures,
+      async ([broker, waiting]) => {
+        if (broker === undefined) return;
+        let size = 0;
+        const calls = groupBy(waiting, (copy) =>
+          Math.floor((size += JSON.stringify(copy).length) / CALL_CHARACTERS),
+        );
+        for (const [, copies] of calls) {
+          const outcome = await brokerCalls.call(
+            broker,
+            methods.copyOffsets,
+            { ...round, copies },
+            DEADLINE_MS,
+          );
+          warnings.push(...outcome.warnings);
+          failures.push(...outcome.failures);
+        }
+      },
+    );
+    if (failures.length > 0)
+      throw new SourceError(`not all group offsets were copied: ${abridged(failures).join('; ')}`);
+    return abridged(warnings);
+  }
+
+  /** Leaves out offsets that may be about other records: the source's topic was created again, or the partition has stopped. */
+  async #copiesOf(
+    link: Link,
+    followed: readonly MirroredTopic[],
+    found: readonly SourceGroup[],
+    failures: string[],
+  ): Promise<OffsetCopy[]> {
+    const { image, offsets: logs } = this.#deps;
+    const used = new Set(found.flatMap(({ offsets }) => offsets.map(({ topic }) => topic)));
+    if (used.size === 0) return [];
+    const { topics } = await link.source.metadata([...used]);
+    const ids = new Map(followed.map(({ name, topicId }) => [name, topicId]));
+    const ends = new Map<string, number>();
+    await tryEach(followed, failures, async ({ name, topicId, sourceTopicId, phase }) => {
+      if (!used.has(name)) return;
+      if (topics.get(name)?.id !== sourceTopicId) {
+        if (phase === 'promoting')
+          failures.push(`the source does not show topic "${name}" with its old id`);
+        return;
+      }
+      await tryEach(
+        image().topicsById.get(topicId)?.partitions.keys() ?? [],
+        failures,
+        async (partition) => {
+          if (checkpointOf(image(), topicId, partition).stopReason === '')
+            ends.set(partitionName(name, partition), await logs.find(name, partition, LATEST));
+        },
+      );
+    });
+    return found.flatMap(({ group, offsets: all }) => {
+      const capped = all.flatMap((one) => {
+        const end = ends.get(partitionName(one.topic, one.partition));
+        return end === undefined ? [] : { ...one, offset: Math.min(one.offset, end) };
+      });
+      return groupBy(capped, ({ topic }) => ids.get(topic) ?? '').flatMap(([topicId, ofTopic]) =>
+        chunksOf(ofTopic, OFFSETS_PER_COPY).map((offsets) => ({ group, topicId, offsets })),
+      );
+    });
+  }
+}
+
+const namesOf = (topics: readonly MirroredTopic[]): Set<string> =>
+  new Set(topics.map(({ name }) => name));

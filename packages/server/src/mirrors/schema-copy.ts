@@ -1,0 +1,342 @@
+/**
+ * Copies a schema registry with its ids. A round reads the registry's index, and then the subjects whose versions have changed.
+ * Settings and soft deletions are not in the index, so all subjects are also read in turn, and after each change of the mirror,
+ * such as a promotion. The index has all texts: between turns, a large registry is only asked whether it has used its next ids.
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { replay } from '@relevo/controller/replay';
+import {
+  COPIED_BY,
+  SUBJECT_SETTINGS,
+  mirrorOf,
+  settingsOf,
+  subjectNames,
+  schemasNamed,
+} from '@relevo/controller/schemas/lookups';
+import {
+  SCHEMA_ID_MAX,
+  isLocalSubject,
+  planSchemaChange,
+} from '@relevo/controller/schemas/schema-commands';
+import type { SubjectCopy } from '@relevo/controller/schemas/schema-commands';
+import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import type { MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
+import {
+  RemoteRegistryError,
+  readIndex,
+  readRegistry,
+  versionText,
+} from '@relevo/schema/remote-registry';
+import type { Get, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import type { Standing } from '../lifecycle/standing.ts';
+import type { NodeDeps } from '../node-deps.ts';
+import type { Access } from '../services/core/access.ts';
+import { Candidate } from '../services/schemas/candidate.ts';
+import { invalidSchema, loadFormats } from '../services/schemas/parsed-schemas.ts';
+import { checkSubject } from '../services/schemas/schemas.ts';
+import type { TimeSlices } from '../services/schemas/time-slices.ts';
+import { abridged, callerOf, finding } from './copy-support.ts';
+import type { Findings, Link } from './link.ts';
+import { SourceError } from './source/source.ts';
+
+const SUBJECTS_PER_TURN = 8;
+const TURN_MS = 5_000;
+/** A registry with more versions is large, and its index is read less often. */
+const LARGE = { versions: 200, turnMs: 30_000, nextIds: [1, 2, 3] };
+/** Ids that this cluster chooses are at least this far above those of the source. */
+const ID_GAP = 1_000_000;
+const ID_GAPS_MAX = 64;
+const TOPIC_RESOURCE = 2;
+const NO_CHANGE: SubjectCopy = {
+  schema: undefined,
+  version: 0,
+  deleted: false,
+  settings: new Map(),
+  lastId: 0,
+};
+
+export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random' | 'cryptography'> {
+  readonly registryGet: NodeDeps['registryGet'];
+  readonly image: () => ClusterImage;
+  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly controller: ControllerAdminClient;
+  readonly access: Access;
+  readonly slices: TimeSlices;
+}
+
+interface Progress {
+  readonly changeId: string;
+  /** The subject that was read longest ago comes first. */
+  readonly subjects: Map<string, { readonly versions: string; readonly problems: Problem[] }>;
+  nextTurnMs: number;
+  /** It is empty unless the registry is large. */
+  nextIds: readonly number[];
+}
+
+interface Problem {
+  readonly subject: string;
+  readonly text: string;
+  /** Its id or version means something else here. */
+  readonly isClash: boolean;
+}
+
+export class SchemaCopy {
+  readonly #deps: SchemaCopyDeps;
+  readonly #progress = new Map<string, Progress>();
+
+  constructor(deps: SchemaCopyDeps) {
+    this.#deps = deps;
+  }
+
+  async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
+    if (link.registry === undefined) {
+      const warning = 'the source may have schemas: they are copied only with --registry URL';
+      return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
+    }
+    const remote = await readRegistry(this.#client(link.registry), () => true).catch(asSourceError);
+    const { warnings, blockers } = findingsOf(await this.#apply(link, remote, true), topics);
+    const last = highest(remote.versions.map(({ id }) => id));
+    const taken = [...this.#deps.image().schemas.values()]
+      .flatMap((bucket) => [...bucket])
+      .filter(([id]) => id > last && id < last + ID_GAP);
+    const more = [
+      ...finding(
+        'the mirror stops when the source uses one of these schema ids, which are taken here',
+        taken.map(([id]) => String(id)),
+      ),
+      ...finding('these parts of the registry are not copied', remote.unsupported),
+    ];
+    return { warnings: [...warnings, ...more], blockers };
+  }
+
+  /** Returns warnings. Rejects if records may need a schema that is missing here. */
+  async copy(link: Link): Promise<string[]> {
+    const image = this.#deps.image();
+    const changeId = image.mirrors.get(link.name)?.changeId ?? '';
+    const last = this.#progress.get(link.name);
+    const progress: Progress =
+      last?.changeId === changeId
+        ? last
+        : { changeId, subjects: new Map(), nextTurnMs: 0, nextIds: [] };
+    this.#progress.set(link.name, progress);
+    if (link.registry !== undefined)
+      await this.#round(link, this.#client(link.registry), progress).catch(asSourceError);
+    // The mirror may have had a registry before.
+    else
+      for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
+        await this.#commit(link, subject, { ...NO_CHANGE, settings: new Map([[COPIED_BY, '']]) });
+    const { warnings, blockers } = findingsOf(
+      [...progress.subjects.values()].flatMap(({ problems }) => problems),
+      new Set(
+        topicsOfMirror(image, link.name)
+          .filter(followsSource)
+          .map(({ name }) => name)
+          .filter(link.selectsTopic),
+      ),
+    );
+    if (blockers.length > 0) throw new SourceError(blockers.join('; '));
+    return [...warnings];
+  }
+
+  async #round(link: Link, get: Get, progress: Progress): Promise<void> {
+    const { clock, image } = this.#deps;
+    const { subjects, nextIds } = progress;
+    const isTurn = clock.monotonicMs() >= progress.nextTurnMs;
+    const isFinal = topicsOfMirror(image(), link.name).some(({ phase }) => phase === 'promoting');
+    if (!isTurn && !isFinal && nextIds.length > 0) {
+      const answers = await Promise.allSettled(nextIds.map((id) => get(`/schemas/ids/${id}`)));
+      if (answers.every((one) => one.status === 'fulfilled' && one.value === undefined)) return;
+    }
+    progress.nextIds = [];
+    const index = await readIndex(get);
+    for (const subject of subjects.keys())
+      if (index?.has(subject) === false) subjects.delete(subject);
+    const versionsOf = (subject: string): string => [...(index?.get(subject) ?? [])].join();
+    const due = new Set([
+      ...[...(index?.keys() ?? [])].filter(
+        (one) => subjects.get(one)?.versions !== versionsOf(one),
+      ),
+      ...[...subjects.keys()].slice(0, isTurn ? SUBJECTS_PER_TURN : 0),
+    ]);
+    if (isTurn || due.size > 0 || index === undefined) {
+      const remote = await readRegistry(get, (subject) => due.has(subject) || !index?.has(subject));
+      const problems = await this.#apply(link, remote, false);
+      for (const subject of [...due, ...remote.subjects.keys()]) {
+        const own = problems.filter((one) => one.subject === subject);
+        subjects.delete(subject);
+        // A clash is mended here, so its subject stays due.
+        const versions = own.some(({ isClash }) => isClash) ? '' : versionsOf(subject);
+        subjects.set(subject, { versions, problems: own });
+      }
+    }
+    const ids = [...(index?.values() ?? [])].flatMap((versions) => [...versions.values()]);
+    const isLarge = ids.length > LARGE.versions;
+    if (isLarge) progress.nextIds = LARGE.nextIds.map((step) => highest(ids) + step);
+    if (isTurn)
+      progress.nextTurnMs =
+        clock.monotonicMs() + (isLarge ? LARGE.turnMs : link.options.refreshMs || TURN_MS);
+  }
+
+  /** Each change is first made on a private image, so a dry run finds what the controller would refuse. */
+  async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
+    const { standing, image, slices, random } = this.#deps;
+    await Promise.all([loadFormats(), standing.untilCurrent()]);
+    let state = image();
+    const changes: [string, SubjectCopy][] = [];
+    const plan = (subject: string, part: Partial<SubjectCopy>): void => {
+      const value = { ...NO_CHANGE, ...part };
+      const { records } = planSchemaChange(state, { subject, change: { case: 'copy', value } });
+      if (records.length === 0) return;
+      state = replay(state, records, state).image;
+      changes.push([subject, value]);
+    };
+    // The distance is random, because the source may itself have been the target of a mirror.
+    const floor = highest(remote.versions.map(({ id }) => id)) + ID_GAP;
+    if (state.lastSchemaId < floor)
+      plan('', {
+        lastId: Math.min(
+          SCHEMA_ID_MAX,
+          ID_GAP * (Math.ceil(floor / ID_GAP) + 1 + Math.floor(random.float() * ID_GAPS_MAX)),
+        ),
+      });
+    const problems: Problem[] = [];
+    for (const one of remote.versions) {
+      const { subject, version, deleted, id } = one;
+      if (isLocalSubject(state, subject)) continue;
+      try {
+        await slices.step(() =>
+          plan(subject, {
+            version,
+            deleted,
+            schema: this.#parse(state, one),
+            settings: changedSettings(state, link, remote, subject),
+          }),
+        );
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error;
+        const isClash = schemasNamed(state, id).length > 0 || error.code === 'POLICY_VIOLATION';
+        problems.push({
+          subject,
+          isClash,
+          text: `schema ${versionText(one)} cannot be copied: ${error.message}`,
+        });
+      }
+    }
+    for (const [subject, value] of isDry ? [] : changes) await this.#commit(link, subject, value);
+    return problems;
+  }
+
+  #parse(state: ClusterImage, remote: RemoteVersion): SubjectCopy['schema'] {
+    const { subject, id, version } = remote;
+    checkSubject(subject);
+    if (Math.min(id, version) < 1 || Math.max(id, version) > SCHEMA_ID_MAX)
+      throw invalidSchema(`its id and version must be from 1 to ${SCHEMA_ID_MAX}`);
+    const settings = { mode: 'IMPORT', normalize: 'false' };
+    return new Candidate(state, { ...remote, normalize: false }, settings).toStored(
+      this.#deps.cryptography,
+    );
+  }
+
+  async #commit(link: Link, subject: string, value: SubjectCopy): Promise<void> {
+    const { controller, access } = this.#deps;
+    const outcome = controller
+      .alterSchemas({ subject, change: { case: 'copy', value } })
+      .then(({ isStale }) => {
+        if (isStale)
+          throw new ApiError('REQUEST_TIMED_OUT', `subject ${subject} was changed here meanwhile`);
+      });
+    await access.audited(
+      callerOf(link),
+      'copySchema',
+      { subject, ...value, schema: value.schema?.id },
+      outcome,
+    );
+  }
+
+  /** Its errors never quote an answer, which could come from any server that the broker reaches. */
+  #client({ url, tls, authorization }: MirrorRegistry): Get {
+    const { registryGet } = this.#deps;
+    if (registryGet === undefined)
+      throw new SourceError('this broker cannot read other registries');
+    if (!/^https?:\/\/[^@?#]+$/i.test(url) || !URL.canParse(url))
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'give the URL of the registry without a login, such as https://registry.example.com:8081',
+      );
+    const { origin, pathname } = new URL(url);
+    const [ca, cert, key] = [tls?.ca, tls?.certificate, tls?.key].map((pem) => pem || undefined);
+    const common = { origin, authorization, ca, cert, key, skipsHostCheck: tls?.skipsHostCheck };
+    return async (route) => {
+      const path = pathname.replace(/\/$/, '') + route;
+      try {
+        const { status, text } = await registryGet({ ...common, path });
+        if (status === 200) return JSON.parse(text) as unknown;
+        if (status === 404) return undefined;
+        throw new Error(
+          `HTTP ${status}; check ${[401, 403].includes(status) ? 'the login and its rights' : 'the URL'}`,
+        );
+      } catch (error) {
+        const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
+        throw new SourceError(`cannot read the registry at ${origin}${path}: ${why}`);
+      }
+    };
+  }
+}
+
+/** The defaults here stay, so a subject also gets what it inherits at the source. */
+function changedSettings(
+  state: ClusterImage,
+  link: Link,
+  { subjects, defaults }: RemoteRegistry,
+  subject: string,
+): Map<string, string> {
+  const changed = new Map<string, string>();
+  if (
+    !topicsOfMirror(state, mirrorOf(state, subject)).some(followsSource) &&
+    mirrorOf(state, subject) !== link.name
+  )
+    changed.set(COPIED_BY, link.name);
+  for (const name of ['compatibility', 'normalize'] as const) {
+    const known: readonly string[] = SUBJECT_SETTINGS[name];
+    const value = subjects.get(subject)?.[name] || defaults[name] || SUBJECT_SETTINGS[name][0];
+    if (!known.includes(value)) throw invalidSchema(`its ${name} level is unknown`);
+    if (value !== settingsOf(state, subject)[name]) changed.set(name, value);
+  }
+  return changed;
+}
+
+/** Every Relevo has a registry, and only its topics have the setting that is asked for. */
+async function hasRegistry(
+  { source }: Link,
+  [resourceName = '']: ReadonlySet<string>,
+): Promise<boolean> {
+  if ((await source.metadata(['_schemas'])).topics.get('_schemas')?.error === 'NONE') return true;
+  const resources = [
+    { resourceType: TOPIC_RESOURCE, resourceName, configurationKeys: ['schema.id.required'] },
+  ];
+  const { results } = await source.call('any', DescribeConfigsApi, () =>
+    describeConfigsRequest({ resources }),
+  );
+  return results.some(({ configs }) => configs.length > 0);
+}
+
+const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.max(a, b), 0);
+
+/** A schema that cannot be parsed blocks only if its subject is named after one of the topics. */
+function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): Findings {
+  const [warnings, blockers]: [string[], string[]] = [[], []];
+  for (const { subject, text, isClash } of problems)
+    (isClash || topics.has(subject.replace(/-[^-]+$/, '')) ? blockers : warnings).push(text);
+  return { warnings: abridged(warnings), blockers: abridged(blockers) };
+}
+
+function asSourceError(error: unknown): never {
+  throw error instanceof RemoteRegistryError
+    ? new SourceError(`${error.message}: check the URL of the registry`)
+    : error;
+}

@@ -1,0 +1,146 @@
+/** Reads the selected groups of a mirror's source. Whatever makes a result incomplete is added to `failures`. */
+import { errorCodeOf } from '@relevo/base/errors';
+import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
+import { FindCoordinatorApi, ListGroupsApi, OffsetFetchApi } from '@relevo/kafka/gen/apis';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
+import {
+  offsetFetchRequestGroup,
+  offsetFetchRequest,
+} from '@relevo/kafka/gen/offset-fetch-request';
+import { groupBy, tryEach } from './copy-support.ts';
+import type { Link } from './link.ts';
+import { SourceError } from './source/source.ts';
+
+const GROUPS_PER_FETCH = 200;
+/** OffsetFetch takes several groups from this version on. */
+const WITH_GROUPS = 8;
+/** These are the last versions of OffsetFetch with the names of topics, and of FindCoordinator with one key. */
+const [WITH_NAMES, WITH_ONE_KEY] = [9, 3];
+
+export interface ListedGroup {
+  readonly group: string;
+  readonly node: number;
+  readonly hasMembers: boolean;
+  readonly isShare: boolean;
+}
+
+export interface SourceGroup {
+  readonly group: string;
+  readonly hasMembers: boolean;
+  readonly offsets: readonly SourceOffset[];
+}
+
+interface SourceOffset {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly metadata: string;
+}
+
+/** No broker lists a group while its coordinator moves or is down, so the `expected` ones are also looked up by name. */
+export async function listGroups(
+  { source, selectsGroup }: Link,
+  failures: string[],
+  expected: readonly string[] = [],
+): Promise<ListedGroup[]> {
+  const listed = new Map<string, ListedGroup>();
+  const before = await source.metadata([GROUPS_TOPIC]);
+  await tryEach(before.nodes, failures, async (node) => {
+    const { errorCode, groups } = await source.call(node, ListGroupsApi, () => listGroupsRequest());
+    if (errorCode !== 0) throw new SourceError(refusal(`the groups of broker ${node}`, errorCode));
+    for (const { groupId: group, groupState, protocolType } of groups) {
+      const hasMembers = !['Empty', 'Dead'].includes(groupState);
+      listed.set(group, { group, node, hasMembers, isShare: protocolType === 'share' });
+    }
+  });
+  const [was, is] = [before, await source.metadata([GROUPS_TOPIC])].map(
+    ({ topics }) => topics.get(GROUPS_TOPIC)?.partitions,
+  );
+  if (
+    was?.some(
+      ({ leader, leaderEpoch }, at) =>
+        !before.nodes.includes(leader) || is?.[at]?.leaderEpoch !== leaderEpoch,
+    )
+  )
+    failures.push('a group coordinator of the source is moving or down');
+  for (const group of expected) {
+    if (failures.length > 0 || listed.has(group)) continue;
+    const { errorCode, nodeId } = await source.call(
+      'any',
+      FindCoordinatorApi,
+      () => findCoordinatorRequest({ key: group }),
+      WITH_ONE_KEY,
+    );
+    if (errorCode !== 0) failures.push(refusal(`group "${group}"`, errorCode));
+    else listed.set(group, { group, node: nodeId, hasMembers: false, isShare: false });
+  }
+  return [...listed.values()].filter(({ group }) => selectsGroup(group));
+}
+
+/** Offsets in open transactions are never returned. In the `final` topics they are a failure, because they may still count. */
+export async function fetchOffsets(
+  { source }: Link,
+  listed: readonly ListedGroup[],
+  failures: string[],
+  topics: ReadonlySet<string>,
+  final: ReadonlySet<string> = new Set(),
+): Promise<SourceGroup[]> {
+  const found: SourceGroup[] = [];
+  const consumers = listed.filter(({ isShare }) => !isShare);
+  await tryEach(
+    groupBy(consumers, ({ node }) => node),
+    failures,
+    async ([node, waiting]) => {
+      while (waiting.length > 0) {
+        let count = 1;
+        const request = (version: number): ReturnType<typeof offsetFetchRequest> => {
+          count = version < WITH_GROUPS ? 1 : GROUPS_PER_FETCH;
+          const groups = waiting
+            .slice(0, count)
+            .map(({ group }) => offsetFetchRequestGroup({ groupId: group, topics: null }));
+          const asked =
+            count === 1 ? { groupId: groups[0]?.groupId ?? '', topics: null } : { groups };
+          return offsetFetchRequest({ ...asked, requireStable: final.size > 0 });
+        };
+        const response = await source.call(node, OffsetFetchApi, request, WITH_NAMES);
+        for (const { group, hasMembers } of waiting.splice(0, count)) {
+          const answer =
+            count === 1 ? response : response.groups.find(({ groupId }) => groupId === group);
+          const code = answer?.errorCode ?? -1;
+          if (code !== 0 && errorCodeOf(code) !== 'GROUP_ID_NOT_FOUND')
+            failures.push(refusal(`group "${group}"`, code));
+          const offsets: SourceOffset[] = [];
+          for (const { name: topic, partitions } of answer?.topics ?? []) {
+            if (!topics.has(topic)) continue;
+            for (const {
+              partitionIndex: partition,
+              committedOffset: offset,
+              metadata,
+              errorCode,
+            } of partitions) {
+              if (errorCodeOf(errorCode) === 'UNSTABLE_OFFSET_COMMIT' && !final.has(topic))
+                continue;
+              if (errorCode !== 0) failures.push(refusal(`group "${group}"`, errorCode));
+              else if (offset >= 0)
+                offsets.push({ topic, partition, offset, metadata: metadata ?? '' });
+            }
+          }
+          offsets.sort((a, b) => compare(a.topic, b.topic) || a.partition - b.partition);
+          if (offsets.length > 0) found.push({ group, hasMembers, offsets });
+        }
+      }
+    },
+  );
+  return found.sort((a, b) => compare(a.group, b.group));
+}
+
+const compare = (a: string, b: string): number => Number(a > b) - Number(a < b);
+
+const ADVICE: Readonly<Record<string, string>> = {
+  GROUP_AUTHORIZATION_FAILED: ": allow the mirror's user to describe it, or use --exclude-groups",
+  UNSTABLE_OFFSET_COMMIT: ': a transaction with its offsets is open',
+};
+
+const refusal = (what: string, code: number): string =>
+  `the source answers ${errorCodeOf(code)} for ${what}${ADVICE[errorCodeOf(code)] ?? ''}`;
