@@ -242,7 +242,8 @@ async function delayJobs({ cluster, relevo }: Context): Promise<void> {
 async function expectDelayedJobs(cluster: TestCluster): Promise<void> {
   const api = clientOf(cluster);
   const early = [];
-  for (const queue of ['later-1', 'later-2']) {
+  // These idle queues need coordinators on several brokers, or their periodic checks go only one way.
+  for (const queue of ['later-1', 'later-2', 'later-3', 'later-4']) {
     await until(`the delayed jobs of ${queue}`, async () => {
       early.push(...(await api.ok(`POST /v1/queues/${queue}/take`, { topic: 'later' })).jobs);
       const { partitions } = await api.ok(`GET /v1/queues/${queue}`);
