@@ -8,12 +8,14 @@ ARG BASE_IMAGE=node:24-bookworm-slim
 
 FROM ${BASE_IMAGE} AS build
 WORKDIR /relevo
-COPY package.json package-lock.json ./
-COPY packages packages
-RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY . .
-RUN node scripts/bootstrap.mjs build && node scripts/image.mjs /image && mkdir -p /data
-RUN node scripts/examples.mjs /examples
+# The dependencies are removed in the same step, because storing them in a layer takes longer than installing them.
+RUN npm ci --ignore-scripts --no-audit --no-fund --cache /tmp/npm \
+    && node scripts/bootstrap.mjs build \
+    && node scripts/image.mjs /image \
+    && node scripts/examples.mjs /examples \
+    && mkdir -p /data \
+    && rm -rf node_modules packages /tmp/npm
 
 # The two microservices of packages/examples: `producer.mjs` and `consumer.mjs`.
 FROM ${BASE_IMAGE} AS examples
