@@ -67,9 +67,15 @@ export const fromPypi = (program: string, ...packages: string[]): Installation =
   needs: 'python3',
   version: packages.join(' '),
   install: (folder) => {
-    run(folder, 'python3', '-m', 'venv', 'python');
+    // A copy of pip takes longer to install than most clients. Since 22.3, pip can fill another environment.
+    run(folder, 'python3', '-m', 'venv', '--without-pip', 'python');
+    const python = join(folder, 'python', 'bin', 'python');
+    const shared = ['-m', 'pip', '--python', python];
+    const canShare = spawnSync('python3', [...shared, '--version']).status === 0;
+    if (!canShare) run(folder, 'python3', '-m', 'venv', 'python');
+    const pip: Command = canShare ? ['python3', ...shared] : [python, '-m', 'pip'];
     // Without a compiler: only what is built already.
-    run(folder, 'python/bin/pip', 'install', '--quiet', '--only-binary=:all:', ...packages);
+    run(folder, ...pip, 'install', '--quiet', '--no-compile', '--only-binary=:all:', ...packages);
   },
   command: (folder) => [join(folder, 'python', 'bin', 'python'), resolve(PROGRAMS, program)],
 });

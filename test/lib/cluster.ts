@@ -120,7 +120,8 @@ export class BrokerProcess {
       [...this.#nodeArguments, ...program, 'broker', '--config', this.configFile],
       {
         stdio: ['ignore', 'pipe', 'pipe'],
-        env: withoutSettings(process.env),
+        // These brokers reach only loopback, and Node.js takes a tenth of a second to load extra authorities.
+        env: { ...withoutSettings(process.env), NODE_EXTRA_CA_CERTS: undefined },
         detached: this.#detached,
       },
     );

@@ -1,3 +1,4 @@
+import { deepStrictEqual } from 'node:assert';
 import { readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import fc from 'fast-check';
@@ -125,7 +126,7 @@ const ownItem = (field: protobuf.Field, value: unknown): unknown =>
 
 /** Converts byte arrays and maps so that they can be compared. */
 function comparable(value: unknown): unknown {
-  if (value instanceof Uint8Array) return { bytes: [...value] };
+  if (value instanceof Uint8Array) return { bytes: Buffer.from(value).toString('hex') };
   if (value instanceof Map) return { map: [...value].sort(([a], [b]) => (a < b ? -1 : 1)) };
   if (Array.isArray(value)) return value.map(comparable);
   if (typeof value !== 'object' || value === null) return value === 0 ? 0 : value;
@@ -147,9 +148,11 @@ describe('every message type, compared with protobufjs', () => {
       fc.property(plainOf(type), (plain) => {
         const own = ownOf(type, plain);
         const bytes = codec.encode(own);
-        expect(comparable(codec.decode(bytes))).toStrictEqual(comparable(own));
-        expect(comparable(ownOf(type, oracleDecode(type, bytes)))).toStrictEqual(comparable(own));
-        expect(comparable(codec.decode(oracleBytes(type, plain)))).toStrictEqual(comparable(own));
+        const expected = comparable(own);
+        // Node's comparison is several times faster than toStrictEqual.
+        deepStrictEqual(comparable(codec.decode(bytes)), expected);
+        deepStrictEqual(comparable(ownOf(type, oracleDecode(type, bytes))), expected);
+        deepStrictEqual(comparable(codec.decode(oracleBytes(type, plain))), expected);
       }),
       { numRuns: 100 },
     );
