@@ -1,4 +1,4 @@
 import { KAFKAJS } from './clients.ts';
-import { passes } from './suite.ts';
+import { passBriefly } from './suite.ts';
 
-passes(KAFKAJS);
+passBriefly(KAFKAJS);

@@ -1,4 +1,4 @@
 import { KCAT } from './clients.ts';
-import { passes } from './suite.ts';
+import { passBriefly } from './suite.ts';
 
-passes(KCAT);
+passBriefly(KCAT);

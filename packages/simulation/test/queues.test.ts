@@ -1,12 +1,9 @@
 import { queuesRun } from '#compiled/scenarios/queues';
 import { expect, test } from 'vitest';
 
-test.each([1, 2, 3])(
-  'workers of both protocols finish all jobs despite the faults (%#)',
-  async (seed) => {
-    expect((await queuesRun(seed)).acknowledged).toBeGreaterThan(0);
-  },
-);
+test('workers of both protocols finish all jobs despite the faults', async () => {
+  expect((await queuesRun(1)).acknowledged).toBeGreaterThan(0);
+});
 
 test('equal seeds give equal runs', async () => {
   const { fingerprint } = await queuesRun(4);

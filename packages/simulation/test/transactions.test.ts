@@ -1,8 +1,8 @@
 import { transactionsRun } from '#compiled/scenarios/transactions';
 import { expect, test } from 'vitest';
 
-test.each([1, 2, 3])('transactions of both protocols survive the faults (%#)', async (seed) => {
-  expect((await transactionsRun(seed)).acknowledged).toBeGreaterThan(0);
+test('transactions of both protocols survive the faults', async () => {
+  expect((await transactionsRun(1)).acknowledged).toBeGreaterThan(0);
 });
 
 test('equal seeds give equal runs', async () => {

@@ -5,9 +5,9 @@ import { describeTopicSettings } from '@relevo/controller/topic-config';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { ALL_CASES, CASES, SECURED_CASES } from './cases/all.ts';
+import { ALL_CASES, CASES } from './cases/all.ts';
 import { VALUES } from './cases/settings.ts';
-import { compare, compareSecured } from './comparison.ts';
+import { compare } from './comparison.ts';
 import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import { shapeOf, valuesOf } from './messages.ts';
 import { readRecorded } from './recorded.ts';
@@ -54,9 +54,3 @@ test('Relevo answers as Kafka does, or the difference is documented', async () =
   const used = compare(await answersOf(address, CASES), DIFFERENCES);
   expect(DIFFERENCES.filter((rule) => !used.has(rule))).toEqual([]);
 }, 300_000);
-
-test('so it does with logins and ACLs, for a sample of the cases', async () => {
-  await compareSecured(
-    SECURED_CASES.filter(({ name }) => / (valid|as (nobody|no-topic|describe|seed0))$/.test(name)),
-  );
-});

@@ -1,4 +1,4 @@
-/** All cases that need logins and an authorizer. `differential.test.ts` runs some of them. */
+/** All cases that need logins and an authorizer. */
 import { expect, test } from 'vitest';
 import { SECURED_CASES } from './cases/all.ts';
 import { compareSecured } from './comparison.ts';
