@@ -1,4 +1,5 @@
 /** Changes of mirrors and their topics. All can be repeated. `parts/mirrors.ts` has the phases. */
+import { bytesEqual } from '@relevo/base/bytes';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
@@ -116,8 +117,10 @@ export function decideAlterMirror(
     throw new ApiError('POLICY_VIOLATION', message);
   }
   switch (change.case) {
-    case 'update':
-      return decided([{ ...mirror, ...change.value }]);
+    case 'update': {
+      const isClosed = mirror.isClosed && bytesEqual(mirror.definition, change.value.definition);
+      return decided([{ ...mirror, ...change.value, isClosed }]);
+    }
     case 'follow':
       return decided(follow(image, command, change.value, defaults));
     case 'transition':

@@ -23,6 +23,7 @@ import type {
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage, TopicImage } from './image.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
+import { MIRROR_FIELDS } from './parts/mirrors.ts';
 import { sizeOf } from './parts/schemas.ts';
 import { placeReplicas } from './placement.ts';
 import { byLeaderRank, rackPolicyOf } from './racks.ts';
@@ -74,6 +75,7 @@ export function decideRestoreFromPoint(
     levelOf(image.features, METADATA_VERSION) >= SCHEMAS_LEVEL ? [{ kind: 'schemaIds', last }] : [],
     [{ kind: 'producerIds', next: producerId(next) }],
     ...inherited.map((record) => [record]),
+    ...restoredMirrors(source).map((record) => [record]),
     ...groups,
     [{ ...archive, ...restored }],
   ]);
@@ -90,11 +92,21 @@ function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Not
       bytes = 0;
     }
     count += group.length;
-    for (const record of group)
-      bytes += record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
+    for (const record of group) bytes += bytesOf(record);
   }
   return { records: groups.flat(), atomic: true, splits, response: {} };
 }
+
+function bytesOf(record: MetadataRecord): number {
+  if (record.kind === 'mirrorEntry') return RECORD_BYTES + record.definition.length;
+  return record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
+}
+
+/** They start paused, because the old cluster may still run. The pause cancels a promotion. */
+const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
+  Object.values(MIRROR_FIELDS)
+    .flatMap(({ snapshot }) => snapshot(source))
+    .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
 
 export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
   const topic = [...storedTopics.values()].find(({ name }) => name !== AUDIT_TOPIC);

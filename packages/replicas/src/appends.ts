@@ -46,6 +46,7 @@ import type {
   Verification,
 } from './partition-io.ts';
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
+import { appendRun, checkWritable } from './mirrored-logs.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { RemoteReads } from './archive/remote-reads.ts';
@@ -123,6 +124,7 @@ export class Appends {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#led(at, options);
       if (options.origin === 'client') this.#checkNotInternal(partition);
+      checkWritable(this.#deps.image(), partition);
       const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
       const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
@@ -152,6 +154,7 @@ export class Appends {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#led(at, IN_TRANSACTION);
+      checkWritable(this.#deps.image(), partition);
       if (partition.log.producers.isInTransaction(producerId, producerEpoch)) return 'ongoing';
       return roleOf(partition).guards.take(producerId, producerEpoch);
     } catch (error) {
@@ -176,6 +179,7 @@ export class Appends {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#led(at, options, true);
+      checkWritable(image(), partition);
       const wallMs = clock.wallMs();
       const batch = encodeMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
@@ -193,6 +197,34 @@ export class Appends {
       const refusal = this.#refusalFor(error, at);
       if (refusal === undefined) throw error;
       done(refusal);
+    }
+  }
+
+  /** See `MirroredLogs.append`. */
+  async appendMirrored(
+    at: PartitionAddress,
+    run: Uint8Array,
+    { leaderEpoch, timeoutMs }: Pick<AppendOptions, 'leaderEpoch' | 'timeoutMs'>,
+  ): Promise<AppendOutcome> {
+    const { clock } = this.#deps;
+    try {
+      const { log } = this.#led(at, { acks: -1, leaderEpoch });
+      if (!log.takes(run.length)) await log.make();
+      const partition = this.#led(at, { acks: -1, leaderEpoch });
+      const role = roleOf(partition);
+      if (!partition.mayAppend) return notWritten('NOT_ENOUGH_REPLICAS', notHeard(partition.name));
+      const place = { baseOffset: log.logEndOffset, leaderEpoch: role.replica.leaderEpoch };
+      const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
+      appendRun(partition, role, run, now);
+      return await new Promise((done) => {
+        const waiting = { ...place, logAppendTimeMs: -1, repeatedTimestampMs: undefined, done };
+        role.waitingForAll.add(log.logEndOffset, now.monotonicMs + timeoutMs, waiting);
+        role.answerReached();
+      });
+    } catch (error) {
+      const refusal = this.#refusalFor(error, at);
+      if (refusal === undefined) throw error;
+      return refusal;
     }
   }
 

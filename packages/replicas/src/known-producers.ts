@@ -15,7 +15,7 @@ export const knownProducers = (partition: Partition, clock: Clock): KnownProduce
 export function openTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
   const found: OpenTransaction[] = [];
   for (const held of table.values()) {
-    if (held.leader === undefined || held.isHidden) continue;
+    if (held.leader === undefined || held.isHidden || held.isMirrored) continue;
     for (const producerId of held.log.transactions.open.keys()) {
       const entry = held.log.producers.entryOf(producerId);
       if (entry === undefined) continue;

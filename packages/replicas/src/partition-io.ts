@@ -50,6 +50,10 @@ export interface LedPartition {
   readonly isr: readonly BrokerId[];
   /** False: appends with acks -1 are refused, because too few replicas are in sync. */
   readonly hasEnoughInSync: boolean;
+  /** A replica that could be elected may have uncommitted records that this log lacks. */
+  readonly mayLackRecords: boolean;
+  /** Only its mirror may write to it. */
+  readonly isMirrored: boolean;
   /** `max.message.bytes`, as far as the cluster can carry it. */
   readonly batchBytesMax: number;
   /** Set while full disks, here or on followers, keep it from being written. */
@@ -369,7 +373,21 @@ export interface PartitionWatcher {
   followerChanged?(partition: HeldPartition): void;
 }
 
+/** What only the mirror of a partition may do. */
+export interface MirroredLogs {
+  /** Appends whole batches that continue the log and have its leader epoch, without the checks for producers. */
+  append(
+    at: PartitionAddress,
+    run: Uint8Array,
+    options: Pick<AppendOptions, 'leaderEpoch' | 'timeoutMs'>,
+  ): Promise<AppendOutcome>;
+  /** Like `PartitionIo.deleteBefore`, with any `cleanup.policy`. */
+  deleteBefore(at: PartitionAddress, offset: number, timeoutMs: number): Promise<DeletionOutcome>;
+}
+
 export interface PartitionIo {
+  readonly mirrored: MirroredLogs;
+
   /** False: another broker may lead any of the partitions already, so nothing may be answered (see `Lease`). */
   hasLease(): boolean;
 
@@ -421,7 +439,7 @@ export interface PartitionIo {
     done: (outcome: AppendOutcome) => void,
   ): void;
 
-  /** The open transactions of all partitions that this broker leads; per partition the oldest first. */
+  /** The open transactions of all partitions that this broker leads, except mirrored ones; per partition the oldest first. */
   openTransactions(): readonly OpenTransaction[];
 
   /** Reads committed batches. Returns a promise only if the bytes are not in memory. */

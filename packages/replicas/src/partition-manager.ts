@@ -54,6 +54,7 @@ import type {
   FollowedPartition,
   KnownProducer,
   LedPartition,
+  MirroredLogs,
   OffsetOutcome,
   OffsetQuery,
   OpenTransaction,
@@ -166,6 +167,11 @@ export interface PartitionsStatus {
 export class PartitionManager implements PartitionIo {
   readonly receipts: ReceiptChecks;
   readonly newReplicas: NewReplicas;
+  readonly mirrored: MirroredLogs = {
+    append: (at, run, options) => this.#appends.appendMirrored(at, run, options),
+    deleteBefore: (at, offset, timeoutMs) =>
+      new Promise((done) => this.#deletions.delete(at, offset, timeoutMs, done, 'mirror')),
+  };
   readonly #deps: PartitionManagerDeps;
   readonly #options: PartitionManagerOptions;
   readonly #table = new PartitionTable();

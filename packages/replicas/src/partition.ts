@@ -31,6 +31,7 @@ import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controlle
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { rackPolicyOf } from '@relevo/controller/racks';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -154,6 +155,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
   get pointer(): ArchivePointer {
     return pointerOf(this.#deps.image(), this.topicId, this.number);
+  }
+  get isMirrored(): boolean {
+    return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
   }
   /** Whether its settings let uploaded records leave the disk. */
   get isTiered(): boolean {

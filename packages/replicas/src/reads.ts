@@ -106,6 +106,8 @@ export class Reads {
       contiguousFrom: held.log.contiguousFrom,
       isr: replica.isr,
       hasEnoughInSync: replica.hasEnoughInSync,
+      mayLackRecords: replica.mayLackRecords,
+      isMirrored: held.isMirrored,
       shortage: held.leader?.shortage,
       batchBytesMax: batchLimit(this.#deps.image().features, held.log.config.maxMessageBytes).bytes,
     };

@@ -14,6 +14,7 @@ import type { BrokerCalls } from './peers/broker-calls.ts';
 import { createGroups } from './coordinators/create-groups.ts';
 import { groupsOverGrpc } from './doors/grpc/group-door.ts';
 import { recordsOverGrpc } from './doors/grpc/grpc-door.ts';
+import { mirrorsOverGrpc } from './doors/grpc/mirrors-door.ts';
 import { mqttClientsOverGrpc } from './doors/grpc/mqtt-admin-door.ts';
 import { queuesOverGrpc } from './doors/grpc/queue-door.ts';
 import { schemasOverGrpc } from './doors/grpc/schemas-door.ts';
@@ -40,6 +41,7 @@ import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/core/log-dirs.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
 import type { Moves } from './services/core/moves.ts';
+import { createMirrors } from './services/mirrors/create-mirrors.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
@@ -177,6 +179,27 @@ export function clientServices(
     ...{ brokerCalls, access, standing, groupService, groupMembers, offsets, relay },
   });
 
+  const { mirrors, component: mirrorHost } = createMirrors({
+    ...{
+      ...withLimitedLog(),
+      nodeId,
+      access,
+      admin,
+      standing,
+      controller,
+      brokerCalls,
+      partitions,
+    },
+    ...{
+      leaders,
+      offsets,
+      groups,
+      securityAdmin,
+      slices: registry.slices,
+      registryGet: node.registryGet,
+    },
+  });
+
   // HTTP, MQTT and the console.
   const { component: statelessComponent, ...stateless } = createStateless(config, {
     ...{ ...coordinatorDeps, ...workerDeps, offsets, admin, sharesOfLeaders, relay, producerIds },
@@ -235,6 +258,8 @@ export function clientServices(
     groupsOverGrpc({ ...env, ...groupServices, topics, transactions, groupConsumers }),
     groupConsumers,
     kafka,
+    mirrorHost,
+    mirrorsOverGrpc(mirrors),
     statelessComponent,
     mqttComponent,
     mqttClientsOverGrpc({ mqttClients }),

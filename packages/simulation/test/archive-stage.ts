@@ -34,7 +34,14 @@ export class Stage {
     this.world = world;
     this.store = store;
     this.settings = { ...SMALL, ...settings };
-    const options = { store, name, brokers, settings: () => this.settings };
+    const settingsOf = (id: number) =>
+      Object.fromEntries(
+        Object.entries(this.settings).map(([key, value]) => [
+          key,
+          value.replace('{host}', `${name}-${id}`),
+        ]),
+      );
+    const options = { store, name, brokers, settings: settingsOf };
     this.cluster = new SimulatedCluster(world, options);
   }
 

@@ -30,7 +30,7 @@ export interface MirrorEntry {
   /** This is an encoded `MirrorDefinition`, with the credentials. */
   readonly definition: Uint8Array;
   readonly isPaused: boolean;
-  /** All its topics were promoted at once, so it takes no new ones. */
+  /** All its topics were promoted at once, so it takes no new ones until it is altered. */
   readonly isClosed: boolean;
   readonly removed: boolean;
 }

@@ -10,6 +10,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import { checkNotMirrored } from '@relevo/controller/mirror-rules';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -60,9 +61,11 @@ export class RecordDeletions {
     wanted: number,
     timeoutMs: number,
     done: (outcome: DeletionOutcome) => void,
+    origin: 'client' | 'mirror' = 'client',
   ): void {
     try {
       const { partition, role } = this.#led(at);
+      if (origin === 'client') this.#checkPolicy(partition);
       const offset = this.#offsetOf(partition, wanted);
       const deadlineMs = this.#deps.clock.monotonicMs() + timeoutMs;
       const deletion = { partition, role, offset, deadlineMs, done, isSaved: false };
@@ -155,7 +158,16 @@ export class RecordDeletions {
     if (refusal !== undefined || partition === undefined || role === undefined) {
       throw new ApiError(refusal?.code ?? 'UNKNOWN_SERVER_ERROR', refusal?.message ?? '');
     }
-    const topic = image().topicsById.get(partition.topicId);
+    if (this.#count >= WAITING_MAX) {
+      throw new ApiError('THROTTLED', 'too many deletions are waiting for followers: retry later');
+    }
+    return { partition, role };
+  }
+
+  #checkPolicy({ topicId }: Partition): void {
+    const image = this.#deps.image();
+    checkNotMirrored(image, topicId, 'delete its records');
+    const topic = image.topicsById.get(topicId);
     if (topic?.internal === true) {
       const message = `"${topic.name}" is an internal topic: its records cannot be deleted`;
       throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
@@ -166,10 +178,6 @@ export class RecordDeletions {
         'record without a value for each key, or change the policy to compact,delete';
       throw new ApiError('POLICY_VIOLATION', message);
     }
-    if (this.#count >= WAITING_MAX) {
-      throw new ApiError('THROTTLED', 'too many deletions are waiting for followers: retry later');
-    }
-    return { partition, role };
   }
 
   #isOnlyCompacted(config: Parameters<typeof topicSettings>[0]): boolean {

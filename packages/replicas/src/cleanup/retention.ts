@@ -146,13 +146,14 @@ export class Retention {
     return keptBytes;
   }
 
-  /** After a restore, and until a restore point has read the log. */
+  /** After a restore, until a restore point has read the log, and while its start follows the source of a mirror. */
   #isPaused(partition: Partition): boolean {
     const { archive, clock, space } = this.#deps;
     if (archive.points.limitOf(partition) < Infinity) {
       if (space.isLow) void archive.points.makeWay(partition);
       return true;
     }
+    if (partition.isMirrored) return true;
     const { pausedUntilMs, seed } = partition.pointer;
     return seed !== undefined || (clock.wallMs() < pausedUntilMs && !this.#needsRoom(partition));
   }

@@ -19,6 +19,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import { PointHeadCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import { redactedMirrors } from '../metadata/mirror-definitions.ts';
 import { encodeSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 
@@ -45,7 +46,8 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
     uniqueKey(metadataFolder(generation) + id, scope, random),
     crc32c,
   );
-  const snapshot = encodeSnapshot({ ...image, points: new Map(), pointers: new Map() });
+  const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
+  const snapshot = encodeSnapshot({ ...image, mirrors, points: new Map(), pointers: new Map() });
   const all = [...image.topicsById.values()];
   const topics = all.filter(({ internal }) => !internal);
   const names = new Map(all.map((topic) => [topic.id, topic.name]));

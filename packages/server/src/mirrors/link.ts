@@ -1,8 +1,24 @@
 /** A mirror as a broker uses it: its decoded definition, and the connections to its source. */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
-import type { MirrorOptions, MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
+import { mirrorOptions, mirrorSource } from '@relevo/rpc/gen/client/mirrors';
+import type {
+  MirrorDefinition,
+  MirrorOptions,
+  MirrorRegistry,
+} from '@relevo/rpc/gen/client/mirrors';
+import { encodeDefinition } from '../metadata/mirror-definitions.ts';
+import { KafkaSource, checkSource } from './source/kafka-source.ts';
 import type { Source } from './source/source.ts';
+
+/** Java's default trust store has about 200 KiB. */
+const DEFINITION_BYTES_MAX = 2 ** 20;
+const REFRESH_MIN_MS = 100;
+const RATE_MIN = 1024;
+const REMEMBERED_NAMES_MAX = 100_000;
 
 export type Selection = (name: string) => boolean;
 
@@ -22,19 +38,95 @@ export interface Findings {
   readonly blockers: readonly string[];
 }
 
-/** Throws INVALID_REQUEST for an invalid pattern. */
+/** The caller closes its source. */
+export function openLink(
+  { name, sourceClusterId }: { readonly name: string; readonly sourceClusterId?: string },
+  { source = mirrorSource(), registry, options = mirrorOptions() }: MirrorDefinition,
+  deps: Ports,
+): Link {
+  const { topics, excludedTopics, groups, excludedGroups, followLogStart } = options;
+  return {
+    ...{ name, registry, options },
+    selectsTopic: selectionOf(topics, excludedTopics),
+    selectsGroup: selectionOf(groups.length === 0 ? ['*'] : groups, excludedGroups),
+    followsLogStart: selectionOf(followLogStart),
+    source: new KafkaSource(source, deps, sourceClusterId),
+  };
+}
+
+/** `openLink` checks the patterns. */
+export function checkDefinition(definition: MirrorDefinition): void {
+  const { source = mirrorSource(), registry, options = mirrorOptions() } = definition;
+  const { topics, bytesPerSecond, refreshMs, replicationFactor } = options;
+  const check = (isValid: boolean, message: string): void => {
+    if (!isValid) throw new ApiError('INVALID_REQUEST', message);
+  };
+  check(
+    !source.isRedacted && registry?.isRedacted !== true,
+    'the credentials are missing, as after a restore: give them with "relevo mirror alter --command-config"',
+  );
+  checkSource(source);
+  check(topics.length > 0, 'name the topics to mirror, or use "*" for all');
+  check(
+    bytesPerSecond === 0 || bytesPerSecond >= RATE_MIN,
+    `the rate is at least ${RATE_MIN} bytes per second, or 0 for no limit`,
+  );
+  check(
+    refreshMs === 0 || refreshMs >= REFRESH_MIN_MS,
+    `the refresh interval is at least ${REFRESH_MIN_MS} ms`,
+  );
+  check(replicationFactor >= 0, 'the replication factor is at least 1');
+  check(
+    encodeDefinition(definition).length <= DEFINITION_BYTES_MAX,
+    `certificates and patterns have at most ${DEFINITION_BYTES_MAX} bytes together`,
+  );
+}
+
+export const isPaused = ({ mirrors }: ClusterImage, link: Link, topic: string): boolean =>
+  mirrors.get(link.name)?.isPaused !== false || !link.selectsTopic(topic);
+
+export const stopReasonOf = (image: ClusterImage, { topicId }: MirroredTopic): string | undefined =>
+  [...(image.mirrorCheckpoints.get(topicId)?.values() ?? [])].find((one) => one.stopReason !== '')
+    ?.stopReason;
+
+export const resyncAdvice = (mirror: string, stopReason: string): string =>
+  `${stopReason}; "relevo mirror resync ${mirror}" copies the topic again`;
+
+/** Returns undefined if all partitions of the topic are being copied. */
+export function whyHalted(
+  image: ClusterImage,
+  link: Link,
+  topic: MirroredTopic,
+): string | undefined {
+  const reason = stopReasonOf(image, topic);
+  if (reason !== undefined) return resyncAdvice(link.name, reason);
+  if (!link.selectsTopic(topic.name))
+    return 'the mirror no longer selects it: select it again, or delete it here';
+  return isPaused(image, link, topic.name) ? 'the mirror is paused: resume it' : undefined;
+}
+
+/** In a plain name, a dot is a dot. */
+export const isPlainName = (pattern: string): boolean => /^[\w.-]+$/.test(pattern);
+
+/** Throws INVALID_REQUEST for an invalid pattern. It remembers its answers, because each fetch asks again. */
 export function selectionOf(
   included: readonly string[],
   excluded: readonly string[] = [],
 ): Selection {
   const [includes, excludes] = [included.map(matcherOf), excluded.map(matcherOf)];
-  return (name) => includes.some((one) => one(name)) && !excludes.some((one) => one(name));
+  const answers = new Map<string, boolean>();
+  return (name) => {
+    const answer =
+      answers.get(name) ??
+      (includes.some((one) => one(name)) && !excludes.some((one) => one(name)));
+    if (answers.size < REMEMBERED_NAMES_MAX) answers.set(name, answer);
+    return answer;
+  };
 }
 
 function matcherOf(pattern: string): Selection {
   if (pattern === '*') return () => true;
-  // In a plain name, a dot is a dot.
-  if (/^[\w.-]+$/.test(pattern)) return (name) => name === pattern;
+  if (isPlainName(pattern)) return (name) => name === pattern;
   try {
     const compiled = new TopicPatterns().compile(pattern);
     return (name) => compiled.matcher(name).matches();

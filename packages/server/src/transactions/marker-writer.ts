@@ -15,7 +15,10 @@ export const MARKER_TIMEOUT_MS = 3_000;
 const REMEMBERED_MAX = 100_000;
 
 export interface MarkerWriterDeps {
-  readonly partitions: Pick<PartitionIo, 'ledForMarkers' | 'appendMarker'>;
+  readonly partitions: Pick<
+    PartitionIo,
+    'ledForMarkers' | 'appendMarker' | 'untilCertain' | 'knowsLatest'
+  >;
   /** Only its coordinator may write to a partition of `__consumer_offsets`. */
   readonly groups: { writeMarker(partition: number, marker: TransactionMarker): Promise<void> };
 }
@@ -36,7 +39,9 @@ export class MarkerWriter {
   /** Like `write`, for coordinators. */
   async writeOrdered(ordered: OrderedMarker): Promise<void> {
     const { topicId, partition, leaderEpoch, marker } = ordered;
-    if (this.#led(ordered).leaderEpoch !== leaderEpoch) throw notLeader(ordered);
+    const led = this.#led(ordered);
+    if (led.leaderEpoch !== leaderEpoch) throw notLeader(ordered);
+    if (led.isMirrored) return this.#confirmMirrored(ordered);
     if (marker.transactionVersion >= 2) return this.write(ordered, marker);
     const key = `${topicId} ${partition} ${marker.producerId}`;
     if (!isNewer(ordered, this.#committed.get(key))) return;
@@ -60,6 +65,13 @@ export class MarkerWriter {
         else reject(new ApiError(outcome.code, outcome.message));
       });
     });
+  }
+
+  /** A mirrored partition has refused the records of the transaction, so there is nothing to end. */
+  async #confirmMirrored(at: PartitionAddress): Promise<void> {
+    const { partitions } = this.#deps;
+    await partitions.untilCertain();
+    if (!partitions.knowsLatest(at) || !this.#led(at).isMirrored) throw notLeader(at);
   }
 
   #led(at: PartitionAddress): LedPartition {

@@ -171,6 +171,8 @@ export interface PartitionProgress {
   readonly sourceEndOffset: number;
   readonly sourceSeenMs: number;
   readonly problem: string;
+  /** The last fetch has shown that the copy has not diverged. */
+  readonly isChecked: boolean;
 }
 
 /** Creates a PartitionProgress. Missing fields get proto3's default. */
@@ -182,6 +184,7 @@ export const partitionProgress = (init: Partial<PartitionProgress> = {}): Partit
   sourceEndOffset: init.sourceEndOffset ?? 0,
   sourceSeenMs: init.sourceSeenMs ?? 0,
   problem: init.problem ?? '',
+  isChecked: init.isChecked ?? false,
 });
 
 export const PartitionProgressCodec: MessageCodec<PartitionProgress> = messageCodec(
@@ -199,6 +202,7 @@ function sizePartitionProgress(message: PartitionProgress, encoder: Encoder): nu
   if (message.sourceEndOffset !== 0) size += 1 + int64Size(message.sourceEndOffset);
   if (message.sourceSeenMs !== 0) size += 1 + int64Size(message.sourceSeenMs);
   if (message.problem !== '') size += 1 + encoder.stringSize(message.problem);
+  if (message.isChecked) size += 1 + 1;
   return size;
 }
 
@@ -231,6 +235,10 @@ function writePartitionProgress(message: PartitionProgress, encoder: Encoder): v
     encoder.byte(58);
     encoder.string(message.problem);
   }
+  if (message.isChecked) {
+    encoder.byte(64);
+    encoder.bool(message.isChecked);
+  }
 }
 
 function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress {
@@ -241,6 +249,7 @@ function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress
   let sourceEndOffset: number = 0;
   let sourceSeenMs: number = 0;
   let problem: string = '';
+  let isChecked: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -265,12 +274,24 @@ function readPartitionProgress(decoder: Decoder, end: number): PartitionProgress
       case 58:
         problem = decoder.string();
         break;
+      case 64:
+        isChecked = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topicId, partition, startOffset, endOffset, sourceEndOffset, sourceSeenMs, problem };
+  return {
+    topicId,
+    partition,
+    startOffset,
+    endOffset,
+    sourceEndOffset,
+    sourceSeenMs,
+    problem,
+    isChecked,
+  };
 }
 
 export interface StrandedOffsets {

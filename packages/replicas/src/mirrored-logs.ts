@@ -1,0 +1,47 @@
+/** The log of a mirrored partition takes nothing but the runs of its mirror, because any other batch would take their offsets. */
+import { ApiError } from '@relevo/base/errors';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkNotMirrored } from '@relevo/controller/mirror-rules';
+import { followsSource } from '@relevo/controller/parts/mirrors';
+import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
+import type { LeaderRole } from './leader-role.ts';
+import type { Partition } from './partition.ts';
+
+/** During the last step of a promotion, clients get an error that they retry. */
+export function checkWritable(
+  image: ClusterImage,
+  { topicId, number, name, leader }: Partition,
+): void {
+  const entry = image.mirroredTopics.get(topicId);
+  if (entry === undefined) return;
+  if (followsSource(entry)) checkNotMirrored(image, topicId, 'write to it');
+  const mirroredEpoch = image.storedTopics.get(topicId)?.restoredAfterEpochs?.[number] ?? -1;
+  if (entry.phase === 'promoted' && (leader?.replica.leaderEpoch ?? -1) > mirroredEpoch) return;
+  throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
+}
+
+/** A full disk may take only the first batches of the run. The followers must get those too. */
+export function appendRun(
+  partition: Partition,
+  role: LeaderRole,
+  run: Uint8Array,
+  now: { readonly wallMs: number; readonly monotonicMs: number },
+): void {
+  const { log, logEndOffset: base } = partition;
+  try {
+    log.appendAsFollower(run, now.wallMs, role.replica.leaderEpoch);
+  } finally {
+    const end = log.logEndOffset;
+    if (end > base && partition.leader === role) {
+      let [bytes, records] = [0, 0];
+      for (
+        ;
+        bytes < run.length && nextOffsetAt(run, bytes) <= end;
+        bytes += sizeInBytesAt(run, bytes)
+      )
+        records += recordCountAt(run, bytes);
+      partition.traffic.produced(bytes, records);
+      role.appended(run.subarray(0, bytes), base, end, now.monotonicMs);
+    }
+  }
+}

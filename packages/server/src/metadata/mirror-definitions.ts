@@ -1,0 +1,48 @@
+/** The definitions of mirrors have credentials, which no answer and no unencrypted restore point may have. */
+import type { ClusterImage } from '@relevo/controller/image';
+import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
+import { MirrorDefinitionCodec } from '@relevo/rpc/gen/client/mirrors';
+import type { MirrorDefinition, MirrorTls } from '@relevo/rpc/gen/client/mirrors';
+
+export const definitionOf = ({ definition }: MirrorEntry): MirrorDefinition =>
+  MirrorDefinitionCodec.decode(definition);
+
+export const encodeDefinition = (definition: MirrorDefinition): Uint8Array =>
+  Uint8Array.from(MirrorDefinitionCodec.encode(definition));
+
+export const redacted = ({ source, registry, options }: MirrorDefinition): MirrorDefinition => ({
+  source: source && { ...withoutKey(source, source.password), password: '' },
+  registry: registry && { ...withoutKey(registry, registry.authorization), authorization: '' },
+  options,
+});
+
+export const redactedMirrors = ({ mirrors }: ClusterImage): ClusterImage['mirrors'] =>
+  new Map(
+    [...mirrors].map(([name, one]) => [
+      name,
+      { ...one, definition: encodeDefinition(redacted(definitionOf(one))) },
+    ]),
+  );
+
+interface Endpoint {
+  readonly tls: MirrorTls | undefined;
+  readonly isRedacted: boolean;
+}
+
+function withoutKey<Given extends Endpoint>(endpoint: Given, secret: string): Given {
+  const { tls } = endpoint;
+  return {
+    ...endpoint,
+    tls: tls && {
+      ...tls,
+      ca: certificatesIn(tls.ca),
+      certificate: certificatesIn(tls.certificate),
+      key: '',
+    },
+    isRedacted: endpoint.isRedacted || secret !== '' || (tls?.key ?? '') !== '',
+  };
+}
+
+/** A PEM file often has the key next to its certificates. */
+const certificatesIn = (pem: string): string =>
+  pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\s*/g)?.join('') ?? '';

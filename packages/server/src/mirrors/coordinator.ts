@@ -1,0 +1,267 @@
+/**
+ * Follows all of a mirror but its records, and finishes its promotions. The live broker with the lowest id does that. It
+ * keeps nothing between its rounds but their outcome, so any other can take over, and for a moment two may run.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { isEligible } from '@relevo/controller/image';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { MirrorChange } from '@relevo/controller/mirror-commands';
+import { FOLLOWED_SETTINGS } from '@relevo/controller/mirror-rules';
+import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { AclCopy } from './acl-copy.ts';
+import type { GroupOffsets } from './group-offsets.ts';
+import { whyHalted } from './link.ts';
+import type { Link } from './link.ts';
+import type { MetadataChanges } from './metadata-changes.ts';
+import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
+import type { SourceTopic } from './source/source.ts';
+import type { ClusterProgress } from './status.ts';
+
+const REFRESH_MS = 5_000;
+const PROMOTION_POLL_MS = 300;
+const PROBLEMS_MAX = 20;
+
+export interface CoordinatorDeps extends Pick<Ports, 'clock' | 'random' | 'logger'> {
+  readonly image: () => ClusterImage;
+  readonly changes: MetadataChanges;
+  readonly groupOffsets: GroupOffsets;
+  readonly aclCopy: AclCopy;
+  readonly copySchemas: () => Promise<readonly string[]>;
+  readonly progress: () => Promise<ClusterProgress>;
+}
+
+type Outcome = Pick<MirrorProgress, 'problems' | 'warnings' | 'stranded'>;
+
+export const coordinatorOf = (image: ClusterImage): BrokerId | undefined =>
+  [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isEligible(image, id));
+
+export const notAdopted = (topic: string): string =>
+  `topic "${topic}" exists here already, and a mirror never adopts a topic: delete it here, or use --exclude`;
+
+export class Coordinator {
+  readonly #link: Link;
+  readonly #deps: CoordinatorDeps;
+  #outcome: Outcome = { problems: [], warnings: [], stranded: [] };
+  #promotionProblems: readonly string[] = [];
+  #refreshedMs = -Infinity;
+  #polledMs = -Infinity;
+  #refreshedFor = '';
+  #isRunning = false;
+
+  constructor(link: Link, deps: CoordinatorDeps) {
+    this.#link = link;
+    this.#deps = deps;
+  }
+
+  get outcome(): Outcome {
+    const problems = new Set([...this.#promotionProblems, ...this.#outcome.problems]);
+    return { ...this.#outcome, problems: [...problems].slice(0, PROBLEMS_MAX) };
+  }
+
+  /** Call it regularly. It never rejects. */
+  async run(mirror: MirrorEntry): Promise<void> {
+    const { clock, logger } = this.#deps;
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    const before = this.outcome.problems;
+    if (clock.monotonicMs() >= this.#polledMs + PROMOTION_POLL_MS) {
+      this.#promotionProblems = await this.#promote(mirror).catch((error: unknown) => [
+        messageOf(error),
+      ]);
+      this.#polledMs = clock.monotonicMs();
+    }
+    const isDue =
+      clock.monotonicMs() >= this.#refreshedMs + (this.#link.options.refreshMs || REFRESH_MS);
+    if (isDue || this.#refreshedFor !== mirror.changeId) {
+      await this.#refresh(mirror);
+      [this.#refreshedMs, this.#refreshedFor] = [clock.monotonicMs(), mirror.changeId];
+    }
+    const [why] = this.outcome.problems.filter((one) => !before.includes(one));
+    if (why !== undefined)
+      logger.warn('a mirror has a problem; will retry', { mirror: mirror.name, why });
+    this.#isRunning = false;
+  }
+
+  /** Creates the selected topics, and gives them the partitions and settings of their sources. Returns the problems. */
+  async #followTopics(mirror: MirrorEntry, topics: readonly SourceTopic[]): Promise<string[]> {
+    const { image, random } = this.#deps;
+    const { source, options } = this.#link;
+    const before = image();
+    const entries = new Map(topicsOfMirror(before, mirror.name).map((one) => [one.name, one]));
+    const followed = topics.filter(({ name, id, error }) => {
+      const entry = entries.get(name);
+      if (entry === undefined) return !mirror.isClosed && error === 'NONE';
+      return (
+        followsSource(entry) && entry.sourceTopicId === id && before.topicsById.has(entry.topicId)
+      );
+    });
+    const settings = await settingsOf(source, followed);
+    const problems: string[] = [];
+    for (const {
+      name,
+      id: sourceTopicId,
+      partitions: { length: partitions },
+    } of followed) {
+      const here = before.topicsByName.get(name);
+      if (here !== undefined && !entries.has(name)) {
+        problems.push(notAdopted(name));
+        continue;
+      }
+      try {
+        const { config } = settings(name);
+        const isSame = FOLLOWED_SETTINGS.every((one) => here?.config.get(one) === config.get(one));
+        if (here !== undefined && isSame && here.partitions.length >= partitions) continue;
+        const ids = { topicId: uuidFromBytes(random.bytes(16)), sourceTopicId };
+        const value = {
+          name,
+          ...ids,
+          partitions,
+          config,
+          replicationFactor: options.replicationFactor,
+        };
+        await this.#alter(mirror, { case: 'follow', value });
+      } catch (error) {
+        problems.push(`topic "${name}": ${messageOf(error)}`);
+      }
+    }
+    return problems;
+  }
+
+  /** A step that fails does not hold up the others. */
+  async #refresh(mirror: MirrorEntry): Promise<void> {
+    const { groupOffsets, aclCopy, copySchemas } = this.#deps;
+    const link = this.#link;
+    const problems: string[] = [];
+    const warnings: string[] = [];
+    const isOver = mirror.isClosed && !this.#topics().some(followsSource);
+    // After the last promotion, the source is expected to go away.
+    const note = (error: unknown): void =>
+      void (isOver ? warnings : problems).push(messageOf(error));
+    const metadata = mirror.isPaused ? undefined : await link.source.metadata().catch(note);
+    let { stranded } = this.#outcome;
+    if (metadata) {
+      const selected = selectedTopics(link, metadata);
+      if (!isOver) {
+        problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
+        warnings.push(...((await copySchemas().catch(note)) ?? []));
+        warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
+        // The source's offsets mean other records in a topic that has diverged or was created again.
+        const topics = this.#topics().filter(
+          (one) =>
+            followsSource(one) &&
+            whyUnusable(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
+            whyHalted(this.#deps.image(), link, one) === undefined,
+        );
+        warnings.push(...((await groupOffsets.copy(link, topics).catch(note)) ?? []));
+      }
+      stranded = (await this.#stranded(mirror, selected).catch(note)) ?? stranded;
+    }
+    this.#outcome = { problems, warnings, stranded };
+  }
+
+  /** Counts what the source has beyond the promoted copies, also in partitions and topics that came later. */
+  async #stranded(
+    mirror: MirrorEntry,
+    selected: readonly SourceTopic[],
+  ): Promise<Outcome['stranded']> {
+    const image = this.#deps.image();
+    const entries = new Map(topicsOfMirror(image, mirror.name).map((one) => [one.name, one]));
+    const left = selected.filter(({ name }) =>
+      entries.has(name) ? entries.get(name)?.phase === 'promoted' : mirror.isClosed,
+    );
+    const ends = await boundsOf(this.#link.source, left, 'latest');
+    return left.flatMap(({ name, id }) => {
+      const entry = entries.get(name);
+      const copied = (partition: number): number =>
+        entry?.sourceTopicId === id
+          ? Math.max(checkpointOf(image, entry.topicId, partition).finalOffset, 0)
+          : 0;
+      const count = (ends.get(name) ?? []).reduce(
+        (sum, end, at) => sum + Math.max(end - copied(at), 0),
+        0,
+      );
+      return count > 0 ? [{ topic: name, count }] : [];
+    });
+  }
+
+  /** The topics go on together or not at all, because one application may use them all (X3). Returns the problems. */
+  async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
+    const { groupOffsets, aclCopy, copySchemas, progress } = this.#deps;
+    const topics = this.#topics().filter(({ phase }) => phase === 'promoting');
+    if (topics.length === 0) return [];
+    const sources = await this.#unchanged(mirror, topics);
+    if (sources === undefined) return [];
+    const { partitionAt } = await progress();
+    const isCopied = topics.every(({ topicId, ends }) =>
+      ends.every((end, number) => {
+        const partition = partitionAt(topicId, number);
+        return partition?.isChecked === true && partition.endOffset === end;
+      }),
+    );
+    if (!isCopied) return [];
+    const problems = await this.#followTopics(mirror, sources);
+    if (problems.length > 0) return problems;
+    await copySchemas();
+    await aclCopy.copy(this.#link);
+    await groupOffsets.copy(this.#link, topics);
+    if (await this.#unchanged(mirror, topics)) await this.#transition(mirror, 'drain', topics);
+    return [];
+  }
+
+  /** Returns the topics of the source, unless the promotion had to be cancelled. */
+  async #unchanged(
+    mirror: MirrorEntry,
+    topics: readonly MirroredTopic[],
+  ): Promise<SourceTopic[] | undefined> {
+    const { source } = this.#link;
+    const cancels = async (
+      whyOf: (topic: MirroredTopic) => string | undefined,
+    ): Promise<boolean> => {
+      const topic = topics.find(whyOf);
+      if (topic === undefined) return false;
+      const problem = `the promotion was cancelled because of "${topic.name}": ${whyOf(topic)}`;
+      await this.#transition(mirror, 'cancel', topics, problem);
+      return true;
+    };
+    if (await cancels((topic) => whyHalted(this.#deps.image(), this.#link, topic)))
+      return undefined;
+    const { topics: found } = await source.metadata(topics.map(({ name }) => name));
+    if (await cancels(({ name, sourceTopicId }) => whyUnusable(found.get(name), sourceTopicId)))
+      return undefined;
+    const now = await boundsOf(source, [...found.values()], 'latest');
+    const growth = ({ name, ends }: MirroredTopic): string | undefined =>
+      now.get(name)?.join() === ends.join()
+        ? undefined
+        : 'it has changed at the source; stop its producers, and promote again';
+    return (await cancels(growth)) ? undefined : [...found.values()];
+  }
+
+  #transition(
+    mirror: MirrorEntry,
+    event: string,
+    entries: readonly MirroredTopic[],
+    problem = '',
+  ): Promise<void> {
+    const topics = entries.map(({ topicId }) => ({ topicId, ends: [] }));
+    return this.#alter(mirror, {
+      case: 'transition',
+      value: { event, topics, problem, closes: false },
+    });
+  }
+
+  #alter({ name, changeId }: MirrorEntry, change: MirrorChange['change']): Promise<void> {
+    return this.#deps.changes.alter({ name, basis: changeId, id: changeId, change });
+  }
+
+  #topics(): MirroredTopic[] {
+    const image = this.#deps.image();
+    return topicsOfMirror(image, this.#link.name).filter(({ topicId }) =>
+      image.topicsById.has(topicId),
+    );
+  }
+}

@@ -1,0 +1,269 @@
+/** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
+import { defined } from '@relevo/base/assert';
+import type { Counter, Ports } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { pause } from '../services/core/patience.ts';
+import { isPaused } from './link.ts';
+import type { Link } from './link.ts';
+import { CopyStop, divergence } from './mirrored-run.ts';
+import type { PartitionCopy } from './partition-copy.ts';
+import { RECREATED, whyUnusable } from './source-topics.ts';
+import { SourceError } from './source/source.ts';
+import type { SourcePartition, SourcePosition, SourceRead } from './source/source.ts';
+
+const FETCH_BYTES_MAX = 8 * 2 ** 20;
+const FETCH_BYTES_MIN = 4 * 2 ** 10;
+const PARTITION_BYTES_MAX = 2 * 2 ** 20;
+const LONG_POLL_MS = 500;
+/** The wait is short while a partition is left out of the fetch. */
+const SHORT_POLL_MS = 50;
+/** After a small answer, the next fetch waits. Each names all partitions, so the wait grows with their number. */
+const SMALL_ANSWER_BYTES = 256 * 2 ** 10;
+const LINGER_MS = 5;
+const LINGER_MS_PER_PARTITION = 0.05;
+const LOCATE_EVERY_MS = 5_000;
+const LOCATE_AGAIN_MS = 400;
+
+export interface FetcherDeps extends Pick<Ports, 'clock' | 'timers'> {
+  readonly image: () => ClusterImage;
+  readonly copiedBytes: Counter;
+  /** Resolves when this cluster has the schemas that the source had before the call. */
+  readonly copySchemas: () => Promise<unknown>;
+}
+
+interface Fetched {
+  readonly copy: PartitionCopy;
+  /** It is undefined until the source has named a leader. */
+  place: SourcePartition | undefined;
+  /** The schemas of the records below this offset are here. */
+  schemasTo: number;
+  awaitsSchemas: boolean;
+}
+
+interface Asked {
+  readonly fetched: Fetched;
+  readonly position: SourcePosition;
+}
+
+export class Fetcher {
+  readonly #link: Link;
+  readonly #deps: FetcherDeps;
+  /** Those that got records last come last, because the source fills its answer in this order. */
+  readonly #all = new Map<PartitionCopy, Fetched>();
+  readonly #loops = new Set<number>();
+  #locatedMs = -Infinity;
+  #isLocating = false;
+  /** The rate limit allows the next fetch at this time. */
+  #allowedMs = 0;
+
+  constructor(link: Link, deps: FetcherDeps) {
+    this.#link = link;
+    this.#deps = deps;
+  }
+
+  /** Call it regularly with all copies that follow the source. With none, the loops end. */
+  update(copies: ReadonlySet<PartitionCopy>): void {
+    for (const copy of this.#all.keys()) if (!copies.has(copy)) this.#all.delete(copy);
+    const schemasTo = this.#link.registry === undefined ? Infinity : 0;
+    let lacksLeader = false;
+    for (const copy of copies) {
+      const fetched = this.#all.get(copy) ?? {
+        copy,
+        place: undefined,
+        schemasTo,
+        awaitsSchemas: false,
+      };
+      this.#all.set(copy, fetched);
+      if (!this.#isActive(copy)) copy.isChecked = false;
+      else if (fetched.place === undefined) lacksLeader = true;
+      else void this.#loop(fetched.place.leader);
+    }
+    const ageMs = this.#deps.clock.monotonicMs() - this.#locatedMs;
+    const isDue = ageMs >= (lacksLeader ? LOCATE_AGAIN_MS : LOCATE_EVERY_MS);
+    if (isDue && copies.size > 0 && !this.#isLocating) void this.#locate();
+  }
+
+  #isActive({ topic, checkpoint }: PartitionCopy): boolean {
+    if (topic === undefined || !followsSource(topic) || checkpoint.stopReason !== '') return false;
+    return !isPaused(this.#deps.image(), this.#link, topic.name);
+  }
+
+  /** Finds the leaders. For the partitions that are not fetched it also asks for the ends, so that their lag is known. */
+  async #locate(): Promise<void> {
+    const { source } = this.#link;
+    const { clock } = this.#deps;
+    const all = [...this.#all.values()];
+    this.#isLocating = true;
+    try {
+      const { topics } = await source.metadata([
+        ...new Set(all.map(({ copy }) => copy.held.topic)),
+      ]);
+      const locate = async (fetched: Fetched): Promise<void> => {
+        const { held, topic: entry, checkpoint } = fetched.copy;
+        const topic = topics.get(held.topic);
+        const why = whyUnusable(topic, entry?.sourceTopicId);
+        const place = why === undefined ? topic?.partitions[held.number] : undefined;
+        fetched.place = place !== undefined && place.leader >= 0 ? place : undefined;
+        if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
+        throw why === RECREATED
+          ? new CopyStop(why)
+          : new SourceError(why ?? 'it has no leader at the source');
+      };
+      await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
+      const idle = all.flatMap(({ copy, place }) =>
+        place && !this.#isActive(copy) ? [{ copy, place }] : [],
+      );
+      const ends = await source.offsets(
+        idle.map(({ place }) => place),
+        'latest',
+      );
+      for (const [at, { copy }] of idle.entries()) {
+        copy.sawSourceEnd(ends[at] ?? -1, clock.wallMs());
+        copy.problem = '';
+      }
+    } catch (error) {
+      for (const { copy } of this.#all.values()) if (!copy.isChecked) copy.failed(error);
+    }
+    this.#isLocating = false;
+    this.#locatedMs = clock.monotonicMs();
+  }
+
+  async #loop(node: number): Promise<void> {
+    if (this.#loops.has(node)) return;
+    this.#loops.add(node);
+    const { clock, timers } = this.#deps;
+    for (;;) {
+      const all = [...this.#all.values()].filter(
+        ({ copy, place }) => place?.leader === node && this.#isActive(copy),
+      );
+      if (all.length === 0) break;
+      const asked = all.flatMap((fetched): Asked[] => {
+        const from = fetched.awaitsSchemas ? undefined : fetched.copy.position();
+        return from && fetched.place ? [{ fetched, position: { ...fetched.place, ...from } }] : [];
+      });
+      const throttleMs = this.#allowedMs - clock.monotonicMs();
+      if (throttleMs > 0 || asked.length === 0) {
+        await pause(
+          timers,
+          throttleMs > 0 ? Math.min(Math.ceil(throttleMs), LONG_POLL_MS) : SHORT_POLL_MS,
+        );
+        continue;
+      }
+      const earlier = Promise.all(asked.map(({ fetched }) => fetched.copy.appended));
+      const bytes = await this.#fetch(
+        node,
+        asked,
+        asked.length < all.length ? SHORT_POLL_MS : LONG_POLL_MS,
+      );
+      if (bytes < SMALL_ANSWER_BYTES)
+        await pause(timers, LINGER_MS + all.length * LINGER_MS_PER_PARTITION);
+      // A partition whose followers are slow is left out from then on.
+      await Promise.race([earlier, pause(timers, LONG_POLL_MS)]);
+    }
+    this.#loops.delete(node);
+  }
+
+  /** Returns the size of the answer. */
+  async #fetch(node: number, asked: readonly Asked[], maxWaitMs: number): Promise<number> {
+    const { clock, copiedBytes } = this.#deps;
+    const rate = this.#bytesPerSecond();
+    const maxBytes = Math.min(Math.max(Math.floor(rate / 4), FETCH_BYTES_MIN), FETCH_BYTES_MAX);
+    const limits = {
+      maxWaitMs,
+      maxBytes,
+      partitionMaxBytes: Math.min(maxBytes, PARTITION_BYTES_MAX),
+    };
+    const [askedMs, beganMs] = [clock.wallMs(), clock.monotonicMs()];
+    try {
+      const reads = await this.#link.source.fetch(
+        node,
+        asked.map(({ position }) => position),
+        limits,
+      );
+      const bytes = reads.reduce(
+        (sum, read) => sum + (read.kind === 'records' ? read.batches.length : 0),
+        0,
+      );
+      this.#allowedMs = Math.max(this.#allowedMs, beganMs) + (1000 * bytes) / rate;
+      copiedBytes.add(bytes);
+      const answers = asked
+        .map((one, at) => ({ ...one, read: defined(reads[at], 'the answer for a partition') }))
+        .filter(({ fetched: { copy } }) => this.#all.has(copy) && this.#isActive(copy));
+      await Promise.all(
+        answers.map((one) => one.fetched.copy.attempt(() => this.#take(one, one.read, askedMs))),
+      );
+      await this.#outOfRange(answers.filter(({ read }) => isOutOfRange(read)));
+      return bytes;
+    } catch (error) {
+      for (const { fetched } of asked) {
+        fetched.place = undefined;
+        if (this.#all.has(fetched.copy)) fetched.copy.failed(error);
+      }
+      return 0;
+    }
+  }
+
+  async #take({ fetched, position }: Asked, read: SourceRead, askedMs: number): Promise<void> {
+    const { copy, schemasTo: limit } = fetched;
+    if (read.kind === 'throttled' || isOutOfRange(read)) return;
+    if (read.kind === 'diverging')
+      throw new CopyStop(divergence(Math.min(read.endOffset, position.offset - 1)));
+    if (read.kind === 'refused') {
+      if (read.code === 'MESSAGE_TOO_LARGE') throw new CopyStop(read.message);
+      fetched.place = undefined;
+      throw new SourceError(read.message);
+    }
+    if (read.batches.length > 0 && this.#all.delete(copy)) this.#all.set(copy, fetched);
+    const { problem } = copy;
+    await copy.take(read, { offset: position.offset, askedMs, limit });
+    if (read.highWatermark <= limit) return;
+    // An answer with records that must wait does not show that the registry works again.
+    if (position.offset >= limit) copy.problem = problem;
+    const next = copy.position()?.offset ?? -1;
+    if (next >= limit || next === position.offset)
+      void this.#awaitSchemas(fetched, read.highWatermark);
+  }
+
+  /** The records are fetched again afterwards, so that no memory waits for a slow registry. */
+  async #awaitSchemas(fetched: Fetched, offset: number): Promise<void> {
+    fetched.awaitsSchemas = true;
+    await fetched.copy.attempt(async () => {
+      await this.#deps.copySchemas();
+      fetched.schemasTo = offset;
+    });
+    fetched.awaitsSchemas = false;
+  }
+
+  async #outOfRange(asked: readonly Asked[]): Promise<void> {
+    if (asked.length === 0) return;
+    const { source, followsLogStart } = this.#link;
+    const positions = asked.map(({ position }) => position);
+    const starts = await source.offsets(positions, 'earliest');
+    const ends = await source.offsets(positions, 'latest');
+    await Promise.all(
+      asked.map(({ fetched: { copy }, position: { topic, offset } }, at) => {
+        const bounds = { start: starts[at] ?? offset, end: ends[at] ?? offset };
+        return copy.attempt(() =>
+          copy.outOfRange(offset, { ...bounds, maySkip: followsLogStart(topic) }),
+        );
+      }),
+    );
+  }
+
+  /** The brokers that lead partitions of the mirror get equal shares of its limit. */
+  #bytesPerSecond(): number {
+    const { name, options } = this.#link;
+    if (options.bytesPerSecond === 0) return Infinity;
+    const image = this.#deps.image();
+    const partitions = topicsOfMirror(image, name)
+      .filter(followsSource)
+      .flatMap(({ topicId }) => image.topicsById.get(topicId)?.partitions ?? []);
+    return (
+      options.bytesPerSecond / Math.max(new Set(partitions.map(({ leader }) => leader)).size, 1)
+    );
+  }
+}
+
+const isOutOfRange = (read: SourceRead): boolean =>
+  read.kind === 'refused' && read.code === 'OFFSET_OUT_OF_RANGE';

@@ -1,0 +1,53 @@
+/** Sends changes of mirrors to the controller. Each call resolves when this broker's image has the outcome. */
+import { ApiError } from '@relevo/base/errors';
+import { Semaphore } from '@relevo/base/semaphore';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-commands';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import type { Admin } from '../services/core/admin.ts';
+import type { Caller } from '../services/core/caller.ts';
+
+const REQUEST_PROPOSALS_MAX = 500;
+
+export interface MetadataChangesDeps {
+  readonly image: () => ClusterImage;
+  readonly controller: ControllerAdminClient;
+  readonly admin: Pick<Admin, 'untilImage'>;
+}
+
+export class MetadataChanges {
+  readonly #deps: MetadataChangesDeps;
+  readonly #turns = new Semaphore(1);
+  /** The request that waits for its turn takes further proposals. */
+  #next: { readonly proposals: CheckpointProposal[]; readonly sent: Promise<void> } | undefined;
+
+  constructor(deps: MetadataChangesDeps) {
+    this.#deps = deps;
+  }
+
+  async alter(change: MirrorChange, caller?: Caller): Promise<void> {
+    await this.#untilApplied(await this.#deps.controller.for(caller ?? {}).alterMirror(change));
+  }
+
+  propose(proposal: CheckpointProposal): Promise<void> {
+    if (this.#next === undefined || this.#next.proposals.length >= REQUEST_PROPOSALS_MAX) {
+      const proposals: CheckpointProposal[] = [];
+      const sent = this.#turns.run(async () => {
+        if (this.#next?.proposals === proposals) this.#next = undefined;
+        await this.#untilApplied(await this.#deps.controller.commitCheckpoints(proposals));
+      });
+      this.#next = { proposals, sent };
+    }
+    this.#next.proposals.push(proposal);
+    return this.#next.sent;
+  }
+
+  async #untilApplied(index: number): Promise<void> {
+    await this.#deps.admin.untilImage((image) => image.index >= index);
+    if (this.#deps.image().index >= index) return;
+    throw new ApiError(
+      'REQUEST_TIMED_OUT',
+      'the change was made, but this broker has not received it in time',
+    );
+  }
+}

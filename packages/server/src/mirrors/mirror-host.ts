@@ -1,0 +1,108 @@
+/** Runs the mirrors of the image on this broker. It has a timer only while the cluster has any. */
+import { bytesEqual } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { route } from '@relevo/base/ports';
+import type { Route, TimerHandle } from '@relevo/base/ports';
+import { mirrorNamed } from '@relevo/controller/mirror-rules';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import type { HeldPartition } from '@relevo/replicas/partition-io';
+import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { Component } from '../component.ts';
+import { measureMirrors } from './mirror-metrics.ts';
+import { PartitionCopy } from './partition-copy.ts';
+import type { PartitionCopyDeps } from './partition-copy.ts';
+import { RunningMirror } from './running-mirror.ts';
+import type { RunningMirrorDeps } from './running-mirror.ts';
+
+const TICK_MS = 100;
+
+export type MirrorHostDeps = RunningMirrorDeps & PartitionCopyDeps;
+
+export class MirrorHost implements Component {
+  readonly name = 'mirrors';
+  readonly #deps: MirrorHostDeps;
+  readonly #copies = new Map<HeldPartition, PartitionCopy>();
+  readonly #mirrors = new Map<string, RunningMirror>();
+  #timer: TimerHandle | undefined;
+  #isStopped = false;
+
+  constructor(deps: MirrorHostDeps) {
+    this.#deps = deps;
+    measureMirrors(deps, this.#mirrors);
+    deps.partitions.watch({
+      led: (held, leaderEpoch) => {
+        if (readOnlyTopic(deps.image(), held.topicId) === undefined) return;
+        this.#copies.set(held, new PartitionCopy(held, leaderEpoch, deps));
+        this.imageChanged();
+      },
+      lost: (held) => this.#copies.delete(held),
+    });
+  }
+
+  routes(): Route[] {
+    return [
+      ...this.#deps.groupOffsets.routes(),
+      route(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
+      route(methods.copySchemas, async ({ name }) => {
+        const mirror = this.running(name);
+        if (!mirror.isCoordinator || mirror.link.registry === undefined)
+          throw new ApiError(
+            'NOT_COORDINATOR',
+            `another broker copies the schemas of mirror "${name}"`,
+          );
+        await mirror.copySchemas();
+        return { name };
+      }),
+    ];
+  }
+
+  imageChanged(): void {
+    const { image, timers } = this.#deps;
+    if (this.#isStopped || image().mirrors.size + this.#copies.size === 0) return;
+    this.#timer ??= timers.after(TICK_MS, () => {
+      this.#timer = undefined;
+      this.#tick();
+      this.imageChanged();
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    for (const mirror of this.#mirrors.values()) mirror.close();
+  }
+
+  /** Throws MIRROR_NOT_FOUND. */
+  running(name: string): RunningMirror {
+    if (this.#isStopped)
+      throw new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another broker');
+    const entry = mirrorNamed(this.#deps.image(), name);
+    const known = this.#mirrors.get(name);
+    const isSame =
+      known?.entry.sourceClusterId === entry.sourceClusterId &&
+      bytesEqual(known.entry.definition, entry.definition);
+    if (isSame) return known;
+    known?.close();
+    const mirror = new RunningMirror(entry, this.#deps);
+    mirror.copies = known?.copies ?? [];
+    this.#mirrors.set(name, mirror);
+    return mirror;
+  }
+
+  #tick(): void {
+    const { mirrors } = this.#deps.image();
+    for (const [name, mirror] of this.#mirrors) {
+      if (mirrors.has(name)) continue;
+      mirror.close();
+      this.#mirrors.delete(name);
+    }
+    // Without a lease, the image may be from before a pause or a promotion.
+    if (!this.#deps.partitions.hasLease()) return;
+    const byMirror = new Map([...mirrors.keys()].map((name) => [name, new Array<PartitionCopy>()]));
+    for (const copy of this.#copies.values()) {
+      copy.maintain();
+      byMirror.get(copy.topic?.mirror ?? '')?.push(copy);
+    }
+    for (const [name, entry] of mirrors) this.running(name).update(entry, byMirror.get(name) ?? []);
+  }
+}

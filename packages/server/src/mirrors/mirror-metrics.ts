@@ -1,0 +1,66 @@
+/** Each broker reports its own part of a mirror, so the values of all brokers add up. */
+import type { Metrics } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { isPaused } from './link.ts';
+import type { RunningMirror } from './running-mirror.ts';
+
+export function measureMirrors(
+  { metrics, image }: { readonly metrics: Metrics; readonly image: () => ClusterImage },
+  mirrors: ReadonlyMap<string, RunningMirror>,
+): void {
+  const measure = (name: string, help: string, read: (mirror: RunningMirror) => number): void =>
+    metrics.measure(
+      name,
+      help,
+      () => [...mirrors].map(([mirror, running]) => ({ value: read(running), labels: { mirror } })),
+      name.endsWith('_total') ? 'counter' : 'gauge',
+    );
+  measure(
+    'relevo_mirror_lag_offsets',
+    'Offsets of the source that the partitions led here still lack.',
+    ({ lag }) => lag,
+  );
+  measure(
+    'relevo_mirror_copied_bytes_total',
+    'Bytes of record batches fetched from the source.',
+    ({ copiedBytes }) => copiedBytes,
+  );
+  measure(
+    'relevo_mirror_stopped_partitions',
+    'Mirrored partitions led here that need a resync.',
+    ({ copies }) => copies.filter(({ checkpoint }) => checkpoint.stopReason !== '').length,
+  );
+  measure(
+    'relevo_mirror_failing_partitions',
+    'Mirrored partitions led here whose last attempt has failed.',
+    ({ copies, link }) =>
+      copies.filter(
+        ({ progress, checkpoint, held }) =>
+          progress.problem !== '' &&
+          checkpoint.stopReason === '' &&
+          !isPaused(image(), link, held.topic),
+      ).length,
+  );
+  measure(
+    'relevo_mirror_skipped_offsets',
+    'Offsets of the partitions led here that the source deleted before they were copied.',
+    ({ copies }) => copies.reduce((sum, { checkpoint }) => sum + checkpoint.skipped, 0),
+  );
+  measure(
+    'relevo_mirror_problems',
+    'Failures to follow topics, settings, group offsets, schemas or ACLs; 0 except on one broker.',
+    ({ isCoordinator, coordinator }) => (isCoordinator ? coordinator.outcome.problems.length : 0),
+  );
+  measure(
+    'relevo_mirror_paused',
+    '1 if the mirror is paused; 0 except on one broker.',
+    ({ isCoordinator, link }) =>
+      Number(isCoordinator && image().mirrors.get(link.name)?.isPaused === true),
+  );
+  measure(
+    'relevo_mirror_stranded_offsets',
+    'Offsets that the source has beyond the promoted copies; 0 except on one broker.',
+    ({ isCoordinator, coordinator }) =>
+      isCoordinator ? coordinator.outcome.stranded.reduce((sum, { count }) => sum + count, 0) : 0,
+  );
+}

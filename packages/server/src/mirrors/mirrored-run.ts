@@ -1,0 +1,148 @@
+/**
+ * Turns the batches of a fetch into a run that continues the local log. Only their leader epochs change, which the CRC
+ * does not cover. Each gap gets a batch without records, as compaction leaves them, so the log stays contiguous:
+ *
+ *     source          [5..7]          [12]
+ *     run     (0..4)  [5..7]  (8..11) [12]
+ */
+import { ByteWriter, concatBytes } from '@relevo/base/bytes';
+import type { LeaderEpoch, Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
+import type { Ports } from '@relevo/base/ports';
+import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
+import { BatchError } from '@relevo/record/batch-error';
+import {
+  BATCH_OVERHEAD,
+  LOG_OVERHEAD,
+  MAGIC,
+  MAGIC_AT,
+  patchBatch,
+  readBatchHeader,
+  writeCrc,
+} from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import { encodeControlBatch } from '@relevo/record/control-batch';
+import type { KnownProducer } from '@relevo/replicas/partition-io';
+
+/** A segment spans at most 2^31 offsets, so a wide gap needs several batches, and several segments. */
+const FILLER_OFFSETS_MAX = 2 ** 30;
+const GAP_FILLERS_MAX = 16;
+
+/** The partition cannot go on. The message says why. */
+export class CopyStop extends Error {
+  override readonly name = 'CopyStop';
+}
+
+type RunDeps = Pick<Ports, 'clock' | 'crc32c'>;
+
+export class MirroredRun {
+  /** The source's leader epochs of the run. A gap belongs to the batch after it. */
+  readonly epochs: { readonly epoch: number; readonly startOffset: number }[] = [];
+  /** The source has removed records from within the run. */
+  isCompacted = false;
+  readonly #leaderEpoch: LeaderEpoch;
+  readonly #deps: RunDeps;
+  readonly #parts: Uint8Array[] = [];
+  #end: number;
+
+  constructor(
+    log: { readonly logEndOffset: number; readonly leaderEpoch: LeaderEpoch },
+    deps: RunDeps,
+  ) {
+    this.#end = log.logEndOffset;
+    this.#leaderEpoch = log.leaderEpoch;
+    this.#deps = deps;
+  }
+
+  get endOffset(): number {
+    return this.#end;
+  }
+
+  get bytes(): Uint8Array {
+    const [first, second] = this.#parts;
+    return first !== undefined && second === undefined ? first : concatBytes(this.#parts);
+  }
+
+  /** Adds the batches that end at `limit` or before. Throws a CopyStop if the first one can never be copied. */
+  add(batches: Uint8Array, limit: number): void {
+    let [from, at] = [0, 0];
+    const cut = (): void => {
+      if (at > from) this.#parts.push(batches.subarray(from, at));
+      from = at;
+    };
+    while (at < batches.length) {
+      const header = this.#headerAt(batches, at);
+      if (typeof header === 'string' && at === 0) throw new CopyStop(header);
+      if (typeof header === 'string' || header.nextOffset > limit) break;
+      const { baseOffset, nextOffset, recordCount, partitionLeaderEpoch: epoch } = header;
+      if (this.epochs.at(-1)?.epoch !== epoch) this.epochs.push({ epoch, startOffset: this.#end });
+      this.isCompacted ||= recordCount < nextOffset - this.#end;
+      // An empty batch may begin below the end, if the source is a mirror too.
+      const isReplaced = baseOffset < this.#end;
+      if (baseOffset !== this.#end) cut();
+      if (!this.fillTo(isReplaced ? nextOffset : baseOffset)) break;
+      patchBatch(batches, at, { baseOffset, leaderEpoch: this.#leaderEpoch });
+      this.#end = Math.max(this.#end, nextOffset);
+      at += header.sizeInBytes;
+      if (isReplaced) from = at;
+    }
+    cut();
+  }
+
+  /** Returns false if the gap is too wide for one run. */
+  fillTo(offset: number): boolean {
+    for (let count = 0; count < GAP_FILLERS_MAX && this.#end < offset; count++) {
+      const offsets = Math.min(offset - this.#end, FILLER_OFFSETS_MAX);
+      this.#addOwn(emptyBatch(offsets, this.#deps), offsets);
+    }
+    return this.#end >= offset;
+  }
+
+  /** Adds an operator's marker, which fences no coordinator. */
+  abort({ producerId, producerEpoch }: KnownProducer): void {
+    const batch = {
+      producerId: producerId as ProducerId,
+      producerEpoch: producerEpoch as ProducerEpoch,
+      timestampMs: this.#deps.clock.wallMs(),
+    };
+    const record = { type: 'abort', coordinatorEpoch: NO_COORDINATOR_EPOCH } as const;
+    this.#addOwn(encodeControlBatch(record, batch, this.#deps.crc32c), 1);
+  }
+
+  #addOwn(batch: Uint8Array, offsets: number): void {
+    patchBatch(batch, 0, { baseOffset: this.#end as Offset, leaderEpoch: this.#leaderEpoch });
+    this.#parts.push(batch);
+    this.#end += offsets;
+  }
+
+  /** A text says why the batch cannot be copied. The log checks the CRC. */
+  #headerAt(batches: Uint8Array, at: number): BatchHeader | string {
+    const unfit = (why: string): string =>
+      `the source's next batch from offset ${this.#end} on ${why}: delete the records up to it at the source`;
+    if (batches[at + MAGIC_AT] !== MAGIC) return unfit('has a format from before Kafka 0.11');
+    try {
+      const header = readBatchHeader(batches, at);
+      const { sizeInBytes, baseOffset, recordCount } = header;
+      if (sizeInBytes > BATCH_BYTES_MAX)
+        return unfit(`has ${sizeInBytes} bytes, and the limit is ${BATCH_BYTES_MAX}`);
+      return baseOffset < this.#end && recordCount > 0 ? divergence(baseOffset) : header;
+    } catch (error) {
+      if (error instanceof BatchError) return unfit(`cannot be stored (${error.message})`);
+      throw error;
+    }
+  }
+}
+
+export const divergence = (offset: number): string =>
+  `the source has diverged: it has lost or replaced records that were copied, at least from offset ${offset} on`;
+
+/** It has no timestamps and no producer. `@relevo/record/batch-header` has the layout. */
+function emptyBatch(offsets: number, { crc32c }: RunDeps): Uint8Array {
+  const writer = new ByteWriter(BATCH_OVERHEAD);
+  writer.int64(0).int32(BATCH_OVERHEAD - LOG_OVERHEAD);
+  writer.int32(0).int8(MAGIC).int32(0).int16(0);
+  writer.int32(offsets - 1);
+  const batch = writer.int64(-1).int64(-1).int64(-1).int16(-1).int32(-1).int32(0).finish();
+  writeCrc(batch, 0, batch.length, crc32c);
+  return batch;
+}

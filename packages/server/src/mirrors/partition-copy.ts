@@ -1,0 +1,326 @@
+/**
+ * One leadership of a mirrored partition. Its position is the end of its log, and all else that a later leader needs is
+ * in the checkpoint. It stops if it cannot be sure that the copy equals the source (X1, X2).
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { LeaderEpoch } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkpointOf, followsSource } from '@relevo/controller/parts/mirrors';
+import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { topicSettings } from '@relevo/controller/topic-config';
+import { baseOffsetAt } from '@relevo/record/batch-header';
+import type {
+  AppendOutcome,
+  DeletionOutcome,
+  HeldPartition,
+  KnownProducer,
+  LedPartition,
+  PartitionAddress,
+  PartitionIo,
+} from '@relevo/replicas/partition-io';
+import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { MetadataChanges } from './metadata-changes.ts';
+import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
+import type { SourcePosition, SourceRead } from './source/source.ts';
+
+/** The next run is fetched while the followers copy the last one. */
+const APPENDS_IN_FLIGHT = 2;
+const TIMEOUT_MS = 10_000;
+const RETRY_MS = 500;
+/** These epochs of committed records are kept too, for an unclean election. */
+const OLD_EPOCHS_KEPT = 4;
+/** The time of the last catch-up is stored four times per `delete.retention.ms`, but not more often than this. */
+const SAVE_INTERVAL_MIN_MS = 2_000;
+
+export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'logger'> {
+  readonly image: () => ClusterImage;
+  readonly partitions: PartitionIo;
+  readonly changes: MetadataChanges;
+}
+
+/** These fields change with each fetch, and are stored only now and then. */
+type Observed = Pick<
+  MirrorCheckpoint,
+  'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
+>;
+
+export class PartitionCopy {
+  readonly held: HeldPartition;
+  /** The source has confirmed the position in the last fetch. */
+  isChecked = false;
+  /** Why the last attempt has failed. */
+  problem = '';
+  /** It resolves when the last append is committed or has failed. */
+  appended: Promise<void> = Promise.resolve();
+  readonly #at: PartitionAddress;
+  readonly #leaderEpoch: LeaderEpoch;
+  readonly #deps: PartitionCopyDeps;
+  readonly #commits = new Semaphore(1);
+  #observed: Observed;
+  /** The copy had caught up with this moment once its high watermark is at `end`. */
+  #goal: { readonly wallMs: number; readonly end: number } | undefined;
+  #sourceStart = 0;
+  #appends = 0;
+  #appendedTo = 0;
+  #isMaintaining = false;
+  #retryMs = 0;
+
+  constructor(held: HeldPartition, leaderEpoch: LeaderEpoch, deps: PartitionCopyDeps) {
+    this.held = held;
+    this.#at = { topicId: held.topicId, partition: held.number };
+    this.#leaderEpoch = leaderEpoch;
+    this.#deps = deps;
+    const { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs } = this.checkpoint;
+    this.#observed = { sourceEndOffset, sourceSeenMs, caughtUpMs, tombstonesUntilMs };
+  }
+
+  get topic(): MirroredTopic | undefined {
+    return this.#deps.image().mirroredTopics.get(this.held.topicId);
+  }
+
+  get checkpoint(): MirrorCheckpoint {
+    return checkpointOf(this.#deps.image(), this.held.topicId, this.held.number);
+  }
+
+  get progress(): PartitionProgress {
+    const led = this.#deps.partitions.led(this.#at);
+    const { sourceEndOffset, sourceSeenMs } = this.#observed;
+    const shortage =
+      led?.hasEnoughInSync === false ? 'too few of its replicas here are in sync' : '';
+    return {
+      ...{ ...this.#at, sourceEndOffset, sourceSeenMs, isChecked: this.isChecked },
+      startOffset: led?.logStartOffset ?? -1,
+      endOffset: led?.highWatermark ?? -1,
+      problem: led?.shortage?.message ?? (shortage || this.problem),
+    };
+  }
+
+  /** Returns where to fetch, or undefined if the copy must wait. */
+  position(): Pick<SourcePosition, 'offset' | 'lastEpoch'> | undefined {
+    const end = this.#log()?.logEndOffset;
+    const waits =
+      this.#appends >= APPENDS_IN_FLIGHT || this.#deps.clock.monotonicMs() < this.#retryMs;
+    // The first append waits for the files of the log.
+    if (end === undefined || waits || (this.#appends > 0 && end < this.#appendedTo))
+      return undefined;
+    const { startOffset, epochs } = this.checkpoint;
+    if (end <= startOffset) return { offset: startOffset, lastEpoch: -1 };
+    return { offset: end, lastEpoch: epochs.findLast((one) => one.startOffset < end)?.epoch ?? -1 };
+  }
+
+  /** Never rejects: a CopyStop stops the partition, and after another error it waits a moment. */
+  async attempt(work: () => Promise<void>): Promise<void> {
+    try {
+      await work().catch(async (error: unknown) => {
+        if (!(error instanceof CopyStop)) throw error;
+        await this.#commit({ stopReason: error.message });
+        this.#deps.logger.error('a mirrored partition has stopped', this.#facts(error));
+      });
+    } catch (error) {
+      this.failed(error);
+    }
+  }
+
+  failed(error: unknown): void {
+    const { clock, logger } = this.#deps;
+    if (this.problem !== messageOf(error) && this.#log() !== undefined)
+      logger.warn('a mirrored partition cannot go on; will retry', this.#facts(error));
+    this.problem = messageOf(error);
+    this.isChecked = false;
+    this.#retryMs = clock.monotonicMs() + RETRY_MS;
+  }
+
+  sawSourceEnd(sourceEndOffset: number, sourceSeenMs: number): void {
+    this.#observed = { ...this.#observed, sourceEndOffset, sourceSeenMs };
+  }
+
+  /** Appends what the source has answered at the wall time `askedMs` or later, up to the offset `limit`. */
+  async take(
+    read: Extract<SourceRead, { kind: 'records' }>,
+    asked: { readonly offset: number; readonly askedMs: number; readonly limit: number },
+  ): Promise<void> {
+    const log = this.#log();
+    if (log === undefined || this.position()?.offset !== asked.offset) return;
+    const { startOffset, epochs: known } = this.checkpoint;
+    const isEmpty = log.logEndOffset <= Math.max(startOffset, log.logStartOffset);
+    this.#observe(log, read.highWatermark, asked.askedMs, isEmpty);
+    this.#sourceStart = read.logStartOffset;
+
+    const run = new MirroredRun(log, this.#deps);
+    if (log.logEndOffset < startOffset) {
+      // The source's log may start within a batch, so only that batch, or an empty log, shows where the gap ends.
+      if (read.batches.length > 0)
+        this.#bridge(run, Math.min(baseOffsetAt(read.batches), startOffset));
+      else if (read.highWatermark === startOffset) this.#bridge(run, startOffset);
+    }
+    run.add(read.batches, Math.min(asked.limit, this.topic?.ends[this.held.number] ?? Infinity));
+    if (run.isCompacted && !isEmpty) this.#checkTombstones();
+    const epochs = epochsAfter(known, log, run);
+    if (startOffset < 0 || epochs !== known)
+      await this.#commit({ epochs, startOffset: Math.max(startOffset, 0) });
+
+    this.isChecked = true;
+    if (run.endOffset === log.logEndOffset) this.problem = '';
+    else if (this.topic !== undefined && followsSource(this.topic)) this.#append(run);
+  }
+
+  /** The source had no record at `offset`, and its log now has these bounds. */
+  async outOfRange(
+    offset: number,
+    source: { readonly start: number; readonly end: number; readonly maySkip: boolean },
+  ): Promise<void> {
+    if (this.position()?.offset !== offset) return;
+    this.sawSourceEnd(source.end, this.#deps.clock.wallMs());
+    if (source.end < offset) throw new CopyStop(divergence(source.end));
+    if (source.start <= offset)
+      throw new ApiError('OFFSET_OUT_OF_RANGE', `the source does not serve offset ${offset}`);
+    const { startOffset, skipped } = this.checkpoint;
+    if (startOffset < 0) return this.#commit({ startOffset: source.start });
+    const gap = new CopyStop(
+      `the source has deleted offsets ${offset} to ${source.start - 1} before they were copied (--follow-log-start accepts that)`,
+    );
+    if (!source.maySkip) throw gap;
+    await this.#commit({
+      startOffset: source.start,
+      skipped: skipped + source.start - offset,
+      epochs: [],
+    });
+    this.#deps.logger.warn('a mirrored partition has skipped records', this.#facts(gap));
+  }
+
+  /** Does what needs no source. Call it regularly. */
+  maintain(): void {
+    const log = this.#log();
+    if (log === undefined || this.#isMaintaining) return;
+    const work = this.#dueWork(log);
+    if (work === undefined) return;
+    this.#isMaintaining = true;
+    void this.attempt(work).then(() => (this.#isMaintaining = false));
+  }
+
+  #dueWork(log: LedPartition): (() => Promise<void>) | undefined {
+    const stored = this.checkpoint;
+    const start = Math.min(Math.max(this.#sourceStart, stored.startOffset), log.highWatermark);
+    if (start > log.logStartOffset)
+      return () =>
+        this.#deps.partitions.mirrored.deleteBefore(this.#at, start, TIMEOUT_MS).then(checkDone);
+    if (this.topic?.phase === 'sealing') {
+      const isSettled = this.#appends === 0 && log.highWatermark === log.logEndOffset;
+      return isSettled && !stored.isSealed ? () => this.#seal(log) : undefined;
+    }
+    const { caughtUpMs, tombstonesUntilMs, sourceEndOffset } = this.#observed;
+    const intervalMs = Math.max((tombstonesUntilMs - caughtUpMs) / 4, SAVE_INTERVAL_MIN_MS);
+    // The source may be gone for good, and a failover must report the lag.
+    const isLastSight = this.problem !== '' && sourceEndOffset !== stored.sourceEndOffset;
+    return isLastSight || caughtUpMs > stored.caughtUpMs + intervalMs
+      ? () => this.#commit({})
+      : undefined;
+  }
+
+  /** The open transactions are noted before they are aborted, so that a crash cannot hide them (X3). */
+  async #seal(log: LedPartition): Promise<void> {
+    const producers = this.#producers();
+    const aborted = producers.flatMap(({ producerId, transaction }) =>
+      transaction ? [{ producerId, firstOffset: transaction.firstOffset }] : [],
+    );
+    const result = this.checkpoint.finalOffset < 0 && { finalOffset: log.logEndOffset, aborted };
+    const lastProducerId = producers.reduce((last, one) => Math.max(last, one.producerId), 0);
+    await this.#commit({ ...result, isSealed: aborted.length === 0 }, lastProducerId);
+    if (aborted.length === 0) return;
+    const run = new MirroredRun(log, this.#deps);
+    for (const producer of producers) if (producer.transaction) run.abort(producer);
+    this.#append(run);
+  }
+
+  /** The markers of open transactions may have been in the gap. Their records are deleted with all that is before it. */
+  #bridge(run: MirroredRun, gapEnd: number): void {
+    for (const producer of this.#producers())
+      if (producer.transaction && run.endOffset < gapEnd) run.abort(producer);
+    run.fillTo(gapEnd);
+  }
+
+  #observe(log: LedPartition, sourceEnd: number, askedMs: number, isEmpty: boolean): void {
+    this.sawSourceEnd(sourceEnd, askedMs);
+    const goal = this.#goal ?? { wallMs: askedMs, end: sourceEnd };
+    const isReached = isEmpty || log.highWatermark >= goal.end;
+    this.#goal = isReached ? { wallMs: askedMs, end: sourceEnd } : goal;
+    if (!isReached) return;
+    const caughtUpMs = isEmpty ? askedMs : goal.wallMs;
+    const tombstonesUntilMs = Math.min(caughtUpMs + this.#tombstoneMs, Number.MAX_SAFE_INTEGER);
+    this.#observed = { ...this.#observed, caughtUpMs, tombstonesUntilMs };
+  }
+
+  /** A tombstone that the copy needs was written after the last catch-up, and stays for `delete.retention.ms`. */
+  #checkTombstones(): void {
+    const { caughtUpMs, tombstonesUntilMs } = this.#observed;
+    const untilMs = Math.min(tombstonesUntilMs, caughtUpMs + this.#tombstoneMs);
+    if (this.#deps.clock.wallMs() <= untilMs) return;
+    throw new CopyStop(
+      `the copy was behind for longer than delete.retention.ms (${untilMs - caughtUpMs}), and the source has compacted ` +
+        'what follows, so deleted keys could stay here: raise that setting at the source if a whole copy takes longer',
+    );
+  }
+
+  get #tombstoneMs(): number {
+    const config = this.#deps.image().topicsById.get(this.held.topicId)?.config;
+    return topicSettings(config ?? new Map<string, string>()).deleteRetentionMs;
+  }
+
+  #append({ bytes, endOffset }: MirroredRun): void {
+    this.#appendedTo = endOffset;
+    this.#appends++;
+    const options = { leaderEpoch: this.#leaderEpoch, timeoutMs: TIMEOUT_MS };
+    this.appended = this.attempt(async () => {
+      checkDone(await this.#deps.partitions.mirrored.append(this.#at, bytes, options));
+      if (this.isChecked) this.problem = '';
+    }).then(() => void this.#appends--);
+  }
+
+  #commit(change: Partial<MirrorCheckpoint>, lastProducerId = 0): Promise<void> {
+    return this.#commits.run(async () => {
+      const version = this.checkpoint.version + 1;
+      const checkpoint = { ...this.checkpoint, ...this.#observed, ...change, version };
+      const leaderEpoch = this.#leaderEpoch;
+      await this.#deps.changes.propose({ ...this.#at, leaderEpoch, checkpoint, lastProducerId });
+      // The version does not tell, because an earlier proposal that got no answer may have taken it.
+      if (JSON.stringify({ ...this.checkpoint, ...change }) === JSON.stringify(this.checkpoint))
+        return;
+      throw new ApiError('FENCED_LEADER_EPOCH', 'the controller has not accepted its checkpoint');
+    });
+  }
+
+  #producers(): readonly KnownProducer[] {
+    const producers = this.#deps.partitions.producers(this.#at);
+    if ('code' in producers) throw new ApiError(producers.code, producers.message);
+    return producers;
+  }
+
+  /** While a replica that could be elected may have more records, the checkpoint must go on describing those. */
+  #log(): LedPartition | undefined {
+    const led = this.#deps.partitions.led(this.#at);
+    const isReady =
+      led?.leaderEpoch === this.#leaderEpoch && led.hasEnoughInSync && !led.mayLackRecords;
+    return isReady ? led : undefined;
+  }
+
+  #facts(error: unknown): Record<string, unknown> {
+    return { mirror: this.topic?.mirror, partition: this.held.name, why: messageOf(error) };
+  }
+}
+
+function checkDone(outcome: AppendOutcome | DeletionOutcome): void {
+  if (outcome.kind === 'refused') throw new ApiError(outcome.code, outcome.message);
+}
+
+type Epochs = MirrorCheckpoint['epochs'];
+
+/** Returns `known` itself if it already describes the run. */
+function epochsAfter(known: Epochs, log: LedPartition, run: MirroredRun): Epochs {
+  const kept = known.filter(({ startOffset }) => startOffset < log.logEndOffset);
+  const added = run.epochs.slice(run.epochs[0]?.epoch === kept.at(-1)?.epoch ? 1 : 0);
+  if (added.length === 0 && kept.length === known.length) return known;
+  const committed = kept.filter(({ startOffset }) => startOffset < log.highWatermark).length;
+  return [...kept.slice(Math.max(committed - OLD_EPOCHS_KEPT, 0)), ...added];
+}

@@ -1,0 +1,237 @@
+/** Finds out what a new definition or a promotion would do. Nothing is changed here. */
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
+import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
+import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
+import { pause } from '../services/core/patience.ts';
+import { notAdopted } from './coordinator.ts';
+import { isPlainName, whyHalted } from './link.ts';
+import type { Link } from './link.ts';
+import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
+import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
+import type { SourceSettings } from './source-topics.ts';
+import { SourceError } from './source/source.ts';
+import type { SourceMetadata, SourceTopic } from './source/source.ts';
+
+const NAMES_SHOWN = 5;
+const SHORT_TOMBSTONES_MS = 3600_000;
+
+export interface PlansDeps extends RunningMirrorDeps {
+  readonly controller: ControllerAdminClient;
+}
+
+type Offsets = ReadonlyMap<string, readonly number[]>;
+
+/** The plan has the topics that would be new. Rejects if the source cannot be read. */
+export async function planDefinition(
+  deps: PlansDeps,
+  link: Link,
+  metadata: SourceMetadata,
+): Promise<MirrorPlan> {
+  const { source, options } = link;
+  const image = deps.image();
+  const entries = new Map(topicsOfMirror(image, link.name).map((one) => [one.name, one]));
+  const topics = selectedTopics(link, metadata).filter(
+    ({ name }) => entries.get(name)?.phase !== 'promoted',
+  );
+  const added = topics.filter(({ name }) => !entries.has(name));
+  const hidden = "the mirror's user needs the right Describe to see one";
+  if (topics.length + entries.size === 0) {
+    const others = [...metadata.topics.values()]
+      .filter(({ isInternal }) => !isInternal)
+      .map(({ name }) => name);
+    const blocker = `no topic of the source matches ${listed(options.topics)} (it shows ${listed(others) || 'none'}): a pattern is a regular expression such as "shop.*", and ${hidden}`;
+    return { topics: [], groups: [], warnings: [], blockers: [blocker] };
+  }
+  const starts = await boundsOf(source, topics, 'earliest');
+  const ends = await boundsOf(source, topics, 'latest');
+  await checkReadable(link, topics, ends);
+  const settings = await settingsOf(source, topics);
+  const warnings = topicWarnings(link, topics, settings);
+  const missing = options.topics.filter((one) => isPlainName(one) && !metadata.topics.has(one));
+  if (missing.length > 0) warnings.push(`the source shows no topic ${listed(missing)}; ${hidden}`);
+  const blockers = added
+    .filter(({ name }) => image.topicsByName.has(name))
+    .map(({ name }) => notAdopted(name));
+  const [widest] = added.toSorted((a, b) => b.partitions.length - a.partitions.length);
+  if (widest !== undefined && blockers.length === 0) {
+    await deps.controller.createTopic({
+      ...{
+        name: widest.name,
+        topicId: uuidFromBytes(deps.random.bytes(16)),
+        config: settings(widest.name).config,
+      },
+      ...{ partitions: widest.partitions.length, replicationFactor: options.replicationFactor },
+      ...{ assignment: [], internal: false, validateOnly: true },
+    });
+  }
+  const names = new Set(topics.map(({ name }) => name));
+  for (const part of [deps.groupOffsets, deps.schemaCopy, deps.aclCopy]) {
+    const findings = await part.check(link, names);
+    warnings.push(...findings.warnings);
+    blockers.push(...findings.blockers);
+  }
+  const groups = blockers.length > 0 ? [] : await deps.groupOffsets.read(link, names);
+  return {
+    topics: added.map(({ name, partitions }) => ({
+      ...{ name, partitions: partitions.length },
+      lag: sum(ends.get(name)) - sum(starts.get(name)),
+    })),
+    ...{ groups: groups.map(({ group }) => group), warnings, blockers },
+  };
+}
+
+/** Only a fetch proves the right to read. */
+async function checkReadable(
+  { source }: Link,
+  topics: readonly SourceTopic[],
+  ends: Offsets,
+): Promise<void> {
+  const positions = topics.flatMap(({ name, partitions: [first] }) =>
+    first ? [{ ...first, offset: ends.get(name)?.[0] ?? 0, lastEpoch: -1 }] : [],
+  );
+  for (const node of new Set(positions.map(({ leader }) => leader))) {
+    const led = positions.filter(({ leader }) => leader === node);
+    for (const read of await source.fetch(node, led, {
+      maxWaitMs: 0,
+      maxBytes: 1,
+      partitionMaxBytes: 1,
+    }))
+      if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
+        throw new SourceError(read.message);
+  }
+}
+
+function topicWarnings(
+  link: Link,
+  topics: readonly SourceTopic[],
+  settings: (topic: string) => SourceSettings,
+): string[] {
+  const byWarning = new Map<string, string[]>();
+  for (const { name } of topics) {
+    const warn = (text: string): void =>
+      void byWarning
+        .set(text, byWarning.get(text) ?? [])
+        .get(text)
+        ?.push(name);
+    const { config, dropped } = settings(name);
+    for (const setting of dropped) warn(`the setting ${setting} does not carry over`);
+    const meant = topicSettings(config);
+    if (isCompacted(meant) && meant.deleteRetentionMs < SHORT_TOMBSTONES_MS)
+      warn(
+        `the copy stops if it is behind for longer than delete.retention.ms=${meant.deleteRetentionMs}: raise that at the source`,
+      );
+    if (name.endsWith('-repartition') && !link.followsLogStart(name))
+      warn(
+        "Kafka Streams deletes records here early, which stops the copy: add --follow-log-start '.*-repartition'",
+      );
+  }
+  return [...byWarning].map(([text, names]) => `${listed(names)}: ${text}`);
+}
+
+/** Looks at the source twice, `quietMs` apart. `isAll`: no selected topic may stay behind. */
+export async function planPromotion(
+  deps: PlansDeps,
+  mirror: RunningMirror,
+  {
+    entries,
+    isAll,
+    quietMs,
+  }: {
+    readonly entries: readonly MirroredTopic[];
+    readonly isAll: boolean;
+    readonly quietMs: number;
+  },
+): Promise<MirrorPlan & { readonly ends: Offsets }> {
+  const { link } = mirror;
+  const before = await lookAt(deps, link, entries);
+  await pause(deps.timers, quietMs);
+  const { metadata, stable, ends, groups } = await lookAt(deps, link, entries);
+  const { partitionAt, reports } = await mirror.clusterProgress();
+  const image = deps.image();
+
+  const blockers = entries.flatMap((entry) => {
+    const { name, sourceTopicId } = entry;
+    let why =
+      whyHalted(image, link, entry) ?? whyUnusable(metadata.topics.get(name), sourceTopicId);
+    const differs = (other: Offsets): boolean => other.get(name)?.join() !== ends.get(name)?.join();
+    if (differs(before.ends)) why ??= 'it still grows at the source: stop its producers';
+    if (differs(stable)) why ??= 'a transaction is open at the source: let it end or time out';
+    return why === undefined ? [] : [`topic "${name}": ${why}`];
+  });
+  const mirrored = new Set(topicsOfMirror(image, link.name).map(({ name }) => name));
+  const planned = new Set(entries.map(({ name }) => name));
+  for (const { name } of isAll ? selectedTopics(link, metadata) : []) {
+    const isOwn = image.topicsByName.has(name) && !mirrored.has(name);
+    const isLeftOut = mirrored.has(name) ? isFollowed(deps, name) : true;
+    if (!planned.has(name) && isLeftOut)
+      blockers.push(
+        isOwn ? notAdopted(name) : `topic "${name}" is new at the source: try again shortly`,
+      );
+  }
+  const earlier = new Map(
+    before.groups.map(({ group, offsets }) => [group, JSON.stringify(offsets)]),
+  );
+  const warnings = reports.flatMap((report) => [...report.problems, ...report.warnings]);
+  for (const { group, offsets, hasMembers } of groups) {
+    if (earlier.get(group) !== JSON.stringify(offsets))
+      blockers.push(`group "${group}" still commits at the source: stop its consumers`);
+    else if (hasMembers)
+      warnings.push(
+        `group "${group}" has members at the source: what they commit after the promotion does not carry over`,
+      );
+  }
+  const topics = entries.map(({ name, topicId }) => {
+    const lags = (ends.get(name) ?? []).map((end, at) =>
+      Math.max(end - (partitionAt(topicId, at)?.endOffset ?? 0), 0),
+    );
+    return { name, partitions: lags.length, lag: sum(lags) };
+  });
+  return { topics, groups: groups.map(({ group }) => group), warnings, blockers, ends };
+}
+
+function isFollowed({ image }: PlansDeps, name: string): boolean {
+  const topic = image().topicsByName.get(name);
+  return topic !== undefined && image().mirroredTopics.get(topic.id)?.phase === 'mirroring';
+}
+
+interface Look {
+  readonly metadata: SourceMetadata;
+  readonly stable: Offsets;
+  readonly ends: Offsets;
+  readonly groups: Awaited<ReturnType<PlansDeps['groupOffsets']['read']>>;
+}
+
+async function lookAt(
+  { groupOffsets }: PlansDeps,
+  link: Link,
+  entries: readonly MirroredTopic[],
+): Promise<Look> {
+  const metadata = await link.source.metadata();
+  const topics = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
+  const stable = await boundsOf(link.source, topics, 'stable');
+  const ends = await boundsOf(link.source, topics, 'latest');
+  return { metadata, stable, ends, groups: await groupOffsets.read(link, new Set(ends.keys())) };
+}
+
+export function checkNoBlockers({ blockers }: MirrorPlan): void {
+  if (blockers.length === 0) return;
+  const more = blockers.length > NAMES_SHOWN ? ` (and ${blockers.length - NAMES_SHOWN} more)` : '';
+  throw new ApiError(
+    'POLICY_VIOLATION',
+    `nothing was changed: ${blockers.slice(0, NAMES_SHOWN).join('; ')}${more}`,
+  );
+}
+
+const sum = (numbers: readonly number[] = []): number =>
+  numbers.reduce((total, one) => total + one, 0);
+
+function listed(names: readonly string[]): string {
+  const shown = names.slice(0, NAMES_SHOWN).map((name) => `"${name}"`);
+  return (
+    shown.join(', ') + (names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '')
+  );
+}

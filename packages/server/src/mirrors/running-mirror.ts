@@ -1,0 +1,172 @@
+/** What one broker does for one definition of a mirror. */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
+import { followsSource } from '@relevo/controller/parts/mirrors';
+import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
+import {
+  MirrorPeersService as methods,
+  mirrorProgress,
+} from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import { definitionOf } from '../metadata/mirror-definitions.ts';
+import type { Connections } from '../peers/connections.ts';
+import { pause } from '../services/core/patience.ts';
+import { Coordinator, coordinatorOf } from './coordinator.ts';
+import type { CoordinatorDeps } from './coordinator.ts';
+import { Fetcher } from './fetcher.ts';
+import { openLink } from './link.ts';
+import type { Link } from './link.ts';
+import type { PartitionCopy } from './partition-copy.ts';
+import type { SchemaCopy } from './schema-copy.ts';
+import { lagOf } from './status.ts';
+import type { ClusterProgress } from './status.ts';
+
+const PROGRESS_DEADLINE_MS = 2_000;
+const SCHEMAS_DEADLINE_MS = 60_000;
+const SCHEMAS_INTERVAL_MS = 1_000;
+/** Rates are measured over ten samples, a second apart. */
+const SAMPLES = 10;
+const SAMPLE_MS = 1_000;
+
+export interface RunningMirrorDeps
+  extends Ports, Omit<CoordinatorDeps, 'copySchemas' | 'progress'> {
+  readonly nodeId: BrokerId;
+  readonly brokerCalls: Connections;
+  readonly schemaCopy: SchemaCopy;
+}
+
+export class RunningMirror {
+  readonly entry: MirrorEntry;
+  readonly link: Link;
+  readonly coordinator: Coordinator;
+  /** This broker leads these partitions. */
+  copies: readonly PartitionCopy[] = [];
+  copiedBytes = 0;
+  readonly #deps: RunningMirrorDeps;
+  readonly #fetcher: Fetcher;
+  readonly #samples: { readonly atMs: number; readonly bytes: number; readonly lag: number }[] = [];
+  readonly #schemaTurns = new Semaphore(1);
+  #nextSchemaCopy: Promise<readonly string[]> | undefined;
+  #schemasAllowedMs = 0;
+
+  constructor(entry: MirrorEntry, deps: RunningMirrorDeps) {
+    this.entry = entry;
+    this.#deps = deps;
+    this.link = openLink(entry, definitionOf(entry), deps);
+    const copySchemas = (): Promise<readonly string[]> => this.copySchemas();
+    const copiedBytes = { add: (bytes: number) => void (this.copiedBytes += bytes) };
+    this.#fetcher = new Fetcher(this.link, { ...deps, copySchemas, copiedBytes });
+    this.coordinator = new Coordinator(this.link, {
+      ...deps,
+      copySchemas,
+      progress: () => this.clusterProgress(),
+    });
+  }
+
+  get isCoordinator(): boolean {
+    return coordinatorOf(this.#deps.image()) === this.#deps.nodeId;
+  }
+
+  get lag(): number {
+    return this.copies.reduce(
+      (sum, one) => sum + Math.max(lagOf(one.progress, one.checkpoint), 0),
+      0,
+    );
+  }
+
+  /** Call it regularly. */
+  update(entry: MirrorEntry, copies: readonly PartitionCopy[]): void {
+    this.copies = copies;
+    this.#fetcher.update(new Set(copies.filter(({ topic }) => topic && followsSource(topic))));
+    if (this.isCoordinator) void this.coordinator.run(entry);
+    const atMs = this.#deps.clock.monotonicMs();
+    if (atMs < (this.#samples.at(-1)?.atMs ?? -Infinity) + SAMPLE_MS) return;
+    if (this.#samples.push({ atMs, bytes: this.copiedBytes, lag: this.lag }) > SAMPLES)
+      this.#samples.shift();
+  }
+
+  close(): void {
+    this.#fetcher.update(new Set());
+    this.link.source.close();
+  }
+
+  /** Returns warnings. Callers share the next copy, because the running one may have begun before their schemas existed. */
+  copySchemas(): Promise<readonly string[]> {
+    const { clock, timers, image, nodeId, brokerCalls, schemaCopy } = this.#deps;
+    const { name, registry } = this.link;
+    if (registry === undefined) return schemaCopy.copy(this.link);
+    this.#nextSchemaCopy ??= this.#schemaTurns.run(async () => {
+      await pause(timers, this.#schemasAllowedMs - clock.monotonicMs());
+      this.#nextSchemaCopy = undefined;
+      const coordinator = coordinatorOf(image()) ?? nodeId;
+      if (coordinator !== nodeId) {
+        await brokerCalls.call(coordinator, methods.copySchemas, { name }, SCHEMAS_DEADLINE_MS);
+        return [];
+      }
+      return schemaCopy.copy(this.link).finally(() => {
+        this.#schemasAllowedMs = clock.monotonicMs() + SCHEMAS_INTERVAL_MS;
+      });
+    });
+    return this.#nextSchemaCopy;
+  }
+
+  progress(): MirrorProgress {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const { lag } = this;
+    const [first] = this.#samples;
+    // The lag is 0 in the samples from before the source has answered.
+    const start = this.#samples.find((one) => one.lag > 0);
+    const msPerOffset =
+      start && start.lag > lag ? (nowMs - start.atMs) / (start.lag - lag) : undefined;
+    return mirrorProgress({
+      ...(this.isCoordinator && this.coordinator.outcome),
+      partitions: this.copies.map(({ progress }) => progress),
+      bytesPerSecond: first
+        ? Math.round(
+            (1000 * (this.copiedBytes - first.bytes)) / Math.max(nowMs - first.atMs, SAMPLE_MS),
+          )
+        : 0,
+      timeLeftMs:
+        lag > 0 && msPerOffset === undefined
+          ? -1
+          : Math.min(Math.round(lag * (msPerOffset ?? 0)), Number.MAX_SAFE_INTEGER),
+    });
+  }
+
+  async clusterProgress(): Promise<ClusterProgress> {
+    const { image, nodeId, brokerCalls } = this.#deps;
+    const partitions = new Map<string, PartitionProgress>();
+    const ask = async (broker: BrokerId): Promise<MirrorProgress> => {
+      try {
+        const report =
+          broker === nodeId
+            ? this.progress()
+            : await brokerCalls.call(
+                broker,
+                methods.getMirrorProgress,
+                { name: this.link.name },
+                PROGRESS_DEADLINE_MS,
+              );
+        for (const one of report.partitions) {
+          const leader = image().topicsById.get(one.topicId as Uuid)?.partitions[one.partition]
+            ?.leader;
+          if (leader === broker) partitions.set(`${one.topicId} ${one.partition}`, one);
+        }
+        return report;
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error;
+        return mirrorProgress({
+          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [messageOf(error)],
+        });
+      }
+    };
+    const live = [...image().brokers.values()].filter(({ fenced }) => !fenced);
+    const reports = await Promise.all(live.map(({ id }) => ask(id)));
+    return {
+      reports,
+      partitionAt: (topicId, partition) => partitions.get(`${topicId} ${partition}`),
+    };
+  }
+}

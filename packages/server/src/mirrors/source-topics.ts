@@ -1,0 +1,107 @@
+/** Questions about whole topics of the source. */
+import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
+import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirror-rules';
+import { checkTopicSetting } from '@relevo/controller/topic-config';
+import { DescribeConfigsApi } from '@relevo/kafka/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka/gen/describe-configs-request';
+import type { DescribeConfigsResult } from '@relevo/kafka/gen/describe-configs-response';
+import type { Link } from './link.ts';
+import { SourceError } from './source/source.ts';
+import type { Source, SourceBound, SourceMetadata, SourceTopic } from './source/source.ts';
+
+const TOPICS_PER_REQUEST = 500;
+/** Kafka has these numbers for a kind of resource, and for where a value comes from. */
+const TOPIC_RESOURCE = 2;
+const SET_ON_TOPIC = 1;
+const BUILT_IN = 5;
+
+export const RECREATED = 'the topic was deleted and created again at the source';
+
+export interface SourceSettings {
+  readonly config: ReadonlyMap<string, string>;
+  /** The topic has these settings too, but they do not carry over. */
+  readonly dropped: readonly string[];
+}
+
+export const selectedTopics = ({ selectsTopic }: Link, { topics }: SourceMetadata): SourceTopic[] =>
+  [...topics.values()]
+    .filter(({ name, isInternal }) => !isInternal && selectsTopic(name))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+
+/** Returns undefined if the source has the topic with this id. */
+export function whyUnusable(
+  topic: SourceTopic | undefined,
+  id: string | undefined,
+): string | undefined {
+  if (topic === undefined || topic.error === 'UNKNOWN_TOPIC_OR_PARTITION')
+    return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it';
+  if (topic.error !== 'NONE')
+    return `the source answers ${topic.error}: ${ERRORS[topic.error].meaning}`;
+  return topic.id === id ? undefined : RECREATED;
+}
+
+/** Returns the offsets of each topic's partitions. */
+export async function boundsOf(
+  source: Source,
+  topics: readonly SourceTopic[],
+  which: SourceBound,
+): Promise<Map<string, number[]>> {
+  const offsets = await source.offsets(
+    topics.flatMap(({ partitions }) => partitions),
+    which,
+  );
+  return new Map(
+    topics.map(({ name, partitions }) => [name, offsets.splice(0, partitions.length)]),
+  );
+}
+
+/** The returned function throws for a topic whose settings the source has not told. */
+export async function settingsOf(
+  source: Source,
+  topics: readonly SourceTopic[],
+): Promise<(topic: string) => SourceSettings> {
+  const found = new Map<string, DescribeConfigsResult>();
+  for (let at = 0; at < topics.length; at += TOPICS_PER_REQUEST) {
+    const resources = topics
+      .slice(at, at + TOPICS_PER_REQUEST)
+      .map(({ name }) => ({
+        resourceType: TOPIC_RESOURCE,
+        resourceName: name,
+        configurationKeys: null,
+      }));
+    const { results } = await source.call('any', DescribeConfigsApi, () =>
+      describeConfigsRequest({ resources }),
+    );
+    for (const result of results) found.set(result.resourceName, result);
+  }
+  return (topic) => {
+    const result = found.get(topic);
+    if (result?.errorCode === 0) return followed(result);
+    const code = errorCodeOf(result?.errorCode ?? -1);
+    const advice =
+      code === 'TOPIC_AUTHORIZATION_FAILED'
+        ? ": give the mirror's user the right DescribeConfigs on it"
+        : '';
+    throw new SourceError(
+      `the source does not tell the settings of topic "${topic}" (${code})${advice}`,
+    );
+  };
+}
+
+function followed({ resourceName, configs }: DescribeConfigsResult): SourceSettings {
+  const config = new Map<string, string>();
+  const dropped: string[] = [];
+  for (const { name, value, configSource } of configs) {
+    const isPinned = PINNED_SETTINGS.includes(name);
+    if (value === null || (configSource === BUILT_IN && !isPinned)) continue;
+    try {
+      if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
+      else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
+    } catch (error) {
+      if (isPinned)
+        throw new SourceError(`topic "${resourceName}" at the source: ${messageOf(error)}`);
+      dropped.push(`${name}=${value}`);
+    }
+  }
+  return { config, dropped };
+}

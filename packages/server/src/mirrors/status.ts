@@ -1,0 +1,113 @@
+/** Puts the status of a mirror together from the metadata and from what the brokers report. */
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type {
+  MirrorCheckpoint,
+  MirrorEntry,
+  MirroredTopic,
+} from '@relevo/controller/parts/mirrors';
+import type {
+  MirrorStatus,
+  MirroredPartitionStatus,
+  MirroredTopicStatus,
+} from '@relevo/rpc/gen/client/mirrors';
+import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
+import { definitionOf, redacted } from '../metadata/mirror-definitions.ts';
+import { isPaused, resyncAdvice } from './link.ts';
+import type { Link } from './link.ts';
+
+export interface ClusterProgress {
+  readonly reports: readonly MirrorProgress[];
+  /** Returns undefined if the leader has not reported. */
+  readonly partitionAt: (topicId: string, partition: number) => PartitionProgress | undefined;
+}
+
+/** It is -1 if the source's end is unknown, or was last seen before the copy passed it. */
+export function lagOf(
+  { endOffset, sourceEndOffset }: Pick<PartitionProgress, 'endOffset' | 'sourceEndOffset'>,
+  { startOffset }: MirrorCheckpoint,
+): number {
+  return endOffset < 0 ? -1 : Math.max(sourceEndOffset - Math.max(endOffset, startOffset), -1);
+}
+
+export function statusOf(
+  image: ClusterImage,
+  mirror: MirrorEntry,
+  link: Link,
+  progress: ClusterProgress,
+): MirrorStatus {
+  const { name, sourceClusterId } = mirror;
+  const { reports } = progress;
+  const stranded = new Map(
+    reports.flatMap((one) => one.stranded).map(({ topic, count }) => [topic, count]),
+  );
+  const topics = topicsOfMirror(image, name)
+    .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .map((one) => ({
+      ...topicStatus(image, one, link, progress),
+      stranded: stranded.get(one.name) ?? 0,
+    }));
+  const open = topics.filter(({ state }) => state !== 'promoted' && state !== 'deleted');
+  const lag = totalLag(open);
+  const times = reports.map(({ timeLeftMs }) => timeLeftMs);
+  let state = mirror.isPaused ? 'paused' : 'mirroring';
+  if (open.some((one) => one.state === 'promoting')) state = 'promoting';
+  else if (open.length === 0 && topics.some((one) => one.state === 'promoted')) state = 'promoted';
+  return {
+    ...{ name, sourceClusterId, state, lag, topics, definition: redacted(definitionOf(mirror)) },
+    problems: [
+      ...reports.flatMap(({ problems }) => problems),
+      ...[...stranded].map(
+        ([topic, count]) =>
+          `topic "${topic}" has ${count} offsets at the source that the promotion left behind: stop its producers there, and write those records here`,
+      ),
+    ],
+    warnings: reports.flatMap(({ warnings }) => warnings),
+    bytesPerSecond: reports.reduce((sum, one) => sum + one.bytesPerSecond, 0),
+    timeLeftMs: lag < 0 || times.includes(-1) ? -1 : Math.max(0, ...times),
+  };
+}
+
+function topicStatus(
+  image: ClusterImage,
+  entry: MirroredTopic,
+  link: Link,
+  { partitionAt }: ClusterProgress,
+): Omit<MirroredTopicStatus, 'stranded'> {
+  const { topicId, name, phase } = entry;
+  const topic = image.topicsById.get(topicId);
+  if (topic === undefined) return { name, state: 'deleted', problem: '', lag: 0, partitions: [] };
+  const partitions = topic.partitions.flatMap((_, partition) => {
+    const checkpoint = checkpointOf(image, topicId, partition);
+    if (phase === 'promoted' && !checkpoint.isSealed) return [];
+    return [{ partition, ...partitionStatus(entry, checkpoint, partitionAt(topicId, partition)) }];
+  });
+  const stopped = partitions.find(({ isStopped }) => isStopped);
+  const failing = stopped ?? partitions.find(({ problem }) => problem !== '');
+  let state: string = phase === 'sealing' ? 'promoting' : phase;
+  if (phase === 'mirroring' && stopped) state = 'stopped';
+  else if (phase === 'mirroring' && isPaused(image, link, name)) state = 'paused';
+  const problem = failing ? `partition ${failing.partition}: ${failing.problem}` : entry.problem;
+  return { name, state, problem, lag: totalLag(partitions), partitions };
+}
+
+function partitionStatus(
+  { mirror }: MirroredTopic,
+  checkpoint: MirrorCheckpoint,
+  progress: PartitionProgress | undefined,
+): Omit<MirroredPartitionStatus, 'partition'> {
+  const { skipped, aborted, stopReason, finalOffset } = checkpoint;
+  const { startOffset, sourceEndOffset, sourceSeenMs } = progress ?? checkpoint;
+  const isFinal = finalOffset >= 0;
+  const endOffset = isFinal ? finalOffset : (progress?.endOffset ?? -1);
+  const isStopped = stopReason !== '' && !isFinal;
+  const failure = isFinal ? '' : (progress?.problem ?? 'its leader here has not reported yet');
+  return {
+    ...{ startOffset, endOffset, sourceEndOffset, sourceSeenMs, skipped, aborted, isStopped },
+    lag: lagOf({ endOffset, sourceEndOffset }, checkpoint),
+    problem: isStopped ? resyncAdvice(mirror, stopReason) : failure,
+  };
+}
+
+const totalLag = (all: readonly { readonly lag: number }[]): number =>
+  all.some(({ lag }) => lag < 0) ? -1 : all.reduce((sum, { lag }) => sum + lag, 0);

@@ -1,0 +1,351 @@
+/** What administrators do with mirrors. Any broker serves it. `mirrors.proto` explains the calls. */
+import { bytesEqual } from '@relevo/base/bytes';
+import { ApiError } from '@relevo/base/errors';
+import { uuidFromBytes } from '@relevo/base/ids';
+import { checkNewMirror } from '@relevo/controller/mirror-commands';
+import type { MirrorChange } from '@relevo/controller/mirror-commands';
+import { checkHasMirrors, mirrorNamed } from '@relevo/controller/mirror-rules';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { definitionOf, encodeDefinition } from '../../metadata/mirror-definitions.ts';
+import type { Standing } from '../../lifecycle/standing.ts';
+import {
+  checkDefinition,
+  openLink,
+  selectionOf,
+  stopReasonOf,
+  whyHalted,
+} from '../../mirrors/link.ts';
+import type * as api from '../../mirrors/messages.ts';
+import type { MirrorHost } from '../../mirrors/mirror-host.ts';
+import { checkNoBlockers, planDefinition, planPromotion } from '../../mirrors/plans.ts';
+import type { PlansDeps } from '../../mirrors/plans.ts';
+import { boundsOf, selectedTopics, whyUnusable } from '../../mirrors/source-topics.ts';
+import { SourceError } from '../../mirrors/source/source.ts';
+import { statusOf } from '../../mirrors/status.ts';
+import { verifyTopics } from '../../mirrors/verify.ts';
+import type { VerifyDeps } from '../../mirrors/verify.ts';
+import type { Access } from '../core/access.ts';
+import type { Admin } from '../core/admin.ts';
+import type { Caller } from '../core/caller.ts';
+import { pause } from '../core/patience.ts';
+
+const QUIET_MS = 3_000;
+const QUIET_MAX_MS = 60_000;
+/** A source that needs longer to answer does not hold up a failover. */
+const PROBE_MS = 1_500;
+/** An answer waits this long for the coordinator to create the topics. */
+const CREATION_WAIT_MS = 20_000;
+
+const NO_PLAN: api.MirrorPlan = { topics: [], groups: [], warnings: [], blockers: [] };
+const NO_DEFINITION: api.MirrorDefinition = {
+  source: undefined,
+  registry: undefined,
+  options: undefined,
+};
+
+export type MirrorsDeps = PlansDeps &
+  VerifyDeps & {
+    readonly access: Access;
+    readonly admin: Admin;
+    readonly standing: Standing;
+    readonly host: MirrorHost;
+  };
+
+export class Mirrors {
+  readonly #deps: MirrorsDeps;
+
+  constructor(deps: MirrorsDeps) {
+    this.#deps = deps;
+  }
+
+  async create(caller: Caller, request: api.CreateMirrorRequest): Promise<api.MirrorPlan> {
+    const { name, definition = NO_DEFINITION, validateOnly } = request;
+    await this.#checkManages(caller);
+    const existing = this.#deps.image().mirrors.get(name)?.definition;
+    // The client repeats a call whose answer was lost.
+    if (!validateOnly && existing && bytesEqual(existing, encodeDefinition(definition)))
+      return NO_PLAN;
+    checkNewMirror(this.#deps.image(), name);
+    checkDefinition(definition);
+    const { plan, sourceClusterId } = await this.#plan({ name }, definition);
+    if (validateOnly) return plan;
+    checkNoBlockers(plan);
+    const value = { sourceClusterId, definition: encodeDefinition(definition), isPaused: false };
+    await this.#change(caller, { name, changeId: '' }, { case: 'update', value }, [
+      'createMirror',
+      audited(definition),
+    ]);
+    await this.#untilCreated(plan.topics);
+    return plan;
+  }
+
+  async alter(caller: Caller, request: api.AlterMirrorRequest): Promise<api.MirrorPlan> {
+    const mirror = await this.#managed(caller, request.name);
+    const { definition: given = NO_DEFINITION, isPaused = mirror.isPaused } = request;
+    const stored = definitionOf(mirror);
+    const { source = stored.source, registry = stored.registry, options = stored.options } = given;
+    const definition = { source, registry: registry?.url === '' ? undefined : registry, options };
+    const isOnlyPaused = isPaused && !given.source && !given.registry && !given.options;
+    if (!isOnlyPaused) checkDefinition(definition);
+    // A pause or a lower rate must not depend on a source that is overloaded.
+    const scopeOf = (one: api.MirrorDefinition): string =>
+      encodeDefinition({
+        ...one,
+        options: one.options && { ...one.options, bytesPerSecond: 0, refreshMs: 0 },
+      }).join();
+    const plan =
+      scopeOf(definition) === scopeOf(stored)
+        ? NO_PLAN
+        : (await this.#plan(mirror, definition)).plan;
+    checkNoBlockers(plan);
+    const value = {
+      sourceClusterId: mirror.sourceClusterId,
+      definition: encodeDefinition(definition),
+      isPaused,
+    };
+    await this.#change(caller, mirror, { case: 'update', value }, [
+      'alterMirror',
+      { ...audited(given), isPaused },
+    ]);
+    if (!isPaused) await this.#untilCreated(plan.topics);
+    return plan;
+  }
+
+  async delete(
+    caller: Caller,
+    { name, deleteTopics }: api.DeleteMirrorRequest,
+  ): Promise<api.MirrorTopicNames> {
+    const mirror = await this.#managed(caller, name);
+    return this.#remove(
+      caller,
+      mirror,
+      deleteTopics ? this.#topics(name, []).filter(followsSource) : [],
+      true,
+    );
+  }
+
+  async describe(
+    caller: Caller,
+    { name }: api.DescribeMirrorsRequest,
+  ): Promise<api.DescribeMirrorsResponse> {
+    const { access, standing, image, host } = this.#deps;
+    access.check(caller, 'describeMirrors', 'cluster');
+    await standing.untilCurrent();
+    const describe = async (one: string): Promise<api.MirrorStatus> => {
+      const running = host.running(one);
+      const progress = await running.clusterProgress();
+      const status = statusOf(image(), mirrorNamed(image(), one), running.link, progress);
+      return name === ''
+        ? { ...status, topics: status.topics.map((topic) => ({ ...topic, partitions: [] })) }
+        : status;
+    };
+    const names = name === '' ? [...image().mirrors.keys()].sort() : [name];
+    return { mirrors: await Promise.all(names.map(describe)) };
+  }
+
+  async resync(
+    caller: Caller,
+    { name, topics }: api.ResyncMirrorRequest,
+  ): Promise<api.MirrorTopicNames> {
+    const { image, host } = this.#deps;
+    const mirror = await this.#managed(caller, name);
+    const entries = this.#topics(name, topics, topics.length > 0).filter(
+      (one) =>
+        topics.length > 0 || (followsSource(one) && stopReasonOf(image(), one) !== undefined),
+    );
+    if (entries.length === 0) return { topics: [] };
+    const { link } = host.running(name);
+    const available = new Set(
+      selectedTopics(link, await link.source.metadata()).map((one) => one.name),
+    );
+    const blockers = entries.flatMap((one) => {
+      if (!followsSource(one) && image().topicsById.has(one.topicId))
+        return [
+          `topic "${one.name}" is promoted, and may have records of its own: delete it first`,
+        ];
+      return available.has(one.name)
+        ? []
+        : [`topic "${one.name}" is not selected, or the source does not have it any more`];
+    });
+    checkNoBlockers({
+      ...NO_PLAN,
+      blockers: mirror.isPaused ? ['the mirror is paused: resume it first'] : blockers,
+    });
+    const answer = await this.#remove(caller, mirror, entries, false);
+    await this.#untilCreated(entries);
+    return answer;
+  }
+
+  async promote(caller: Caller, request: api.PromoteMirrorRequest): Promise<api.MirrorPlan> {
+    const { image, host } = this.#deps;
+    const mirror = await this.#managed(caller, request.name);
+    const quietMs = request.quietMs || QUIET_MS;
+    if (quietMs < 0 || quietMs > QUIET_MAX_MS)
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `the quiet time is ${quietMs} ms: use 1 to ${QUIET_MAX_MS}`,
+      );
+    const all = this.#topics(mirror.name, request.topics);
+    const entries = all.filter(({ phase }) => phase === 'mirroring');
+    const begun = all
+      .filter(({ phase }) => phase !== 'mirroring')
+      .map(({ name, topicId }) => ({
+        name,
+        partitions: image().topicsById.get(topicId)?.partitions.length ?? 0,
+        lag: 0,
+      }));
+    const isAll = request.topics.length === 0;
+    if (entries.length === 0 && (mirror.isClosed || !isAll)) return { ...NO_PLAN, topics: begun };
+    const { ends, ...plan } = await planPromotion(this.#deps, host.running(mirror.name), {
+      entries,
+      isAll,
+      quietMs,
+    });
+    if (request.execute) {
+      checkNoBlockers(plan);
+      const topics = entries.map(({ topicId, name }) => ({ topicId, ends: ends.get(name) ?? [] }));
+      const value = { event: 'promote', topics, problem: '', closes: isAll };
+      await this.#change(caller, mirror, { case: 'transition', value }, ['promoteMirror', request]);
+    }
+    return { ...plan, topics: [...plan.topics, ...begun] };
+  }
+
+  async failOver(
+    caller: Caller,
+    request: api.FailOverMirrorRequest,
+  ): Promise<api.MirrorTopicNames> {
+    const mirror = await this.#managed(caller, request.name);
+    const all = this.#topics(mirror.name, request.topics);
+    const entries = all.filter(followsSource);
+    if (!request.force && entries.length > 0 && (await this.#isPromotable(mirror, entries))) {
+      throw new ApiError(
+        'POLICY_VIOLATION',
+        `the source of mirror "${mirror.name}" still answers: "relevo mirror promote" loses nothing, and --force fails over anyway`,
+      );
+    }
+    const topics = entries.map(({ topicId }) => ({ topicId, ends: [] }));
+    const value = { event: 'failOver', topics, problem: '', closes: request.topics.length === 0 };
+    await this.#change(caller, mirror, { case: 'transition', value }, ['failOverMirror', request]);
+    return { topics: all.map(({ name }) => name) };
+  }
+
+  async *verify(
+    caller: Caller,
+    { name, topics }: api.VerifyMirrorRequest,
+  ): AsyncGenerator<api.VerifiedPartition> {
+    const mirror = await this.#managed(caller, name);
+    const link = openLink(mirror, definitionOf(mirror), this.#deps);
+    try {
+      yield* verifyTopics(this.#deps, link, this.#topics(name, topics));
+    } finally {
+      link.source.close();
+    }
+  }
+
+  /** A mirror creates topics, commits offsets and adds rights, and it makes the brokers connect to any address. */
+  async #checkManages(caller: Caller): Promise<void> {
+    const { access, standing, image } = this.#deps;
+    access.check(caller, 'alterMirrors', 'cluster');
+    access.check(caller, 'alterSettings', 'cluster');
+    await standing.untilCurrent();
+    checkHasMirrors(image());
+  }
+
+  async #managed(caller: Caller, name: string): Promise<MirrorEntry> {
+    await this.#checkManages(caller);
+    return mirrorNamed(this.#deps.image(), name);
+  }
+
+  /** No patterns stand for all topics. */
+  #topics(mirror: string, patterns: readonly string[], withDeleted = false): MirroredTopic[] {
+    const image = this.#deps.image();
+    const all = topicsOfMirror(image, mirror)
+      .filter(({ topicId }) => withDeleted || image.topicsById.has(topicId))
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
+    const names = all.map(({ name }) => name);
+    const unmatched = patterns.find((pattern) => !names.some(selectionOf([pattern])));
+    if (unmatched !== undefined)
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `no topic of mirror "${mirror}" matches "${unmatched}": its status lists them`,
+      );
+    const selects = selectionOf(patterns.length === 0 ? ['*'] : patterns);
+    return all.filter(({ name }) => selects(name));
+  }
+
+  async #plan(
+    mirror: Parameters<typeof openLink>[0],
+    definition: api.MirrorDefinition,
+  ): Promise<{ readonly plan: api.MirrorPlan; readonly sourceClusterId: string }> {
+    const link = openLink(mirror, definition, this.#deps);
+    try {
+      const metadata = await link.source.metadata();
+      return {
+        plan: await planDefinition(this.#deps, link, metadata),
+        sourceClusterId: metadata.clusterId,
+      };
+    } finally {
+      link.source.close();
+    }
+  }
+
+  async #isPromotable({ name }: MirrorEntry, entries: readonly MirroredTopic[]): Promise<boolean> {
+    const { image, host, timers } = this.#deps;
+    const { link } = host.running(name);
+    if (entries.some((one) => whyHalted(image(), link, one))) return false;
+    const probe = async (): Promise<boolean> => {
+      try {
+        const { topics } = await link.source.metadata(entries.map((one) => one.name));
+        await boundsOf(link.source, [...topics.values()], 'latest');
+        return !entries.some((one) => whyUnusable(topics.get(one.name), one.sourceTopicId));
+      } catch (error) {
+        if (error instanceof SourceError) return false;
+        throw error;
+      }
+    };
+    return Promise.race([probe(), pause(timers, PROBE_MS).then(() => false)]);
+  }
+
+  async #remove(
+    caller: Caller,
+    mirror: MirrorEntry,
+    entries: readonly MirroredTopic[],
+    removesMirror: boolean,
+  ): Promise<api.MirrorTopicNames> {
+    const value = { topicIds: entries.map(({ topicId }) => topicId), removesMirror };
+    const answer = { topics: entries.map(({ name }) => name) };
+    await this.#change(caller, mirror, { case: 'removal', value }, [
+      removesMirror ? 'deleteMirror' : 'resyncMirror',
+      answer,
+    ]);
+    return answer;
+  }
+
+  #change(
+    caller: Caller,
+    { name, changeId: basis }: Pick<MirrorEntry, 'name' | 'changeId'>,
+    change: MirrorChange['change'],
+    [operation, details]: readonly [operation: string, details: object],
+  ): Promise<void> {
+    const { access, changes, random } = this.#deps;
+    const id = uuidFromBytes(random.bytes(16));
+    return access.audited(
+      caller,
+      operation,
+      { name, ...details },
+      changes.alter({ name, basis, id, change }, caller),
+    );
+  }
+
+  #untilCreated(topics: readonly { readonly name: string }[]): Promise<void> {
+    return this.#deps.admin.untilImage(
+      ({ topicsByName }) => topics.every(({ name }) => topicsByName.has(name)),
+      CREATION_WAIT_MS,
+    );
+  }
+}
+
+const audited = ({ source, registry, options }: api.MirrorDefinition): object => ({
+  ...{ from: source?.bootstrap, username: source?.username, registry: registry?.url, options },
+});

@@ -1,0 +1,133 @@
+/** Two simulated clusters, and a mirror named "old" from the first to the second. */
+import { expect } from 'vitest';
+import { SimulatedStore } from '@relevo/simulation/simulated-store';
+import { World } from '@relevo/simulation/world';
+import { Stage } from './archive-stage.ts';
+
+export const ISOLATIONS = ['read_uncommitted', 'read_committed'] as const;
+
+export async function recordsOf(
+  { admin, relevo }: Stage,
+  topic: string,
+  isolation: (typeof ISOLATIONS)[number],
+) {
+  const ends = await admin.listOffsets({ topic, at: 'latest', isolation });
+  const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));
+  const records = [];
+  for await (const one of relevo.consumer({ partitions, from: 'earliest', isolation })) {
+    const { partition, offset, timestampMs } = one;
+    const [key, value] = [one.key, one.value].map((bytes) => bytes && String(bytes).trim());
+    records.push({
+      partition,
+      offset,
+      timestampMs,
+      key,
+      value,
+      headers: JSON.stringify(one.headers),
+    });
+  }
+  return records.sort((a, b) => a.partition - b.partition || a.offset - b.offset);
+}
+
+export class MirrorStage {
+  readonly world: World;
+  readonly source: Stage;
+  readonly target: Stage;
+
+  constructor(source: Stage, target: Stage) {
+    this.world = source.world;
+    this.source = source;
+    this.target = target;
+  }
+
+  get mirrors() {
+    return this.target.admin.mirrors;
+  }
+
+  definition(options: object = {}) {
+    const bootstrap = this.source.cluster.hosts.map((host) => `${host}:9092`);
+    return { source: { bootstrap }, options: { topics: ['*'], refreshMs: 1000, ...options } };
+  }
+
+  create(options: object = {}) {
+    return this.mirrors.create('old', this.definition(options));
+  }
+
+  /** Returns the first status of the topic that passes. */
+  async until(topic: string, passes: (status) => boolean) {
+    for (let round = 0; ; round++) {
+      const mirror = await this.mirrors.status('old');
+      const status = mirror.topics.find(({ name }) => name === topic);
+      if (status !== undefined && passes(status)) return status;
+      if (round === 200) throw new Error(`"${topic}" never passed: ${JSON.stringify(mirror)}`);
+      await this.world.sleep(200);
+    }
+  }
+
+  async untilCopied(topic: string) {
+    const bounds = (at) =>
+      this.source.admin.listOffsets({ topic, at, isolation: 'read_uncommitted' });
+    const [starts, ends] = [await bounds('earliest'), await bounds('latest')];
+    return this.until(topic, ({ partitions }) =>
+      ends.every(
+        ({ partition, offset }) =>
+          partitions[partition]?.endOffset === offset &&
+          partitions[partition].startOffset === starts[partition].offset,
+      ),
+    );
+  }
+
+  untilStopped(topic: string) {
+    return this.until(topic, ({ state }) => state === 'stopped');
+  }
+
+  async expectEqual(topic: string) {
+    for (const isolation of ISOLATIONS)
+      expect(await recordsOf(this.target, topic, isolation)).toEqual(
+        await recordsOf(this.source, topic, isolation),
+      );
+  }
+
+  /** Returns a function that joins the clusters again. */
+  separate() {
+    const cuts = this.target.cluster.hosts.map((host) =>
+      this.world.cut(host, this.source.cluster.hosts),
+    );
+    return () => cuts.forEach((join) => join());
+  }
+}
+
+export function startCluster(
+  world: World,
+  name: string,
+  brokers: number,
+  settings = {},
+  store = new SimulatedStore(world),
+) {
+  return new Stage(
+    world,
+    store,
+    {
+      'archive.store': '',
+      'listener.kafka': '{host}:9092',
+      'default.replication.factor': `${brokers}`,
+      ...settings,
+    },
+    name,
+    brokers,
+  ).start();
+}
+
+export function mirrored(
+  run: (stage: MirrorStage) => Promise<void>,
+  { seed = 1, sourceBrokers = 1, targetBrokers = 1, source = {}, target = {} } = {},
+) {
+  const world = new World({ seed, limitMs: 600_000 });
+  return world.run(async () => {
+    const clusters = await Promise.all([
+      startCluster(world, 'source', sourceBrokers, source),
+      startCluster(world, 'target', targetBrokers, target),
+    ]);
+    await run(new MirrorStage(...clusters));
+  });
+}
