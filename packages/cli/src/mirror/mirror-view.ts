@@ -70,12 +70,7 @@ export function statusText(status: MirrorStatus, style: Style, rowsMax: number =
 
 export const problemsOf = ({ problems, topics }: MirrorStatus): readonly string[] => [
   ...problems,
-  ...topics.flatMap(({ name, problem, stranded }) => [
-    ...(problem === '' ? [] : [`${name}: ${problem}`]),
-    ...(stranded > 0
-      ? [`${name}: the source has ${plural(stranded, 'offset')} that this cluster lacks`]
-      : []),
-  ]),
+  ...topics.flatMap(({ name, problem }) => (problem === '' ? [] : `${name}: ${problem}`)),
 ];
 
 export function verdictText(partitions: readonly VerifiedPartition[], style: Style): string {
