@@ -22,6 +22,8 @@ export const TIERED = { 'remote.storage.enable': true, 'local.retention.ms': 1 }
 export const numbers = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, at) => from + at);
 
+const inverted = (bytes: Uint8Array) => bytes.map((byte) => ~byte);
+
 export class Stage {
   readonly world: World;
   readonly store: SimulatedStore;
@@ -41,7 +43,9 @@ export class Stage {
           value.replace('{host}', `${name}-${id}`),
         ]),
       );
-    const options = { store, name, brokers, settings: settingsOf };
+    const cipher =
+      'archive.secret.file' in settings ? { encrypt: inverted, decrypt: inverted } : undefined;
+    const options = { store, name, brokers, cipher, settings: settingsOf };
     this.cluster = new SimulatedCluster(world, options);
   }
 

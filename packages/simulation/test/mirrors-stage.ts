@@ -15,12 +15,12 @@ export async function recordsOf(
   const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));
   const records = [];
   for await (const one of relevo.consumer({ partitions, from: 'earliest', isolation })) {
-    const { partition, offset, timestampMs } = one;
+    const { partition, offset, timestamp } = one;
     const [key, value] = [one.key, one.value].map((bytes) => bytes && String(bytes).trim());
     records.push({
       partition,
       offset,
-      timestampMs,
+      timestamp,
       key,
       value,
       headers: JSON.stringify(one.headers),
@@ -86,6 +86,31 @@ export class MirrorStage {
       expect(await recordsOf(this.target, topic, isolation)).toEqual(
         await recordsOf(this.source, topic, isolation),
       );
+  }
+
+  /** Writes a record at the source. The returned function ends its transaction. */
+  async openTransaction(topic: string, transactionalId: string) {
+    const producer = this.source.relevo.producer({ transactionalId });
+    let end!: (commits: boolean) => void;
+    let done!: Promise<unknown>;
+    await new Promise<void>((written) => {
+      done = producer
+        .transaction(async (tx) => {
+          await tx.send({ topic, partition: 0, key: 'open', value: '-1' });
+          written();
+          if (!(await new Promise((ended) => (end = ended)))) throw new Error('aborted');
+        })
+        .catch((error: unknown) => error);
+    });
+    return (commits: boolean) => (end(commits), done);
+  }
+
+  metric(name: string) {
+    const { cluster } = this.target;
+    const values = cluster.ids.flatMap((id) => [
+      ...cluster.process(id).metrics.measured(`relevo_mirror_${name}`).values(),
+    ]);
+    return values.reduce((sum, value) => sum + value, 0);
   }
 
   /** Returns a function that joins the clusters again. */

@@ -79,6 +79,8 @@ export interface MirrorCheckpoint {
   readonly sourceSeenMs: number;
   /** It is empty unless the copy has stopped. */
   readonly stopReason: string;
+  /** It has stopped only because the source has deleted unread records, so it can go on if that is allowed. */
+  readonly isAtGap: boolean;
   /** The source's records end here for good. */
   readonly finalOffset: number;
   /** These transactions were open at `finalOffset`. */
@@ -91,7 +93,7 @@ export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition;
 
 const NO_CHECKPOINT: MirrorCheckpoint = {
   ...{ version: 0, startOffset: -1, skipped: 0, epochs: [], caughtUpMs: 0, tombstonesUntilMs: 0 },
-  ...{ sourceEndOffset: -1, sourceSeenMs: -1, stopReason: '' },
+  ...{ sourceEndOffset: -1, sourceSeenMs: -1, stopReason: '', isAtGap: false },
   ...{ finalOffset: -1, aborted: [], isSealed: false },
 };
 

@@ -22,6 +22,7 @@ const SHORT_POLL_MS = 50;
 const SMALL_ANSWER_BYTES = 256 * 2 ** 10;
 const LINGER_MS = 5;
 const LINGER_MS_PER_PARTITION = 0.05;
+const EMPTY_ANSWERS_MAX = 40;
 const LOCATE_EVERY_MS = 5_000;
 const LOCATE_AGAIN_MS = 400;
 
@@ -39,6 +40,8 @@ interface Fetched {
   /** The schemas of the records below this offset are here. */
   schemasTo: number;
   awaitsSchemas: boolean;
+  /** This many answers in a row had no records at all, although the partition is behind. */
+  emptyAnswers: number;
 }
 
 interface Asked {
@@ -73,6 +76,7 @@ export class Fetcher {
         place: undefined,
         schemasTo,
         awaitsSchemas: false,
+        emptyAnswers: 0,
       };
       this.#all.set(copy, fetched);
       if (!this.#isActive(copy)) copy.isChecked = false;
@@ -85,7 +89,9 @@ export class Fetcher {
   }
 
   #isActive({ topic, checkpoint }: PartitionCopy): boolean {
-    if (topic === undefined || !followsSource(topic) || checkpoint.stopReason !== '') return false;
+    if (topic === undefined || !followsSource(topic)) return false;
+    const skipsGap = checkpoint.isAtGap && this.#link.followsLogStart(topic.name);
+    if (checkpoint.stopReason !== '' && !skipsGap) return false;
     return !isPaused(this.#deps.image(), this.#link, topic.name);
   }
 
@@ -191,7 +197,9 @@ export class Fetcher {
         .map((one, at) => ({ ...one, read: defined(reads[at], 'the answer for a partition') }))
         .filter(({ fetched: { copy } }) => this.#all.has(copy) && this.#isActive(copy));
       await Promise.all(
-        answers.map((one) => one.fetched.copy.attempt(() => this.#take(one, one.read, askedMs))),
+        answers.map((one) =>
+          one.fetched.copy.attempt(() => this.#take(one, one.read, { askedMs, bytes })),
+        ),
       );
       await this.#outOfRange(answers.filter(({ read }) => isOutOfRange(read)));
       return bytes;
@@ -204,7 +212,11 @@ export class Fetcher {
     }
   }
 
-  async #take({ fetched, position }: Asked, read: SourceRead, askedMs: number): Promise<void> {
+  async #take(
+    { fetched, position }: Asked,
+    read: SourceRead,
+    { askedMs, bytes }: { readonly askedMs: number; readonly bytes: number },
+  ): Promise<void> {
     const { copy, schemasTo: limit } = fetched;
     if (read.kind === 'throttled' || isOutOfRange(read)) return;
     if (read.kind === 'diverging')
@@ -213,6 +225,14 @@ export class Fetcher {
       if (read.code === 'MESSAGE_TOO_LARGE') throw new CopyStop(read.message);
       fetched.place = undefined;
       throw new SourceError(read.message);
+    }
+    if (read.batches.length > 0 || read.highWatermark <= position.offset) fetched.emptyAnswers = 0;
+    else if (bytes === 0) fetched.emptyAnswers++;
+    if (fetched.emptyAnswers > EMPTY_ANSWERS_MAX) {
+      throw new SourceError(
+        `the source sends nothing from offset ${position.offset} on, although it ends at ${read.highWatermark}: ` +
+          'check its remote storage; if compaction has removed its last records, write one more there',
+      );
     }
     if (read.batches.length > 0 && this.#all.delete(copy)) this.#all.set(copy, fetched);
     const { problem } = copy;

@@ -46,6 +46,8 @@ type Observed = Pick<
   'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
 >;
 
+class GapStop extends CopyStop {}
+
 export class PartitionCopy {
   readonly held: HeldPartition;
   /** The source has confirmed the position in the last fetch. */
@@ -115,7 +117,7 @@ export class PartitionCopy {
     try {
       await work().catch(async (error: unknown) => {
         if (!(error instanceof CopyStop)) throw error;
-        await this.#commit({ stopReason: error.message });
+        await this.#commit({ stopReason: error.message, isAtGap: error instanceof GapStop });
         this.#deps.logger.error('a mirrored partition has stopped', this.#facts(error));
       });
     } catch (error) {
@@ -178,14 +180,14 @@ export class PartitionCopy {
       throw new ApiError('OFFSET_OUT_OF_RANGE', `the source does not serve offset ${offset}`);
     const { startOffset, skipped } = this.checkpoint;
     if (startOffset < 0) return this.#commit({ startOffset: source.start });
-    const gap = new CopyStop(
-      `the source has deleted offsets ${offset} to ${source.start - 1} before they were copied (--follow-log-start accepts that)`,
+    const gap = new GapStop(
+      `the source has deleted offsets ${offset} to ${source.start - 1} before they were copied ("relevo mirror alter --follow-log-start" skips them)`,
     );
     if (!source.maySkip) throw gap;
     await this.#commit({
       startOffset: source.start,
       skipped: skipped + source.start - offset,
-      epochs: [],
+      ...{ epochs: [], stopReason: '', isAtGap: false },
     });
     this.#deps.logger.warn('a mirrored partition has skipped records', this.#facts(gap));
   }

@@ -4397,6 +4397,7 @@ export interface MirrorCheckpoint {
   readonly finalOffset: number;
   readonly aborted: readonly AbortedAtFailover[];
   readonly isSealed: boolean;
+  readonly isAtGap: boolean;
 }
 
 /** Creates a MirrorCheckpoint. Missing fields get proto3's default. */
@@ -4413,6 +4414,7 @@ export const mirrorCheckpoint = (init: Partial<MirrorCheckpoint> = {}): MirrorCh
   finalOffset: init.finalOffset ?? 0,
   aborted: init.aborted ?? [],
   isSealed: init.isSealed ?? false,
+  isAtGap: init.isAtGap ?? false,
 });
 
 export const MirrorCheckpointCodec: MessageCodec<MirrorCheckpoint> = messageCodec(
@@ -4437,6 +4439,7 @@ function sizeMirrorCheckpoint(message: MirrorCheckpoint, encoder: Encoder): numb
   for (const item of message.aborted)
     size += 1 + encoder.close(encoder.open(), sizeAbortedAtFailover(item, encoder));
   if (message.isSealed) size += 1 + 1;
+  if (message.isAtGap) size += 1 + 1;
   return size;
 }
 
@@ -4491,6 +4494,10 @@ function writeMirrorCheckpoint(message: MirrorCheckpoint, encoder: Encoder): voi
     encoder.byte(96);
     encoder.bool(message.isSealed);
   }
+  if (message.isAtGap) {
+    encoder.byte(104);
+    encoder.bool(message.isAtGap);
+  }
 }
 
 function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
@@ -4506,6 +4513,7 @@ function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
   let finalOffset: number = 0;
   const aborted: AbortedAtFailover[] = [];
   let isSealed: boolean = false;
+  let isAtGap: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -4545,6 +4553,9 @@ function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
       case 96:
         isSealed = decoder.bool();
         break;
+      case 104:
+        isAtGap = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -4563,6 +4574,7 @@ function readMirrorCheckpoint(decoder: Decoder, end: number): MirrorCheckpoint {
     finalOffset,
     aborted,
     isSealed,
+    isAtGap,
   };
 }
 
