@@ -24,6 +24,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
+import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { savedText } from '@relevo/base/saved-text';
 import { CLIENT_PROTOCOLS, MQTT } from '@relevo/server/config/client-protocols';
@@ -365,15 +366,17 @@ function foundDescription(directory: string, options: LayoutOptions): Descriptio
 }
 
 function readDescription(path: string): Description {
+  let cause = `"clusterId" must be text, "secure" true or false, and the rest whole numbers, "zones" from 1 to ${ZONES_MAX}`;
   try {
     const read: unknown = JSON.parse(savedText(readFileSync(path)));
     if (isDescription(read)) return read;
-  } catch {
-    // Reported below, like valid JSON with the wrong content.
+  } catch (error) {
+    cause = messageOf(error);
   }
   throw new CommandError(
     `${path} does not describe a cluster; restore {"clusterId": …, "brokers": …, "port": …} from the ` +
-      'values in the broker-*.yaml files next to it, or wipe the directory with --fresh',
+      'values in the broker-*.yaml files next to it, with "zones" and "secure" if it had those options, ' +
+      `or wipe the directory with --fresh (${cause})`,
     EXIT.configuration,
   );
 }
