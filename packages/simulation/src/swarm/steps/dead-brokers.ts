@@ -41,8 +41,10 @@ export function watchDecommissions(
         await endFaults();
         await mayFail(() => giveUp(swarm, id))(swarm);
       }
+      // If a rack has died with its only broker, the operator accepts fewer racks, as the refusal advises.
+      const force = swarm.plan.rackDistanceMs !== undefined;
       if (!decommissioning.has(id) && cluster.dead.has(id))
-        await mayFail(async () => void (await admin.decommission(id, CALL)))(swarm);
+        await mayFail(async () => void (await admin.decommission(id, { ...CALL, force })))(swarm);
     }
     await world.sleep(LOOK_MS);
   });
