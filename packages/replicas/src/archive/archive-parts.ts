@@ -2,6 +2,7 @@
 import type { Catalog } from '@relevo/archive/catalog';
 import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
+import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, Timers } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
@@ -23,10 +24,10 @@ export interface ArchiveOptions extends RemoteLogsOptions {
   readonly copyBytesPerSecond: number;
 }
 
-export interface ArchiveEnvironment extends Pick<
-  Ports,
-  'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'
-> {
+export interface ArchiveEnvironment
+  extends
+    DistanceDeps,
+    Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
   readonly localId: BrokerId;
   readonly table: PartitionTable;
   readonly objects: Objects;

@@ -22,6 +22,9 @@ import type { Partition } from '../partition.ts';
 import { continuesUploads } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 
+/** Between distant nodes a commit takes longer than an upload, so with one for each range a backlog would only grow. */
+const DISTANT_RANGES_PER_COMMIT = 16;
+
 /** The part of a pointer that describes its manifest. */
 export type Uploaded = Pick<
   ArchivePointer,
@@ -104,18 +107,22 @@ export class Uploader {
     });
   }
 
-  /** Uploads the next range below `upTo`, which must be stable. Call it `exclusively`. */
+  /** Uploads the next ranges below `upTo`, which must be stable. Call it `exclusively`. */
   async upload(upTo: number): Promise<void> {
     const { partition } = this;
     const scope = this.#scope;
     const { manifest: replaced } = partition.pointer;
     const before = this.uploaded;
     let after = before;
+    let rangesLeft = this.#parts.roundTripMs ? DISTANT_RANGES_PER_COMMIT : 1;
     this.#uploadsTo = upTo;
     try {
       // Only a copy of all that was compacted can be continued.
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
-      while (after.endOffset < Math.min(upTo, this.#compactedBelow()));
+      while (
+        after.endOffset < Math.min(upTo, this.#compactedBelow()) ||
+        (--rangesLeft > 0 && this.#fillsRange(after.endOffset, upTo))
+      );
     } catch (error) {
       if (isLost(error) && hasRemotePart(partition.pointer)) {
         const otherwise = `delete the records before offset ${before.endOffset}, so that uploads go on`;
@@ -223,6 +230,14 @@ export class Uploader {
   #compactedBelow(): number {
     this.checkLeads();
     return this.partition.log.gapsBelow;
+  }
+
+  #fillsRange(from: number, upTo: number): boolean {
+    const { partition } = this;
+    if (from >= upTo || from < partition.logStartOffset) return false;
+    return (
+      bytesFrom(partition, from) - bytesFrom(partition, upTo) >= this.#parts.options.rangeBytes
+    );
   }
 
   async #addRange(before: Uploaded, upTo: number, scope: Scope): Promise<Uploaded> {

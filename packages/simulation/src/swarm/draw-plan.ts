@@ -140,8 +140,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
         ...(racks.chance(0.5) && { 'leader.preferred.racks': drawPreferredRacks(racks) }),
       }),
       ...(hasArchive && drawArchiveSettings(archive)),
-      // Each range takes several round trips to commit, so tiny ones could not keep up over a distance.
-      ...(hasArchive && racks && { 'archive.range.bytes': String(64 * KIB) }),
+      // Uploads of tiny ranges keep up only if the brokers know of the distance.
+      ...(hasArchive &&
+        distance && { 'cluster.round.trip.ms': String(2 * distance.rackDistanceMs) }),
     },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
     load: { ...drawLoad(prng.split('load')), ...(isSettled && { oldestMs: 0 }) },
