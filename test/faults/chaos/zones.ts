@@ -88,7 +88,7 @@ export async function zones(
     const endMs = nowMs();
 
     const verdict = await verdictFigures('', workload, { ...context, relevo });
-    await untilRead(readers, workload.acks.length);
+    await untilRead(readers, workload.acks);
     const readerAnomalies = readers.flatMap((reader) => differences(reader, workload.acks));
     return {
       ...verdict,
@@ -147,18 +147,30 @@ async function phase(
     () => Math.min(...counts()) >= (PHASE_SECONDS * ratePerSecond) / partitions,
     { everyMs: 250, state: counts },
   );
-  await untilRead(readers, acks.length);
+  await untilRead(readers, acks);
 }
 
-const untilRead = (readers: readonly Reader[], count: number): Promise<boolean> =>
-  until(
-    `the readers to get ${count} records`,
-    () => readers.every(({ lines }) => lines.length >= count),
-    {
-      deadlineMs: RECOVERY_MS,
-      state: () => readers.map(({ client, caller, lines }) => [client, caller.zone, lines.length]),
-    },
-  );
+const lineOf = ({ offset, partition, sequence }: Ack): string =>
+  `${offset}:${partition}:${sequence}:`;
+
+/** Each partition is checked, because new records of the others would hide a stalled one in a total. */
+async function untilRead(readers: readonly Reader[], acks: readonly Ack[]): Promise<void> {
+  const ends = [...new Map(acks.map((ack) => [ack.partition, ack])).values()];
+  const missing = (): string[] =>
+    readers.flatMap(({ client, caller, lines }) =>
+      ends
+        .filter((ack) => lines.lastIndexOf(lineOf(ack)) < 0)
+        .map(
+          ({ partition, offset }) =>
+            `${client} in zone ${caller.zone} lacks offset ${offset} of partition ${partition}`,
+        ),
+    );
+  await until('the readers to catch up', () => missing().length === 0, {
+    deadlineMs: RECOVERY_MS,
+    everyMs: 250,
+    state: missing,
+  });
+}
 
 /** Finds the first record that differs from the receipts. Both sorts are stable, so the order in a partition counts. */
 function differences({ client, caller, lines }: Reader, acks: readonly Ack[]): string[] {
@@ -166,7 +178,7 @@ function differences({ client, caller, lines }: Reader, acks: readonly Ack[]): s
   const read = lines.toSorted((a, b) => partitionOf(a) - partitionOf(b));
   const written = acks
     .toSorted((a, b) => a.partition - b.partition || a.offset - b.offset)
-    .map(({ offset, partition, sequence }) => `${offset}:${partition}:${sequence}:`);
+    .map(lineOf);
   const at = read.findIndex((line, index) => line !== written[index]);
   return at < 0 ? [] : [`${client} in zone ${caller.zone} read ${read[at]}, not ${written[at]}`];
 }
