@@ -1,6 +1,6 @@
 /**
  * Creates topics, or the whole cluster, from the metadata of a restore point. Settings are taken as they were stored: a
- * version that would refuse one today must still restore it.
+ * version that would refuse one today must still restore it. Only `min.insync.racks` is lowered to fit the brokers.
  *
  * A large cluster needs several log entries. Rights come before the topics, and the coordinators' topics after all others,
  * or they would take those for deleted. If the controller fails in between, the cluster does not count as restored, and
@@ -11,7 +11,7 @@ import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';
 import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
+import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
 import { checkScope } from './archive-commands.ts';
 import type {
   ClusterDefaults,
@@ -40,6 +40,7 @@ import {
   storageNameFor,
 } from './topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
+import type { TopicSettings } from './topic-config.ts';
 import { checkTopicName } from './topic-names.ts';
 
 /** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
@@ -49,16 +50,23 @@ const SCHEMA_IDS_PASSED = 100_000;
 /** With the largest topic or schema on top, that still fits into a log entry. */
 const ENTRY_BYTES = 1_500_000;
 const RECORD_BYTES = 150;
+const MIN_RACKS = 'min.insync.racks';
 
 export function decideRestoreFromPoint(
   image: ClusterImage,
-  { scope, topics, cluster, seed }: RestoreFromPoint,
+  { scope, topics: stored, cluster, seed }: RestoreFromPoint,
   defaults: ClusterDefaults,
 ): Decision<Nothing> {
   checkScope(image, scope);
+  const racksMax = restoredRacksMax(image, defaults.topic);
+  const topics = stored.map((topic) => {
+    const config = new Map(topic.source.config);
+    if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
+    return { ...topic, source: { ...topic.source, config } };
+  });
   if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
   else checkEmpty(image);
-  const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source);
+  const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source, racksMax);
   const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
   const restoredDefaults = defaults.at?.(replay(image, settings, image).image) ?? defaults;
   const replicas = placement(image, topics, seed, restoredDefaults);
@@ -135,6 +143,12 @@ export function checkNew(
 export const restoredFactor = (image: ClusterImage, source: TopicImage): number =>
   Math.min(factorOfTopic(source), liveBrokers(image).length);
 
+/** A restored `min.insync.racks` falls to the number of live racks, but not below this cluster's own default. */
+export function restoredRacksMax(image: ClusterImage, defaults: TopicSettings): number {
+  const live = liveBrokers(image).map(({ id }) => id);
+  return Math.max(racksOf(live, image).length, defaults.minInsyncRacks);
+}
+
 /** Which records of a snapshot a restored cluster takes as they are. The others are about nodes, or are made anew here. */
 const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   ...{ userCredential: true, userDeletion: true, accessRule: true, roleMember: true },
@@ -151,14 +165,23 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
 };
 
 /** Users, rights, quotas, schemas and settings. The users and settings that this cluster has already stay as they are. */
-function restoredRecords(image: ClusterImage, source: ClusterImage): MetadataRecord[] {
+function restoredRecords(
+  image: ClusterImage,
+  source: ClusterImage,
+  racksMax: number,
+): MetadataRecord[] {
   const users = new Set([...image.credentials.values()].map(({ user }) => user));
   const settings = image.brokerSettings.get(ALL_BROKERS);
-  return imageToRecords(source).filter((record) => {
+  const records = imageToRecords(source).filter((record) => {
     if (record.kind === 'userCredential') return !users.has(record.user);
     if (record.kind !== 'brokerSetting') return IS_RESTORED[record.kind];
     return record.brokerId === ALL_BROKERS && settings?.has(record.name) !== true;
   });
+  return records.map((record) =>
+    record.kind === 'brokerSetting' && record.name === MIN_RACKS && Number(record.value) > racksMax
+      ? { ...record, value: String(racksMax) }
+      : record,
+  );
 }
 
 /** By replication factor. All topics are placed together, because one by one would take quadratic time. */
@@ -213,9 +236,7 @@ function topicRecords(
       throw new ApiError(
         'INVALID_REPLICATION_FACTOR',
         `"${name}" would be restored to ${describeRackShortage(replicas, racks)}: start brokers with more values of broker.rack` +
-          (config.has('min.insync.racks')
-            ? ''
-            : ', or lower that setting with "relevo config set"'),
+          ', or lower that setting with "relevo config set"',
       );
     }
     const created = newPartition(image, {

@@ -75,7 +75,7 @@ test('a restore raises the next producer id (redpanda#15054), and takes settings
     expect(await fresh.read('t')).toEqual(numbers(0, 10));
   }));
 
-test('a restore into too few racks is refused, and its dry run warns', () =>
+test("a restore into fewer racks lowers min.insync.racks, but not below the new cluster's own value", () =>
   staged({}, async (old) => {
     for (const id of old.cluster.ids) {
       old.settings['broker.rack'] = `rack-${id}`;
@@ -83,16 +83,40 @@ test('a restore into too few racks is refused, and its dry run warns', () =>
     }
     await old.restart();
     await old.create('t', { 'min.insync.racks': 2 });
+    await old.admin.alterBrokerSettings({ set: { 'min.insync.racks': '2' } });
     await old.write('t', 0, 5);
     await old.backups.create();
-    const fresh = await old.another('second', 1);
-    const { warnings } = await fresh.backups.restoreCluster('latest', { validateOnly: true });
-    expect(warnings.join()).toContain('min.insync.racks');
-    await expect(fresh.backups.restoreCluster('latest')).rejects.toThrow(
-      '"t" would be restored to 1 rack',
-    );
+    const minRacks = ({ cluster }: Stage, topic: string) =>
+      cluster.parts(0)?.image().topicsByName.get(topic)?.config.get('min.insync.racks');
     await old.backups.restoreTopic('latest', { topic: 't', as: 'copy' });
     expect(await old.read('copy')).toEqual(numbers(0, 5));
+    expect(minRacks(old, 'copy')).toBe('2');
+
+    const fresh = await old.another('second', 1);
+    const { warnings } = await fresh.backups.restoreCluster('latest', { validateOnly: true });
+    expect(warnings.join()).toContain('min.insync.racks of the cluster, "t" is lowered to 1');
+    await fresh.backups.restoreCluster('latest');
+    await fresh.write('t', 5, 10);
+    expect(await fresh.read('t')).toEqual(numbers(0, 10));
+    await fresh.create('new', {});
+
+    const strict = await old.another('third', 1, { 'min.insync.racks': '2' });
+    await expect(strict.backups.restoreCluster('latest')).rejects.toThrow(
+      /"t" would be restored to 1 rack.*relevo config set/,
+    );
+    await strict.admin.alterBrokerSettings({ set: { 'min.insync.racks': '1' } });
+    await strict.backups.restoreCluster('latest');
+    expect(await strict.read('t')).toEqual(numbers(0, 5));
+  }));
+
+test('points are made while distant brokers answer later than usual', () =>
+  staged({ 'cluster.round.trip.ms': '400' }, async (stage) => {
+    const { world, cluster } = stage;
+    await stage.admin.createTopic({ topic: 't', partitions: 3, replicationFactor: 3 });
+    await stage.write('t', 0, 5);
+    for (const from of cluster.hosts)
+      for (const to of cluster.hosts) if (from !== to) world.network.setDistance(from, to, 260);
+    expect(await stage.backups.create()).toMatchObject({ partitions: 3 });
   }));
 
 test('a topic comes back beside the live one, and its retention waits', () =>

@@ -12,6 +12,7 @@ import { inParallel, unavailable } from '@relevo/archive/objects';
 import { rateLimit } from '@relevo/archive/rate-limit';
 import { TailWriter, reusedBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
+import { overDistance } from '@relevo/base/distance';
 import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
@@ -24,7 +25,7 @@ import type { Uploader } from './uploader.ts';
 /** The longest that acknowledgements wait for a controller that has failed. */
 const HOLD_MS = 500;
 const IMAGE_POLL_MS = 10;
-const IMAGE_POLLS_MAX = 200;
+const IMAGE_WAIT_MS = 2000;
 const PARTITIONS_AT_ONCE = 4;
 /** Partitions are read at this rate, so that producers do not notice; faster if all would take longer than `SPREAD_S`. */
 const PARTITIONS_PER_S = 50;
@@ -88,15 +89,16 @@ export class PointUploads {
     if (attempt === undefined || mark === undefined) return;
     // `upload` reports the failure.
     const read = this.#backupOf(attempt, mark).catch(() => undefined);
-    await Promise.race([read, sleep(this.#parts.timers, YIELD_MS)]);
+    await Promise.race([read, sleep(this.#parts.timers, overDistance(this.#parts, YIELD_MS))]);
     attempt.marks.delete(partition);
   }
 
   /** Does all that may be slow or fail, so that the hold is short. */
   async prepare({ pointId, metadataIndex }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
-    for (let polls = 0; image().index < metadataIndex; polls++) {
-      if (polls === IMAGE_POLLS_MAX) throw unavailable('it does not have the latest metadata');
+    for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
+      if (waitedMs >= overDistance(this.#parts, IMAGE_WAIT_MS))
+        throw unavailable('it does not have the latest metadata');
       await sleep(timers, IMAGE_POLL_MS);
     }
     await catalog.checkRegistered(image().archive?.generation ?? 'none');
@@ -115,13 +117,15 @@ export class PointUploads {
     const tails = new TailWriter(options.rangeBytes, { newKey, crc32c, put });
     const marks = this.#marks();
     this.#attempt = { id, all: [...marks.values()], marks, tails };
-    this.#hold = timers.after(HOLD_MS, () => this.cancel());
+    this.#hold = timers.after(overDistance(this.#parts, HOLD_MS), () => this.cancel());
   }
 
   async upload({ pointId }: PointStep): Promise<UploadedPoint> {
     const attempt = this.#attempt;
     if (attempt?.id !== pointId || this.#hold === undefined)
-      throw unavailable(`the brokers did not all answer within ${HOLD_MS} ms`);
+      throw unavailable(
+        `the brokers did not all answer within ${overDistance(this.#parts, HOLD_MS)} ms`,
+      );
     this.#release();
     try {
       const backups: PartitionBackup[] = [];

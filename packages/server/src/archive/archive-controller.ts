@@ -6,6 +6,7 @@ import { bytesOf } from '@relevo/archive/manifest';
 import { unavailable } from '@relevo/archive/objects';
 import { verifyStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
+import { overDistance } from '@relevo/base/distance';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
@@ -175,7 +176,7 @@ export class ArchiveController implements Component {
     const brokers = [...image.brokers.values()].filter(({ fenced }) => archive && !fenced);
     const asked = brokers.map(async ({ id }) => {
       const uploads = await brokerCalls
-        .call(id, ArchiveBrokerService.describeUploads, {}, DESCRIBE_MS)
+        .call(id, ArchiveBrokerService.describeUploads, {}, overDistance(this.#deps, DESCRIBE_MS))
         .catch((error: unknown) => ({ topics: [], problems: [messageOf(error)] }));
       problems.push(...uploads.problems.map((problem) => `broker ${id}: ${problem}`));
       for (const { topicId, localBytes, lagBytes } of uploads.topics) {

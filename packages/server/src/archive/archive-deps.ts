@@ -1,5 +1,6 @@
 import type { Catalog } from '@relevo/archive/catalog';
 import type { Objects } from '@relevo/archive/objects';
+import type { DistanceDeps } from '@relevo/base/distance';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
@@ -7,10 +8,13 @@ import type { ControllerService } from '../controller/controller-service.ts';
 import type { NodeDeps } from '../node-deps.ts';
 import type { Connections } from '../peers/connections.ts';
 
-export interface ArchiveControllerDeps extends Pick<
-  NodeDeps,
-  'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
-> {
+export interface ArchiveControllerDeps
+  extends
+    DistanceDeps,
+    Pick<
+      NodeDeps,
+      'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
+    > {
   readonly controller: Pick<ControllerService, 'execute' | 'confirmed' | 'isActive'>;
   readonly brokerCalls: Pick<Connections, 'call'>;
   readonly image: () => ClusterImage;

@@ -11,6 +11,7 @@ import { metadataFolder, newPointId, uniqueKey } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
 import { ObjectBuilder, unavailable } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
+import { overDistance } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -73,10 +74,8 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
   return head;
 }
 
-async function cut(
-  { brokerCalls, clock, image: current }: ArchiveDeps,
-  pointId: string,
-): Promise<Cut> {
+async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
+  const { brokerCalls, clock, image: current } = deps;
   const before = current();
   const brokers = leadersOf(before);
   const step = { pointId, metadataIndex: before.index };
@@ -86,9 +85,11 @@ async function cut(
   ): Promise<Answer[]> =>
     Promise.all(
       brokers.map((id) =>
-        brokerCalls.call(id, method, step, deadlineMs).catch((error: unknown) => {
-          throw unavailable(`broker ${id}: ${messageOf(error)}`);
-        }),
+        brokerCalls
+          .call(id, method, step, overDistance(deps, deadlineMs))
+          .catch((error: unknown) => {
+            throw unavailable(`broker ${id}: ${messageOf(error)}`);
+          }),
       ),
     );
   try {

@@ -19,7 +19,12 @@ import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { RoleMember } from '@relevo/controller/parts/security';
-import { checkEmpty, checkNew, restoredFactor } from '@relevo/controller/restore-commands';
+import {
+  checkEmpty,
+  checkNew,
+  restoredFactor,
+  restoredRacksMax,
+} from '@relevo/controller/restore-commands';
 import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -82,7 +87,10 @@ export async function restoreCluster(
 
   const restore = new Restore(deps, scope, head, await partitionsOf(deps.objects, head));
   const isErased = await catalog.erasures(point.generation);
-  const warnings = differences(image, source);
+  const warnings = [
+    ...differences(image, source),
+    ...rackWarnings(deps, source.topicsById.values(), source.brokerSettings.get(ALL_BROKERS)),
+  ];
   const topics = [...source.topicsById.values()].flatMap((topic) => {
     if (isErased(topic.id)) {
       warnings.push(`topic "${topic.name}" was erased, and does not come back`);
@@ -130,6 +138,8 @@ export async function restoreTopic(
     );
     const restore = new Restore(deps, scope, head, backups);
     const restored = restore.add(topic, target, { committed, timeMs: head.point.timeMs });
+    for (const warning of rackWarnings(deps, [topic]))
+      deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
     return restored;
   }
@@ -237,22 +247,31 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
     warnings.push(
       `${thinner.length} topic(s) get fewer replicas than they had, because too few brokers are up`,
     );
-  const racks = racksOf(
-    liveBrokers(image).map(({ id }) => id),
-    image,
-  ).length;
-  const configs = [...source.topicsById.values()].map(({ config }) => config);
-  const defaults = [source, image].flatMap(({ brokerSettings }) => [
-    ...(brokerSettings.get(ALL_BROKERS) ?? []),
-  ]);
-  const needsMoreRacks = [new Map(defaults), ...configs].some(
-    (config) => Number(config?.get('min.insync.racks') ?? 1) > Math.max(1, racks),
-  );
-  if (needsMoreRacks)
-    warnings.push(
-      `the live brokers are in ${racks} rack(s): the restore is refused if a topic has a higher min.insync.racks`,
-    );
   if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
     warnings.push('the settings of single brokers do not come back');
   return warnings;
+}
+
+/** `inherited` has the cluster's settings at the point, if they come back too. */
+function rackWarnings(
+  deps: ArchiveDeps,
+  topics: Iterable<TopicImage>,
+  inherited?: ReadonlyMap<string, string>,
+): string[] {
+  const image = deps.image();
+  const live = liveBrokers(image).map(({ id }) => id);
+  const racks = racksOf(live, image).length;
+  const most = restoredRacksMax(image, deps.topicDefaults);
+  const cause = `the live brokers are in ${racks} rack(s)`;
+  if (most > Math.max(1, racks))
+    return [
+      `${cause}: the restore is refused if a topic needs this cluster's min.insync.racks of ${most}`,
+    ];
+  const isLowered = (config: typeof inherited): boolean =>
+    Number(config?.get('min.insync.racks')) > most;
+  const lowered = [...topics].flatMap(({ name, config }) => (isLowered(config) ? `"${name}"` : []));
+  if (isLowered(inherited) && !image.brokerSettings.get(ALL_BROKERS)?.has('min.insync.racks'))
+    lowered.unshift('the cluster');
+  if (lowered.length === 0) return [];
+  return [`${cause}, so min.insync.racks of ${lowered.join(', ')} is lowered to ${most}`];
 }
