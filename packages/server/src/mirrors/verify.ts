@@ -26,6 +26,8 @@ import type { SourcePartition, SourceRead, SourceTopic } from './source/source.t
 
 const PROGRESS_MS = 1_000;
 const RETRY_MS = 60_000;
+/** A source that is down from the start is reported sooner. */
+const FIRST_RETRY_MS = 5_000;
 const READ_BYTES = 4 * 1024 * 1024;
 const PARTITIONS_PER_REQUEST = 100;
 /** A partition is compared again if retention or compaction may have interfered. */
@@ -82,7 +84,7 @@ class Verification {
   }
 
   async *results(topics: readonly MirroredTopic[]): AsyncGenerator<VerifiedPartition, void> {
-    await this.#refresh(topics);
+    await this.#retrying([], () => this.#refresh(topics), FIRST_RETRY_MS);
     const tasks = topics.flatMap((entry) => this.#tasksOf(entry));
     const groups: Task[][] = [];
     while (tasks.length > 0) groups.push(tasks.splice(0, PARTITIONS_PER_REQUEST));
@@ -309,17 +311,18 @@ class Verification {
   async #retrying<Result>(
     tasks: readonly Task[],
     call: (some: Task[]) => Promise<Result>,
+    retryMs = RETRY_MS,
   ): Promise<Result> {
     const { clock, timers, random } = this.#deps;
     let endMs: number | undefined;
     this.current ??= tasks[0]?.report;
     for (let attempt = 0; !this.isStopped; attempt++) {
       try {
-        if (attempt > 0) await this.#refresh(tasks.map(({ entry }) => entry));
+        if (attempt > 0 && tasks.length > 0) await this.#refresh(tasks.map(({ entry }) => entry));
         return await call(tasks.filter(({ report }) => report.difference === ''));
       } catch (error) {
         if (isOutOfRange(error) || error instanceof BatchError) throw error;
-        endMs ??= clock.monotonicMs() + RETRY_MS;
+        endMs ??= clock.monotonicMs() + retryMs;
         const isFinal =
           error instanceof ApiError && !error.retriable && !(error instanceof SourceError);
         const what = tasks.length === 1 ? tasks.map(nameOf).join() : 'the mirror';
