@@ -6,6 +6,7 @@ import { skewOf } from '#compiled/doctor/judge-nodes';
 import { hostAndPort } from '#compiled/doctor/reach';
 import { describeArchiveResponse, topicArchive } from '@relevo/rpc/gen/client/backups';
 import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import { mirroredTopicStatus, mirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import { describe, expect, test } from 'vitest';
 import {
   VOTERS,
@@ -44,6 +45,22 @@ test.each([
   });
   const facts = factsOf();
   const given = [{ ...facts.given[0], archive: { status, atMs: 3_600_001 } }];
+  expect(bad({ ...facts, given }).map(({ found, change }) => `${found}; ${change}`)).toEqual(
+    warnings.map((warning) => expect.stringMatching(warning)),
+  );
+});
+
+test.each([
+  [{ lag: 5 }, {}, []],
+  [{ state: 'paused' }, {}, [/mirror resume old/]],
+  [{ problems: ['no\nway'] }, { problem: 'gone' }, [/no\\nway \(and 1 more\).*mirror status old/]],
+  [{}, { state: 'stopped', problem: 'diverged' }, [/"t": diverged.*mirror resync old/]],
+])('a mirror with %j and a topic with %j', (mirror, topic, warnings) => {
+  const topics = [mirroredTopicStatus({ name: 't', ...topic })];
+  const facts = factsOf();
+  const given = [
+    { ...facts.given[0], mirrors: [mirrorStatus({ name: 'old', topics, ...mirror })] },
+  ];
   expect(bad({ ...facts, given }).map(({ found, change }) => `${found}; ${change}`)).toEqual(
     warnings.map((warning) => expect.stringMatching(warning)),
   );

@@ -19,6 +19,7 @@ import {
   getMetadataRequest,
   getNodeRequest,
 } from '@relevo/rpc/gen/client/metadata';
+import { MirrorsService } from '@relevo/rpc/gen/client/mirrors';
 import { BalancerService, MovesService, rebalanceRequest } from '@relevo/rpc/gen/client/moves';
 import { askActivity, type MoveActivity } from '../moves/activity.ts';
 import type {
@@ -117,6 +118,9 @@ class Examination {
           ? await this.#ask(channel, SecurityService.listDeadLetterRights, {})
           : {};
       const archive = isControlled ? await this.#askArchive(channel) : undefined;
+      const mirrors = isControlled
+        ? await this.#ask(channel, MirrorsService.describeMirrors, { name: '' }, 2 * CALL_MS)
+        : {};
       const zones = cluster.answer && (await this.#askZones(channel, cluster.answer));
       await Promise.all(looks);
       await this.#lookForOtherWays(service, metadata);
@@ -128,6 +132,9 @@ class Examination {
         activity,
         deletedTopics: deleted.answer?.topics,
         archive,
+        mirrors: mirrors.answer?.mirrors,
+        mirrorsFailure:
+          mirrors.error?.status === 'UNIMPLEMENTED' ? undefined : mirrors.error?.message,
         zones,
         deadLetterRights: rights.answer?.queues,
       };

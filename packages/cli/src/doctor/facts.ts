@@ -7,6 +7,7 @@ import type {
 } from '@relevo/rpc/gen/client/admin';
 import type { DescribeArchiveResponse } from '@relevo/rpc/gen/client/backups';
 import type { ClusterMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
+import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import type { MoveActivity } from '../moves/activity.ts';
 
 /** Result of a name lookup. */
@@ -113,6 +114,8 @@ export interface GivenFacts {
         readonly atMs: number;
       }
     | undefined;
+  readonly mirrors?: readonly MirrorStatus[] | undefined;
+  readonly mirrorsFailure?: string | undefined;
   /** Missing where no rules apply, and from older brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
   /** It is missing without an active controller, and from a cluster without zones whose partitions can all be written. */

@@ -23,6 +23,7 @@ export type Check =
   | 'moves'
   | 'deleted-topics'
   | 'archive'
+  | 'mirrors'
   | 'listeners'
   | 'certificates'
   | 'rights'

@@ -5,6 +5,7 @@ import { judgeArchive } from './judge-archive.ts';
 import { judgeClusterId, judgeController, judgePartitions, judgeQuorum } from './judge-cluster.ts';
 import { judgeDeletedTopics } from './judge-deleted-topics.ts';
 import { judgeListeners, judgeSecret } from './judge-listeners.ts';
+import { judgeMirrors } from './judge-mirrors.ts';
 import { judgeMoves } from './judge-moves.ts';
 import { judgeBrokers, judgeClocks, judgeRoundTrips, judgeVersions } from './judge-nodes.ts';
 import { judgeCertificates, judgeDeadLetters, judgeRights } from './judge-security.ts';
@@ -26,6 +27,7 @@ export const judge = (facts: Facts): readonly Finding[] => [
   ...judgeMoves(facts),
   ...judgeDeletedTopics(facts),
   ...judgeArchive(facts),
+  ...judgeMirrors(facts),
   ...judgeListeners(facts),
   ...judgeSecret(facts),
   ...judgeCertificates(facts),

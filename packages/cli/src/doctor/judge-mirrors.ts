@@ -1,0 +1,32 @@
+/** Checks the mirrors. Clients can use the cluster without them, so nothing here fails. */
+import { printable } from '@relevo/base/printable';
+import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
+import { plural } from '../units.ts';
+import type { Facts } from './facts.ts';
+import { trouble, well, type Finding } from './findings.ts';
+
+export function judgeMirrors({ given }: Facts): Finding[] {
+  const mirrors = given.find((one) => one.mirrors)?.mirrors;
+  const failure = given.find((one) => one.mirrorsFailure)?.mirrorsFailure;
+  if (mirrors !== undefined || failure === undefined) return (mirrors ?? []).flatMap(judgeMirror);
+  const found = `their state is unknown: ${failure}`;
+  return [trouble('warn', 'mirrors', 'cluster', { found, change: 'try: relevo mirror list' })];
+}
+
+function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): Finding[] {
+  const findings: Finding[] = [];
+  const warn = ([first, ...more]: readonly string[], change: string): void => {
+    if (first === undefined) return;
+    const found = printable(more.length === 0 ? first : `${first} (and ${more.length} more)`);
+    findings.push(trouble('warn', 'mirrors', name, { found, change }));
+  };
+  const troubled = (isStopped: boolean): string[] =>
+    topics
+      .filter((one) => one.problem !== '' && (one.state === 'stopped') === isStopped)
+      .map((one) => `topic "${one.name}": ${one.problem}`);
+  if (state === 'paused') warn(['it is paused'], `to go on: relevo mirror resume ${name}`);
+  warn(troubled(true), `to copy stopped topics again: relevo mirror resync ${name}`);
+  warn([...problems, ...troubled(false)], `for details: relevo mirror status ${name}`);
+  const summary = `${state}, ${plural(topics.length, 'topic')}, lag ${lag < 0 ? 'unknown' : lag}`;
+  return findings.length > 0 ? findings : [well('mirrors', name, summary)];
+}
