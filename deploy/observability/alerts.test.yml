@@ -998,3 +998,98 @@ tests:
       - expr: count(ALERTS{alertname="RelevoUploadsLagging", alertstate="firing"}) or vector(0)
         eval_time: 53m
         exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorStopped, until the resync
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_stopped_partitions{job="relevo", instance="a", mirror="old"}'
+        values: '0x4 2x9 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorStopped", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorStopped", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorStopped", alertstate="firing"}) or vector(0)
+        eval_time: 17m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorFailing, but not for a change of leader
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_failing_partitions{job="relevo", instance="a", mirror="old"}'
+        values: '1x2 0 1x9 0x20'
+      - series: 'relevo_mirror_problems{job="relevo", instance="b", mirror="old"}'
+        values: '0x19 1x9 0x4'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorFailing", alertstate="firing"}) or vector(0)
+        eval_time: 6m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorFailing", alertstate="firing"}) or vector(0)
+        eval_time: 11m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorFailing", alertstate="firing"}) or vector(0)
+        eval_time: 16m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorFailing", alertstate="firing"}) or vector(0)
+        eval_time: 27m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorFailing", alertstate="firing"}) or vector(0)
+        eval_time: 32m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorLagGrowing, but not while it catches up or is paused
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_lag_offsets{job="relevo", instance="a", mirror="old"}'
+        values: '90000-1000x39 50000+1000x50'
+      - series: 'relevo_mirror_paused{job="relevo", instance="b", mirror="old"}'
+        values: '0x69 1x20'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorLagGrowing", alertstate="firing"}) or vector(0)
+        eval_time: 35m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorLagGrowing", alertstate="firing"}) or vector(0)
+        eval_time: 65m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorLagGrowing", alertstate="firing"}) or vector(0)
+        eval_time: 75m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorSkipped, for an hour, and not again at a new leader
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_skipped_offsets{job="relevo", instance="a", mirror="old"}'
+        values: '0x4 7x69 0x15'
+      - series: 'relevo_mirror_skipped_offsets{job="relevo", instance="b", mirror="old"}'
+        values: '0x74 7x15'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorSkipped", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorSkipped", alertstate="firing"}) or vector(0)
+        eval_time: 10m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorSkipped", alertstate="firing"}) or vector(0)
+        eval_time: 70m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorSkipped", alertstate="firing"}) or vector(0)
+        eval_time: 80m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorSourceGrew, until the mirror is deleted
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_stranded_offsets{job="relevo", instance="a", mirror="old"}'
+        values: '0x4 3x9 stale'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorSourceGrew", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorSourceGrew", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorSourceGrew", alertstate="firing"}) or vector(0)
+        eval_time: 17m
+        exp_samples: [{ labels: '{}', value: 0 }]

@@ -17,9 +17,11 @@ export function faster(duration: string): string {
   return `${Math.max(1, Math.round(seconds / FACTOR))}s`;
 }
 
-/** Changes `for:` and the ranges in PromQL. */
+/** Changes `for:` and the ranges and offsets in PromQL. */
 export const fasterRules = (text: string): string =>
-  text.replaceAll(/(?<=^ +for: )\S+$/gm, faster).replaceAll(/(?<=\[)\d+[smhd](?=\])/g, faster);
+  text
+    .replaceAll(/(?<=^ +for: )\S+$/gm, faster)
+    .replaceAll(/(?<=\[| offset )\d+[smhd](?=[\])])/g, faster);
 
 /** Also replaces the addresses in the compose network. */
 export function fasterConfig(text: string, addresses: ReadonlyMap<string, string>): string {

@@ -85,14 +85,16 @@ async function watched(program: string): Promise<string[]> {
       'archive.store': storeDirectory(),
     },
   });
+  const source = await TestCluster.create({ brokers: 1, settings: PATIENT });
   let prometheus: Prometheus | undefined;
   let relevo: Relevo | undefined;
   try {
-    for (const broker of cluster.brokers) broker.start();
+    for (const broker of [...cluster.brokers, ...source.brokers]) broker.start();
     await cluster.ready();
     relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     await relevo.admin.createTopic({ topic: TOPIC, partitions: 6, replicationFactor: 3 });
     await relevo.admin.createTopic({ topic: 'single', partitions: 3, replicationFactor: 1 });
+    await startMirror(relevo, source);
     await untilHandedBack(relevo, 20_000);
     const workload = new Workload(relevo, { topic: TOPIC, partitions: 6, ratePerSecond: 200 });
     workload.start();
@@ -119,9 +121,22 @@ async function watched(program: string): Promise<string[]> {
     await prometheus?.stop();
     await relevo?.close();
     await cluster.destroy({ keep: values.keep });
+    await source.destroy();
     if (values.keep) console.log(`kept: ${directory} ${cluster.directory}`);
     else rmSync(directory, { recursive: true, force: true });
   }
+}
+
+/** Each broker leads one of its partitions. */
+async function startMirror(relevo: Relevo, source: TestCluster): Promise<void> {
+  await source.ready();
+  const old = await Relevo.connect({ brokers: source.bootstrap });
+  await old.admin.createTopic({ topic: 'mirrored', partitions: 3, replicationFactor: 1 });
+  await old.close();
+  await relevo.admin.mirrors.create('old', {
+    source: { bootstrap: [source.kafka] },
+    options: { topics: ['mirrored'] },
+  });
 }
 
 /** Otherwise the alerts about groups and transactions fire. */

@@ -437,3 +437,55 @@ groups:
           description: >-
             The store takes records more slowly than they arrive, so the disk fills and restore points
             are late. Check the link to the store and remote.log.manager.copy.max.bytes.per.second.
+
+  - name: relevo-mirrors
+    rules:
+      - alert: RelevoMirrorStopped
+        expr: sum by (namespace, job, mirror) (relevo_mirror_stopped_partitions) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'Mirror {{ $labels.mirror }} has stopped {{ $value }} partitions'
+          description: >-
+            They do not go on by themselves. `relevo mirror status {{ $labels.mirror }}` says why, and
+            `relevo mirror resync {{ $labels.mirror }}` copies their topics again.
+
+      - alert: RelevoMirrorFailing
+        expr: sum by (namespace, job, mirror) (relevo_mirror_failing_partitions) > 0 or sum by (namespace, job, mirror) (relevo_mirror_problems) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Mirror {{ $labels.mirror }} keeps failing'
+          description: >-
+            Records, schemas, settings or group offsets are not copied. The brokers keep trying. `relevo
+            mirror status {{ $labels.mirror }}` names the cause.
+
+      - alert: RelevoMirrorLagGrowing
+        expr: sum by (namespace, job, mirror) (relevo_mirror_lag_offsets) > 10000 and sum by (namespace, job, mirror) (relevo_mirror_lag_offsets) > sum by (namespace, job, mirror) (relevo_mirror_lag_offsets offset 10m) and sum by (namespace, job, mirror) (relevo_mirror_paused) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Mirror {{ $labels.mirror }} is {{ $value | humanize }} offsets behind, and falls back'
+          description: >-
+            The source grows faster than it is copied. Check the mirror's rate limit, the source's
+            quotas and the network.
+
+      - alert: RelevoMirrorSkipped
+        expr: sum by (namespace, job, mirror) (relevo_mirror_skipped_offsets) > (sum by (namespace, job, mirror) (relevo_mirror_skipped_offsets offset 1h) or 0 * sum by (namespace, job, mirror) (relevo_mirror_skipped_offsets))
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Mirror {{ $labels.mirror }} has skipped records'
+          description: >-
+            The source deleted them before they were read, and the mirror went on at its log start.
+            `relevo mirror status {{ $labels.mirror }}` names the topics.
+
+      - alert: RelevoMirrorSourceGrew
+        expr: max by (namespace, job, mirror) (relevo_mirror_stranded_offsets) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The source of mirror {{ $labels.mirror }} has {{ $value | humanize }} offsets that its promoted topics lack'
+          description: >-
+            A producer still writes to the source, or a failover left records behind. `relevo mirror
+            status {{ $labels.mirror }}` names the topics.
