@@ -5,6 +5,7 @@ import { BACKUP_ROUTES } from './routes/backups.ts';
 import { CLUSTER_ROUTES } from './routes/cluster.ts';
 import { DEAD_LETTER_ROUTES } from './routes/dead-letters.ts';
 import { GROUP_ROUTES } from './routes/groups.ts';
+import { MIRROR_ROUTES } from './routes/mirrors.ts';
 import { MQTT_ROUTES } from './routes/mqtt.ts';
 import { QUEUE_ROUTES } from './routes/queues.ts';
 import { RECORD_ROUTES } from './routes/records.ts';
@@ -23,6 +24,7 @@ export type Routes = typeof RECORD_ROUTES &
   typeof MQTT_ROUTES &
   typeof CLUSTER_ROUTES &
   typeof BACKUP_ROUTES &
+  typeof MIRROR_ROUTES &
   typeof SECURITY_ROUTES;
 
 export const ROUTES: Routes = {
@@ -36,6 +38,7 @@ export const ROUTES: Routes = {
   ...MQTT_ROUTES,
   ...CLUSTER_ROUTES,
   ...BACKUP_ROUTES,
+  ...MIRROR_ROUTES,
   ...SECURITY_ROUTES,
 };
 

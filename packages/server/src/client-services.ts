@@ -228,7 +228,7 @@ export function clientServices(
   const cluster = { topics, admin, moves, brokerSettings, logs };
   const http = overHttp({
     ...{ ...withLimitedLog(), ...security, ...cluster, ...groupServices },
-    ...{ ...stateless, ...inspection, ...registry, backups: node.backups },
+    ...{ ...stateless, ...inspection, ...registry, backups: node.backups, mirrors },
     ...{ config, balancing, undo, relay, fetchBudget, queues, transactionAdmin, mqttClients },
   });
   const kafka = overKafka(config, {

@@ -91,6 +91,7 @@ function sample(
       name: 'new',
       subject: 'orders-value',
       point: 'latest',
+      mirror: 'old',
       group: 'billing',
       queue: 'mailer',
       clientId: 'pump',

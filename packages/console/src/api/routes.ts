@@ -16,6 +16,8 @@ export const ROUTES = {
   listPoints: ['GET', '/v1/backups/points'],
   createPoint: ['POST', '/v1/backups/points'],
   restoreTopicAt: ['POST', '/v1/backups/points/{point}/topics/{topic}/restore'],
+  listMirrors: ['GET', '/v1/mirrors'],
+  describeMirror: ['GET', '/v1/mirrors/{mirror}'],
   listGroups: ['GET', '/v1/groups'],
   describeGroup: ['GET', '/v1/groups/{group}'],
   resetGroup: ['POST', '/v1/groups/{group}/reset'],

@@ -104,6 +104,8 @@ const TONES: Readonly<Record<string, Tone>> = {
   accepted: 'good',
   done: 'good',
   committed: 'good',
+  mirroring: 'good',
+  promoting: 'info',
   held: 'info',
   delayed: 'warning',
   open: 'warning',

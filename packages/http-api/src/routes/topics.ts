@@ -97,6 +97,7 @@ export const TOPIC_ROUTES = {
       name: string,
       topicId: string,
       internal: boolean,
+      mirror: string.optional().describe('The topic is read-only while this mirror copies it.'),
       ...totals.shape,
       partitions: z.array(
         partition.extend({

@@ -5,6 +5,7 @@ import { Needs } from '../../components/states.tsx';
 import { Backups } from './backups.tsx';
 import { BrokerSettings } from './broker-settings.tsx';
 import { Brokers } from './brokers.tsx';
+import { Mirrors } from './mirrors.tsx';
 import { Moves } from './moves.tsx';
 
 export function Operations({ tab }: { tab: string | undefined }): VNode {
@@ -28,6 +29,11 @@ export function Operations({ tab }: { tab: string | undefined }): VNode {
           Backups: (
             <Needs right={onCluster('describe')}>
               <Backups />
+            </Needs>
+          ),
+          Mirrors: (
+            <Needs right={onCluster('describe')}>
+              <Mirrors />
             </Needs>
           ),
           Settings: (

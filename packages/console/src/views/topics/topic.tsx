@@ -6,7 +6,7 @@ import { useQuery } from '../../api/use-query.ts';
 import { Action, Dialog } from '../../components/dialog.tsx';
 import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
-import { Loaded, Needs } from '../../components/states.tsx';
+import { Loaded, Needs, Notice } from '../../components/states.tsx';
 import { count } from '../../lib/format.ts';
 import { factorOf } from '../../lib/replicas.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
@@ -21,12 +21,19 @@ import { WriteRecord } from './write-record.tsx';
 
 export function Topic({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeTopic', { topic: name });
-  const { partitions = [], internal = false } = query.data ?? {};
+  const { partitions = [], internal = false, mirror } = query.data ?? {};
   const obstacle = internal && 'The brokers manage this topic.';
+  const readOnly =
+    mirror !== undefined && `This topic is read-only while mirror "${mirror}" copies it.`;
   const read = onTopic('read', name);
   const actions = (
     <>
-      <Action label="Empty" kind="danger" rights={[onTopic('delete', name)]} obstacle={obstacle}>
+      <Action
+        label="Empty"
+        kind="danger"
+        rights={[onTopic('delete', name)]}
+        obstacle={obstacle || readOnly}
+      >
         <EmptyTopic topic={name} />
       </Action>
       <Action
@@ -41,7 +48,7 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
         label="Write a record"
         kind="primary"
         rights={[onTopic('write', name)]}
-        obstacle={obstacle}
+        obstacle={obstacle || readOnly}
       >
         <WriteRecord topic={name} />
       </Action>
@@ -63,6 +70,11 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
       <Loaded query={query}>
         {(topic) => (
           <>
+            {readOnly && (
+              <Notice tone="info">
+                {readOnly} <a href="/operations/mirrors">Show the mirror</a>
+              </Notice>
+            )}
             <Figures {...topic} />
             <Tabs
               base={pathTo('topics', name)}

@@ -15,6 +15,7 @@ import { backupHandlers } from './handlers/backups.ts';
 import { clusterHandlers } from './handlers/cluster.ts';
 import { deadLetterHandlers } from './handlers/dead-letters.ts';
 import { groupHandlers } from './handlers/groups.ts';
+import { mirrorHandlers } from './handlers/mirrors.ts';
 import { mqttHandlers } from './handlers/mqtt.ts';
 import { queueHandlers } from './handlers/queues.ts';
 import { recordHandlers } from './handlers/records.ts';
@@ -89,6 +90,7 @@ export async function createApp(
     ...transactionHandlers(deps),
     ...mqttHandlers(deps),
     ...backupHandlers(deps),
+    ...mirrorHandlers(deps),
     ...clusterHandlers(deps),
     ...securityHandlers(deps),
   };

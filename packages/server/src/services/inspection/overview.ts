@@ -1,7 +1,8 @@
 /** Collects what each broker knows only about itself. One that does not answer soon is left out. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
@@ -63,6 +64,11 @@ export class Overview {
     this.#settings = deps.brokerCalls.define(OVERVIEW_SETTINGS, (id) =>
       deps.brokerSettings.describe(CLUSTER, id),
     );
+  }
+
+  /** Returns the mirror that makes a topic read-only. The caller has checked the right to describe the topic. */
+  mirrorOf({ id }: { readonly id: Uuid }): string | undefined {
+    return readOnlyTopic(this.#deps.image(), id)?.mirror || undefined;
   }
 
   /** `topics` empty: all that the caller may see. */

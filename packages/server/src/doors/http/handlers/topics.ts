@@ -57,6 +57,7 @@ export function topicHandlers({
         name,
         topicId: topic.id,
         internal: topic.internal,
+        mirror: overview.mirrorOf(topic),
         partitions,
         settings,
         ...totalsOf(topic, logs),

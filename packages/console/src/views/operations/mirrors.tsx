@@ -1,0 +1,90 @@
+import type { Output } from '@relevo/http-api/api';
+import type { VNode } from 'preact';
+import { useQuery } from '../../api/use-query.ts';
+import { Badge, Card, State, Stats } from '../../components/layout.tsx';
+import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { Table } from '../../components/table.tsx';
+import { bytes, count, duration, plural, sum, UNKNOWN } from '../../lib/format.ts';
+
+type Topic = Output<'describeMirror'>['topics'][number];
+
+const LIST_EVERY_MS = 10_000;
+const known = (lag: number): number | undefined => (lag < 0 ? undefined : lag);
+
+export function Mirrors(): VNode {
+  const none = (
+    <Empty title="No mirrors yet">
+      <code>relevo mirror create</code> copies topics from Kafka or Relevo, with their offsets.
+    </Empty>
+  );
+  return (
+    <Loaded query={useQuery('listMirrors', {}, LIST_EVERY_MS)}>
+      {({ mirrors }) =>
+        mirrors.length === 0 ? none : mirrors.map(({ name }) => <Mirror key={name} name={name} />)
+      }
+    </Loaded>
+  );
+}
+
+function Mirror({ name }: { name: string }): VNode {
+  return (
+    <Loaded query={useQuery('describeMirror', { mirror: name })}>
+      {(mirror) => (
+        <Card title={name} actions={<code>{mirror.bootstrap.join(', ')}</code>}>
+          {mirror.problems.map((text) => (
+            <Notice tone="bad">{text}</Notice>
+          ))}
+          {mirror.warnings.map((text) => (
+            <Notice tone="warning">{text}</Notice>
+          ))}
+          <Stats
+            of={{
+              State: <State name={mirror.state} />,
+              Lag: count(known(mirror.lag)),
+              Rate: `${bytes(mirror.bytesPerSecond)}/s`,
+              'Time left': mirror.lag === 0 ? 'none' : duration(mirror.timeLeftMs),
+            }}
+          />
+          <Table
+            id={name}
+            label={`Topics of ${name}`}
+            rows={mirror.topics}
+            empty={<Empty title="No topics yet" />}
+            columns={(column) => [
+              column.link('Topic', (row) => row.name),
+              column.text(
+                'State',
+                (row) => row.state,
+                (row) =>
+                  row.state === 'stopped' ? (
+                    <Badge tone="bad">stopped</Badge>
+                  ) : (
+                    <State name={row.state} />
+                  ),
+              ),
+              { title: 'Progress', cell: progressOf },
+              column.figure('Lag', (row) => known(row.lag)),
+              column.prose('Problems', problemsOf),
+            ]}
+          />
+        </Card>
+      )}
+    </Loaded>
+  );
+}
+
+function progressOf({ lag, state, partitions }: Topic): VNode | string {
+  if (lag < 0 || state === 'deleted' || state === 'stopped') return UNKNOWN;
+  const copied = sum(partitions, (one) => one.endOffset - one.startOffset);
+  return <progress aria-label="Copied" value={lag === 0 ? 1 : copied / (copied + lag)} />;
+}
+
+function problemsOf({ problem, stranded, partitions }: Topic): string {
+  const skipped = sum(partitions, (one) => one.skipped);
+  const texts = [
+    problem,
+    skipped > 0 && `the source deleted ${plural(skipped, 'unread offset')}`,
+    stranded > 0 && `${plural(stranded, 'offset')} left behind at the source`,
+  ];
+  return texts.filter(Boolean).join('; ');
+}
