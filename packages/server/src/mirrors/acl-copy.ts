@@ -133,13 +133,15 @@ function plan(
     );
   };
   // A pattern that is already here stays whole: its users may have created the other topics with it.
-  const isTooWide = (rule: Acl): boolean => covers(rule, own) && !image.acls.has(aclKey(rule));
+  const isTooWide = (rule: Acl): boolean =>
+    (covers(rule, own) || covers(rule, promoted)) && !image.acls.has(aclKey(rule));
   const grants = rules.filter(
     (rule) => !rule.deny && isPattern(rule) && isSelected(rule) && !isTooWide(rule),
   );
   const narrowed: Acl[] = [];
   const wanted = rules.flatMap((rule) => {
-    if (rule.deny && grants.some((grant) => overlap(grant, rule))) return rule;
+    if (rule.deny && !covers(rule, promoted) && grants.some((grant) => overlap(grant, rule)))
+      return rule;
     if (!isSelected(rule)) return [];
     if (!isTooWide(rule)) return rule;
     narrowed.push(rule);
