@@ -1,0 +1,146 @@
+/** A mirror copies group offsets and ACLs from real Kafka. */
+import { Relevo } from '@relevo/client';
+import { bindingOf } from '@relevo/kafka/acl-bindings';
+import * as apis from '@relevo/kafka/gen/apis';
+import { creatableTopic, createTopicsRequest } from '@relevo/kafka/gen/create-topics-request';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { offsetCommitRequest } from '@relevo/kafka/gen/offset-commit-request';
+import { offsetFetchRequest } from '@relevo/kafka/gen/offset-fetch-request';
+import { txnOffsetCommitRequest } from '@relevo/kafka/gen/txn-offset-commit-request';
+import { startCluster } from '@relevo/testing';
+import { expect, onTestFinished, test } from 'vitest';
+import { installKafka } from '../bench/kafka.ts';
+import { KafkaConnection } from '../lib/kafka-connection.ts';
+
+const kafka = installKafka([
+  'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer',
+  'allow.everyone.if.no.acl.found=true',
+  'offsets.topic.num.partitions=1',
+  'transaction.state.log.num.partitions=1',
+]);
+const eventually = <Value>(read: () => Value) =>
+  expect.poll(read, { timeout: 30_000, interval: 300 });
+const RULE = {
+  principal: 'User:*',
+  host: '*',
+  action: 'all',
+  prefixed: false,
+  deny: false,
+} as const;
+const RULES = [
+  { ...RULE, type: 'topic', name: 'ord', prefixed: true },
+  { ...RULE, type: 'topic', name: 'orders', principal: 'User:eve', deny: true },
+  { ...RULE, type: 'transactionalId', name: '*' },
+] as const;
+const ACCEPTED = { topics: [{ partitions: [{ errorCode: 0 }] }] };
+
+test.skipIf(!kafka)(
+  'ACLs follow, and group offsets never have a higher leader epoch than the target (KIP-1279)',
+  async () => {
+    onTestFinished(() => kafka.stop());
+    await kafka.start(1);
+    await using cluster = await startCluster({ brokers: 1 });
+    const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+    onTestFinished(() => relevo.close());
+    const { mirrors, security } = relevo.admin;
+    const [there, here] = await Promise.all(
+      [kafka.bootstrap, cluster.kafkaBootstrap[0]].map((one) => KafkaConnection.open(one)),
+    );
+    const at = (committedOffset: number) => [
+      {
+        name: 'orders',
+        topicId: '',
+        partitions: [
+          {
+            partitionIndex: 0,
+            committedOffset,
+            committedLeaderEpoch: 9,
+            committedMetadata: 'AgAAAQ==',
+          },
+        ],
+      },
+    ];
+    const copied = async (groupId: string) =>
+      (await here.call(apis.OffsetFetchApi, offsetFetchRequest({ groupId, topics: null }), 7))
+        .topics[0]?.partitions[0];
+
+    await there.call(
+      apis.CreateTopicsApi,
+      createTopicsRequest({
+        topics: [creatableTopic({ name: 'orders', numPartitions: 1, replicationFactor: 1 })],
+      }),
+    );
+    await kafka.tool(
+      'VerifiableProducer',
+      '--bootstrap-server',
+      kafka.bootstrap,
+      '--topic',
+      'orders',
+      '--max-messages',
+      '10',
+    );
+    for (const keyType of [0, 1])
+      await there.call(apis.FindCoordinatorApi, findCoordinatorRequest({ key: 'any', keyType }), 3);
+    for (const [groupId, offset] of Object.entries({ zero: 0, billing: 4, beyond: 99, hidden: 1 }))
+      await eventually(() =>
+        there.call(apis.OffsetCommitApi, offsetCommitRequest({ groupId, topics: at(offset) }), 8),
+      ).toMatchObject(ACCEPTED);
+    const creations = [...RULES, { ...RULE, type: 'group', name: 'hidden', deny: true } as const]
+      .map(bindingOf)
+      .map((one) => ({ ...one, resourcePatternType: one.patternType }));
+    await there.call(apis.CreateAclsApi, { creations });
+    await there.call(apis.AlterClientQuotasApi, {
+      validateOnly: false,
+      entries: [
+        {
+          entity: [{ entityType: 'user', entityName: 'eve' }],
+          ops: [{ key: 'producer_byte_rate', value: 1000, remove: false }],
+        },
+      ],
+    });
+    const transactionalId = 'app';
+    const init = () =>
+      there.call(
+        apis.InitProducerIdApi,
+        initProducerIdRequest({ transactionalId, transactionTimeoutMs: 120_000 }),
+        4,
+      );
+    await eventually(init).toMatchObject({ errorCode: 0 });
+    const transaction = { ...(await init()), transactionalId, groupId: 'billing' };
+    await there.call(apis.AddOffsetsToTxnApi, transaction, 3);
+    expect(
+      await there.call(
+        apis.TxnOffsetCommitApi,
+        txnOffsetCommitRequest({ ...transaction, topics: at(7) }),
+        3,
+      ),
+    ).toMatchObject(ACCEPTED);
+
+    const create = (excludedGroups: string[]) =>
+      mirrors.create('old', {
+        source: { bootstrap: [kafka.bootstrap] },
+        options: { topics: ['orders'], acls: true, refreshMs: 1000, excludedGroups },
+      });
+    await expect(create([])).rejects.toThrow(/"hidden".*--exclude-groups/);
+    const { groups, warnings } = await create(['hidden']);
+    expect(groups).toEqual(['beyond', 'billing', 'zero']);
+    expect(warnings).toContain('these quotas are not copied: user eve');
+    expect(warnings.join()).not.toMatch(/--registry|may not describe|does not list/);
+    await eventually(async () => new Set(await security.acls())).toEqual(new Set(RULES));
+    for (const [group, committedOffset] of Object.entries({ zero: 0, billing: 4, beyond: 10 }))
+      await eventually(() => copied(group)).toMatchObject({
+        committedOffset,
+        committedLeaderEpoch: -1,
+        metadata: 'AgAAAQ==',
+      });
+
+    const promotion = mirrors.promote('old', { execute: true, quietMs: 100 });
+    await eventually(async () => (await mirrors.status('old')).problems.join()).toContain(
+      'a transaction with its offsets is open',
+    );
+    await there.call(apis.EndTxnApi, { ...transaction, committed: true }, 3);
+    await promotion;
+    expect(await copied('billing')).toMatchObject({ committedOffset: 7 });
+  },
+);
