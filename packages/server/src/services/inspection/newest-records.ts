@@ -17,6 +17,7 @@ import type { Pages } from '../stateless/pages.ts';
 import { merged, skip, unavailable } from '../stateless/skipped.ts';
 import type { Scanner } from './scanner.ts';
 
+/** To cross a gap, a window may grow beyond `max`, as long as one read covers it. */
 const WINDOW_OFFSETS = { first: 8, max: 16_384 };
 const PARALLEL_READS = 16;
 const BUDGET_MS = 5_000;
@@ -154,6 +155,10 @@ export class NewestRecords {
         bytes: 0,
       });
       to = read.next;
+      if (to < end && end - start > WINDOW_OFFSETS.max) {
+        tail.window = Math.ceil((end - start) / 2);
+        return;
+      }
       skipped.push(...read.skipped);
       for (const record of read.records) {
         if (record.offset >= end || record.timestampMs >= beforeMs) continue;
@@ -173,7 +178,7 @@ export class NewestRecords {
     }
     tail.records = kept;
     tail.end = start;
-    tail.window = Math.min(2 * (end - start), WINDOW_OFFSETS.max);
+    tail.window = Math.min(2 * (end - start), kept.length === 0 ? Infinity : WINDOW_OFFSETS.max);
   }
 }
 
