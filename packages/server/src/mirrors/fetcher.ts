@@ -11,6 +11,8 @@ import type { PartitionCopy } from './partition-copy.ts';
 import { RECREATED, whyUnusable } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourcePosition, SourceRead } from './source/source.ts';
+import { makeStorable } from './storable-batches.ts';
+import type { StorableDeps } from './storable-batches.ts';
 
 const FETCH_BYTES_MAX = 8 * 2 ** 20;
 const FETCH_BYTES_MIN = 4 * 2 ** 10;
@@ -23,10 +25,12 @@ const SMALL_ANSWER_BYTES = 256 * 2 ** 10;
 const LINGER_MS = 5;
 const LINGER_MS_PER_PARTITION = 0.05;
 const EMPTY_ANSWERS_MAX = 40;
+const THROTTLED_MAX_MS = 60_000;
+const STALE_END_MS = 2_000;
 const LOCATE_EVERY_MS = 5_000;
 const LOCATE_AGAIN_MS = 400;
 
-export interface FetcherDeps extends Pick<Ports, 'clock' | 'timers'> {
+export interface FetcherDeps extends Pick<Ports, 'clock'>, StorableDeps {
   readonly image: () => ClusterImage;
   readonly copiedBytes: Counter;
   /** Resolves when this cluster has the schemas that the source had before the call. */
@@ -42,6 +46,8 @@ interface Fetched {
   awaitsSchemas: boolean;
   /** This many answers in a row had no records at all, although the partition is behind. */
   emptyAnswers: number;
+  /** The source's quota has withheld every answer since this wall time. */
+  throttledMs?: number | undefined;
 }
 
 interface Asked {
@@ -57,6 +63,7 @@ export class Fetcher {
   readonly #loops = new Set<number>();
   #locatedMs = -Infinity;
   #isLocating = false;
+  #isMeasuring = false;
   /** The rate limit allows the next fetch at this time. */
   #allowedMs = 0;
 
@@ -95,7 +102,7 @@ export class Fetcher {
     return !isPaused(this.#deps.image(), this.#link, topic.name);
   }
 
-  /** Finds the leaders. For the partitions that are not fetched it also asks for the ends, so that their lag is known. */
+  /** Finds the leaders. */
   async #locate(): Promise<void> {
     const { source } = this.#link;
     const { clock } = this.#deps;
@@ -117,22 +124,33 @@ export class Fetcher {
           : new SourceError(why ?? 'it has no leader at the source');
       };
       await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
-      const idle = all.flatMap(({ copy, place }) =>
-        place && !this.#isActive(copy) ? [{ copy, place }] : [],
-      );
-      const ends = await source.offsets(
-        idle.map(({ place }) => place),
-        'latest',
-      );
-      for (const [at, { copy }] of idle.entries()) {
-        copy.sawSourceEnd(ends[at] ?? -1, clock.wallMs());
-        copy.problem = '';
-      }
+      if (!this.#isMeasuring) void this.#measure(all);
     } catch (error) {
       for (const { copy } of this.#all.values()) if (!copy.isChecked) copy.failed(error);
     }
     this.#isLocating = false;
     this.#locatedMs = clock.monotonicMs();
+  }
+
+  /** Asks for the ends that no fetch tells, because of a pause, a limit or slow followers. Otherwise their lag would stand still. */
+  async #measure(all: readonly Fetched[]): Promise<void> {
+    const nowMs = this.#deps.clock.wallMs();
+    const isStale = (copy: PartitionCopy): boolean =>
+      !this.#isActive(copy) || copy.progress.sourceSeenMs < nowMs - STALE_END_MS;
+    const stale = all.flatMap(({ copy, place }) =>
+      place && isStale(copy) ? { ...place, copy } : [],
+    );
+    this.#isMeasuring = true;
+    try {
+      const ends = await this.#link.source.offsets(stale, 'latest');
+      for (const [at, { copy }] of stale.entries()) {
+        if (isStale(copy)) copy.sawSourceEnd(ends[at] ?? -1, nowMs);
+        if (!this.#isActive(copy)) copy.problem = '';
+      }
+    } catch (error) {
+      for (const { copy } of stale) if (isStale(copy) && !copy.isChecked) copy.failed(error);
+    }
+    this.#isMeasuring = false;
   }
 
   async #loop(node: number): Promise<void> {
@@ -193,6 +211,7 @@ export class Fetcher {
       );
       this.#allowedMs = Math.max(this.#allowedMs, beganMs) + (1000 * bytes) / rate;
       copiedBytes.add(bytes);
+      await makeStorable(reads, this.#deps);
       const answers = asked
         .map((one, at) => ({ ...one, read: defined(reads[at], 'the answer for a partition') }))
         .filter(({ fetched: { copy } }) => this.#all.has(copy) && this.#isActive(copy));
@@ -218,6 +237,12 @@ export class Fetcher {
     { askedMs, bytes }: { readonly askedMs: number; readonly bytes: number },
   ): Promise<void> {
     const { copy, schemasTo: limit } = fetched;
+    fetched.throttledMs = read.kind === 'throttled' ? (fetched.throttledMs ?? askedMs) : undefined;
+    // Kafka never sends a batch that is larger than its quota allows in a whole window.
+    if (askedMs > (fetched.throttledMs ?? Infinity) + THROTTLED_MAX_MS)
+      throw new SourceError(
+        "the source's quota lets nothing through: raise consumer_byte_rate there",
+      );
     if (read.kind === 'throttled' || isOutOfRange(read)) return;
     if (read.kind === 'diverging')
       throw new CopyStop(divergence(Math.min(read.endOffset, position.offset - 1)));

@@ -80,7 +80,7 @@ export class MirroredRun {
       // An empty batch may begin below the end, if the source is a mirror too.
       const isReplaced = baseOffset < this.#end;
       if (baseOffset !== this.#end) cut();
-      if (!this.fillTo(isReplaced ? nextOffset : baseOffset)) break;
+      if (!this.fillTo(isReplaced ? nextOffset : baseOffset, header.maxTimestamp)) break;
       patchBatch(batches, at, { baseOffset, leaderEpoch: this.#leaderEpoch });
       this.#end = Math.max(this.#end, nextOffset);
       at += header.sizeInBytes;
@@ -89,11 +89,11 @@ export class MirroredRun {
     cut();
   }
 
-  /** Returns false if the gap is too wide for one run. */
-  fillTo(offset: number): boolean {
+  /** Returns false if the gap is too wide for one run. Without a timestamp, retention would take the gap for new. */
+  fillTo(offset: number, timestampMs = -1): boolean {
     for (let count = 0; count < GAP_FILLERS_MAX && this.#end < offset; count++) {
       const offsets = Math.min(offset - this.#end, FILLER_OFFSETS_MAX);
-      this.#addOwn(emptyBatch(offsets, this.#deps), offsets);
+      this.#addOwn(emptyBatch(offsets, timestampMs, this.#deps), offsets);
     }
     return this.#end >= offset;
   }
@@ -127,6 +127,8 @@ export class MirroredRun {
         return unfit(`has ${sizeInBytes} bytes, and the limit is ${BATCH_BYTES_MAX}`);
       return baseOffset < this.#end && recordCount > 0 ? divergence(baseOffset) : header;
     } catch (error) {
+      if (error instanceof BatchError && error.code === 'BAD_TIMESTAMP')
+        return unfit(`has timestamps that are not in milliseconds (${error.message})`);
       if (error instanceof BatchError) return unfit(`cannot be stored (${error.message})`);
       throw error;
     }
@@ -136,13 +138,14 @@ export class MirroredRun {
 export const divergence = (offset: number): string =>
   `the source has diverged: it has lost or replaced records that were copied, at least from offset ${offset} on`;
 
-/** It has no timestamps and no producer. `@relevo/record/batch-header` has the layout. */
-function emptyBatch(offsets: number, { crc32c }: RunDeps): Uint8Array {
+/** It has no producer. `@relevo/record/batch-header` has the layout. */
+function emptyBatch(offsets: number, timestampMs: number, { crc32c }: RunDeps): Uint8Array {
   const writer = new ByteWriter(BATCH_OVERHEAD);
   writer.int64(0).int32(BATCH_OVERHEAD - LOG_OVERHEAD);
   writer.int32(0).int8(MAGIC).int32(0).int16(0);
   writer.int32(offsets - 1);
-  const batch = writer.int64(-1).int64(-1).int64(-1).int16(-1).int32(-1).int32(0).finish();
+  writer.int64(-1).int64(timestampMs);
+  const batch = writer.int64(-1).int16(-1).int32(-1).int32(0).finish();
   writeCrc(batch, 0, batch.length, crc32c);
   return batch;
 }

@@ -176,6 +176,16 @@ export async function planPromotion(
     before.groups.map(({ group, offsets }) => [group, JSON.stringify(offsets)]),
   );
   const warnings = reports.flatMap((report) => [...report.problems, ...report.warnings]);
+  for (const { name, topicId, phase } of isAll ? topicsOfMirror(image, link.name) : [])
+    if (
+      phase !== 'promoted' &&
+      link.selectsTopic(name) &&
+      metadata.topics.has(name) &&
+      !image.topicsById.has(topicId)
+    )
+      warnings.push(
+        `topic "${name}" is left out, because its copy was deleted: "relevo mirror resync --topics" copies it again`,
+      );
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))
       blockers.push(`group "${group}" still commits at the source: stop its consumers`);

@@ -22,6 +22,7 @@ import type { PartitionCopy } from './partition-copy.ts';
 import type { SchemaCopy } from './schema-copy.ts';
 import { lagOf } from './status.ts';
 import type { ClusterProgress } from './status.ts';
+import type { StorableDeps } from './storable-batches.ts';
 
 const PROGRESS_DEADLINE_MS = 2_000;
 const SCHEMAS_DEADLINE_MS = 60_000;
@@ -31,7 +32,7 @@ const SAMPLES = 10;
 const SAMPLE_MS = 1_000;
 
 export interface RunningMirrorDeps
-  extends Ports, Omit<CoordinatorDeps, 'copySchemas' | 'progress'> {
+  extends Ports, StorableDeps, Omit<CoordinatorDeps, 'copySchemas' | 'progress'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: Connections;
   readonly schemaCopy: SchemaCopy;

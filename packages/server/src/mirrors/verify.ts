@@ -23,6 +23,8 @@ import type { ComparedLog, CursorDeps } from './comparison/log-cursor.ts';
 import type { Link } from './link.ts';
 import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourceRead, SourceTopic } from './source/source.ts';
+import { makeStorable } from './storable-batches.ts';
+import type { StorableDeps } from './storable-batches.ts';
 
 const PROGRESS_MS = 1_000;
 const RETRY_MS = 60_000;
@@ -34,6 +36,7 @@ const PARTITIONS_PER_REQUEST = 100;
 const ATTEMPTS_MAX = 10;
 
 export interface VerifyDeps extends CursorDeps {
+  readonly codecs: StorableDeps['codecs'];
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly leaders: Pick<Leaders, 'fetch'>;
@@ -272,6 +275,7 @@ class Verification {
         maxBytes,
         partitionMaxBytes,
       });
+      await makeStorable(answers, this.#deps);
       led.forEach(({ fetched }, index) => (fetched.source = answers[index]));
       for (const one of answers)
         if (one.kind === 'records') this.#nextFetchMs += (1_000 * one.batches.length) / rate;

@@ -1,0 +1,96 @@
+/**
+ * Kafka stores any base timestamp, and this log only those that `isHeaderTimestamp` accepts. Others come from records from
+ * before 1970, and from compaction with a huge `delete.retention.ms`, whose delete horizon takes that field. Such a batch
+ * is written again with the base 0. Its records and their timestamps stay the same, and compaction here sets a new horizon.
+ */
+import { ByteReader, ByteWriter, BytesError, concatBytes, varlongSize } from '@relevo/base/bytes';
+import type { Ports } from '@relevo/base/ports';
+import { withRecords } from '@relevo/log/compaction/compacted-batch';
+import { BatchError } from '@relevo/record/batch-error';
+import * as layout from '@relevo/record/batch-header';
+import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import type { CompressionCodecs } from '@relevo/record/compression';
+import { int64At } from '@relevo/record/ints';
+import { verifyCrc } from '@relevo/record/validate';
+import { pause } from '../services/core/patience.ts';
+import type { SourceRead } from './source/source.ts';
+
+const STEPS_PER_TURN = 1_000;
+
+export interface StorableDeps extends Pick<Ports, 'timers' | 'crc32c'> {
+  readonly codecs: CompressionCodecs;
+}
+
+/** Replaces such batches in `reads`. One that cannot be converted stays, so that its reader refuses it with its offset. */
+export async function makeStorable(reads: SourceRead[], deps: StorableDeps): Promise<void> {
+  const steps = { count: 0 };
+  for (const [index, read] of reads.entries()) {
+    if (read.kind !== 'records') continue;
+    const { batches } = read;
+    const parts: Uint8Array[] = [];
+    let from = 0;
+    for (
+      let at = 0;
+      batches[at + layout.MAGIC_AT] === layout.MAGIC;
+      at += layout.sizeInBytesAt(batches, at)
+    ) {
+      if (layout.isHeaderTimestamp(int64At(batches, at + layout.BASE_TIMESTAMP_AT))) continue;
+      const batch = batches.subarray(at, at + layout.sizeInBytesAt(batches, at));
+      try {
+        parts.push(batches.subarray(from, at), await rebased(batch, steps, deps));
+        from = at + batch.length;
+      } catch (error) {
+        if (error instanceof BatchError || error instanceof BytesError) break;
+        throw error;
+      }
+    }
+    if (from > 0)
+      reads[index] = { ...read, batches: concatBytes([...parts, batches.subarray(from)]) };
+  }
+}
+
+async function rebased(
+  batch: Uint8Array,
+  steps: { count: number },
+  { codecs, crc32c, timers }: StorableDeps,
+): Promise<Uint8Array> {
+  const { compression, recordCount, maxTimestamp, ...header } = layout.readSentHeader(batch);
+  if (!verifyCrc(batch, 0, batch.length, crc32c)) throw new BatchError('BAD_CRC', 'CRC mismatch');
+  const head = Uint8Array.from(batch.subarray(0, layout.BATCH_OVERHEAD));
+  const fields = new DataView(head.buffer);
+  const base = fields.getBigInt64(layout.BASE_TIMESTAMP_AT);
+  fields.setBigInt64(layout.BASE_TIMESTAMP_AT, 0n);
+  fields.setInt16(layout.ATTRIBUTES_AT, header.attributes & ~layout.DELETE_HORIZON_BIT);
+  const stored = batch.subarray(head.length);
+  const reader = new ByteReader(
+    await codecs.decompress(compression, stored, DECOMPRESSED_BYTES_MAX),
+  );
+  const writer = new ByteWriter(batch.length).raw(head);
+  while (reader.remaining > 0) {
+    if (++steps.count % STEPS_PER_TURN === 0) await pause(timers, 0);
+    const end = reader.varint() + reader.position;
+    const attributes = reader.int8();
+    // The sum overflows as it does in Java.
+    const createdMs = Number(BigInt.asIntN(64, base + bigVarlong(reader)));
+    const timestamp = header.timestampType === 'createTime' ? createdMs : maxTimestamp;
+    if (timestamp < layout.TIMESTAMP_MIN_MS || timestamp > layout.TIMESTAMP_MAX_MS)
+      throw new BatchError('BAD_TIMESTAMP', `timestamp ${timestamp}`);
+    const rest = reader.view(end - reader.position);
+    writer.varint(1 + varlongSize(timestamp) + rest.length);
+    writer.int8(attributes).varlong(timestamp).raw(rest);
+  }
+  const records = writer.written().subarray(head.length);
+  const packed = compression === 'none' ? undefined : await codecs.compress(compression, records);
+  const left = { batch: writer.written(), count: recordCount, deleteHorizonMs: undefined };
+  return withRecords(head, { kind: 'some', maxTimestamp, ...left }, crc32c, packed);
+}
+
+function bigVarlong(reader: ByteReader): bigint {
+  let value = 0n;
+  for (let shift = 0n; shift < 64n; shift += 7n) {
+    const byte = reader.uint8();
+    value |= BigInt(byte & 0x7f) << shift;
+    if (byte < 0x80) return (value >> 1n) ^ -(value & 1n);
+  }
+  throw new BytesError('a timestamp delta is too long');
+}

@@ -1,0 +1,67 @@
+/** What the users of a mirror see. */
+import { expect, test } from 'vitest';
+import { MirroredRun } from '@relevo/server/mirrors/mirrored-run';
+import { CLUSTER } from '@relevo/server/services/core/caller';
+import { numbers } from './archive-stage.ts';
+import { mirrored } from './mirrors-stage.ts';
+
+test('a wide gap holds up neither a read of the newest records nor retention', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    await source.create('t', { 'retention.ms': -1 });
+    await source.write('t', 0, 5, () => ({ timestamp: 1e12 }));
+    const { io, at } = source.led('t');
+    const run = new MirroredRun(io.led(at), await world.boot('filler'));
+    run.fillTo(5e9);
+    await io.mirrored.append(at, run.bytes, { leaderEpoch: -1, timeoutMs: 5000 });
+    await source.write('t', 5, 10, () => ({ timestamp: 1e12 + 1 }));
+    await stage.create();
+    await stage.untilCopied('t');
+    const { inspection, image, fetchBudget } = target.cluster.parts(0);
+    const next = inspection.scanner.next.bind(inspection.scanner);
+    let reads = 0;
+    inspection.scanner.next = (scan) => {
+      expect(++reads).toBeLessThan(500);
+      return next(scan);
+    };
+    const page = await inspection.newestRecords.read(CLUSTER, {
+      ...{ topic: image().topicsByName.get('t'), ends: new Map([[0, Infinity]]) },
+      ...{ limit: 100, claim: fetchBudget.responses.claim() },
+    });
+    expect(page.records.map(({ offset }) => offset).reverse()).toEqual([
+      ...numbers(0, 5),
+      ...numbers(5e9, 5e9 + 5),
+    ]);
+    expect(page).toMatchObject({ hasMore: false, skipped: [] });
+    for (const time of [1e12 + 1, 'latestTimestamp'])
+      expect(await target.offset('t', time)).toBe(5e9);
+
+    await stage.mirrors.promote('old', { execute: true, quietMs: 1 });
+    await target.admin.alterTopicConfig({ topic: 't', set: { 'retention.ms': 3600_000 } });
+    await world.sleep(2000);
+    expect(await target.read('t')).toEqual([]);
+  }));
+
+test('the lag grows also while the fetches wait for a limit', () =>
+  mirrored(async (stage) => {
+    const { source, world, mirrors } = stage;
+    await source.create('t', {});
+    await source.producer.send({ topic: 't', value: new Uint8Array(100_000) });
+    await stage.create({ bytesPerSecond: 1024 });
+    await stage.untilCopied('t');
+    await source.write('t', 0, 7);
+    await world.sleep(6000);
+    expect(await mirrors.status('old')).toMatchObject({ lag: 7 });
+  }));
+
+test('a promotion of all topics names one that was deleted here, even if it was created again', () =>
+  mirrored(async (stage) => {
+    const { source, target, mirrors } = stage;
+    for (const topic of ['t', 'u']) await source.create(topic, {});
+    await stage.create();
+    await target.admin.deleteTopic('t');
+    await target.create('t', {});
+    expect(await mirrors.promote('old', { quietMs: 1 })).toMatchObject({
+      warnings: [expect.stringContaining('topic "t" is left out')],
+    });
+  }));
