@@ -40,6 +40,7 @@ import {
 import type { Finding, LogReport, StoredBatch } from '@relevo/log/tools/verify-log';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { decompressRecords } from '@relevo/record/records';
+import { MetadataBatchCodec } from '@relevo/rpc/gen/cluster/metadata-records';
 import { SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
@@ -543,9 +544,18 @@ async function recordsOf(
   const found = identifyPartition(disk, dirname(path), name);
   const { topic, partition } = found ?? { topic: name, partition: 0 };
   const records = await decompressRecords(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX);
+  // In the metadata log, a key that starts with 0 marks the controller's records.
+  for (const { key, value } of name === QUORUM_DIRECTORY ? records : [])
+    if (key?.[0] === 0 && value !== null) maskMirrors(value);
   return records.map(({ offset, timestamp, key, value, headers }) =>
     recordJson({ topic, partition, offset, timestamp, key, value, headers }),
   );
+}
+
+/** Overwrites their definitions, which have credentials. Decoded bytes are views of the entry. */
+function maskMirrors(entry: Uint8Array): void {
+  for (const { record } of MetadataBatchCodec.decode(entry).records)
+    if (record.case === 'mirrorEntry') record.value.definition.fill(0);
 }
 
 function showEnd({ out }: CommandContext, log: string, end: BadEnd): void {
