@@ -92,7 +92,7 @@ export class Connection {
       this.#versions.some((one) => one.apiKey === key && one.maxVersion >= version);
     if (!has(FetchApi.key, 12) || !has(MetadataApi.key, 10))
       throw this.error(
-        'lacks Fetch 12 or Metadata 10: a mirror needs a broker of Kafka 2.8 or later',
+        'lacks Fetch 12 or Metadata 10: a mirror needs a broker of Kafka 2.8 or later, not a controller',
       );
   }
 

@@ -233,6 +233,7 @@ export class KafkaSource implements Api.Source {
     const facts = ERRORS[code];
     this.#isStale ||= facts.retriable;
     const text = facts.number === number ? `${facts.meaning} (${code})` : `Kafka's error ${number}`;
+    if (code === 'TOPIC_AUTHORIZATION_FAILED') why = "the mirror's user needs the right Read on it";
     const address = this.#brokers.get(of.leader) ?? this.#bootstrap.join();
     const message = `the source at ${address} does not serve ${of.topic}-${of.partition}: ${why ?? text}`;
     return { kind: 'refused', code, message };
