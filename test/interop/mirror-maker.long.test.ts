@@ -1,7 +1,9 @@
-/** The move from Apache Kafka to three brokers that docs/coming-from-kafka.md describes. */
+/** The two moves from Apache Kafka to three brokers that docs/coming-from-kafka.md describes. */
 import { createHash, randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test } from 'vitest';
+import { relevo as command } from '../../packages/cli/test/host.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
+import { runManualsCommands } from '../lib/mirror-manual.ts';
 import { freePorts } from '../lib/ports.ts';
 import { JAVA } from './clients.ts';
 import { installed, librariesOf } from './install.ts';
@@ -22,6 +24,32 @@ const libraries = installed('MirrorMaker', librariesOf('mirror-maker.xml'));
 const client = installed(JAVA.name, JAVA.installation);
 
 withCluster([JAVA], (stage) => {
+  test("the manual's four commands keep every offset", { timeout: START_MS }, async ({ skip }) => {
+    if ('missing' in libraries) return skip(libraries.missing);
+    if ('missing' in client) return skip(client.missing);
+    const { cluster } = stage();
+    const kafka = await startKafka(new Java(libraries.command, cluster.directory));
+    const [source, target] = [kafka, cluster.kafka].map((at) => new Program(client.command, at));
+    for (const program of [source, target]) onTestFinished(() => program.kill());
+    const topic = 'shop.orders';
+    await source.ask('createTopic', { topic, partitions: 1, replicas: 1 });
+    for (const value of ['aborted', 'first']) {
+      await source.ask('beginTransaction', { id: 'shop', ...order(value), topic });
+      await source.ask('endTransaction', { id: 'shop', commits: value === 'first' });
+    }
+    const bootstrap = String(cluster.bootstrap);
+    expect(await runManualsCommands(kafka, bootstrap)).toEqual([
+      expect.stringContaining('created mirror old'),
+      expect.stringContaining('100%  lag 0'),
+      expect.stringMatching(/^equal: /),
+      expect.stringContaining('would promote 1 topic'),
+    ]);
+    const run = (line: string) => command([...line.split(' '), '--bootstrap', bootstrap]);
+    expect(await run('mirror promote old --execute')).toMatchObject({ exitCode: 0 });
+    await target.ask('produce', { ...order('after'), topic });
+    expect((await run(`consume ${topic} --format %o=%v,`)).stdout).toBe('2=first,4=after,');
+  });
+
   const what = 'MirrorMaker 2 moves settings, records of 10 MiB, committed transactions and groups';
   test(what, { timeout: 3 * START_MS }, async ({ skip }) => {
     if ('missing' in libraries) return skip(libraries.missing);
