@@ -53,9 +53,11 @@ test("the manual's four commands move a topic", async () => {
   await source.fill('shop.orders');
   expect(await run('verify old')).toMatch(/but behind.*1 more offset/);
   expect(await run('promote old --quiet-time 1', 1)).toMatch(/blocked: .*paused/);
+  expect(await run('status old')).toContain('last known lag');
   await run('resume old');
   await run('promote old --execute --quiet-time 1');
   expect(await target.fill('shop.orders')).toBe(3);
+  expect(await run('promote old')).toContain('already promoted');
   await run('delete old');
   expect(await run(`create old --from ${source.kafka} --topics shop.*`, 1)).toMatch(
     /blocked: .*shop\.orders/,

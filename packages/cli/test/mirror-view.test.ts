@@ -10,9 +10,10 @@ test('a watched status of 1,000 topics fits a screen, and begins with those that
   );
   const status = wire.mirrorStatus({ topics, lag: 30_000, bytesPerSecond: 2e6, timeLeftMs: 4100 });
   const lines = statusText(status, NO_STYLE, 12).split('\n');
-  expect(lines).toHaveLength(24);
-  expect(lines[1]).toContain('25%  lag 30,000, 2.0 MB/s, 5 s left');
+  expect(lines).toHaveLength(18);
+  expect(lines[1]).toContain('25%  last known lag 30,000, 2.0 MB/s, 5 s left');
   expect(lines[4]).toMatch(/^t900 /);
+  expect(lines[17]).toBe('problem: t900, t901, t902, … and 97 more: diverged');
 });
 
 test('a difference is reported before a lag', () => {

@@ -35,6 +35,7 @@ const rate = (text: string): number => quantityBetween(0, 1e12, 'bytes')(text.re
 
 export const withDefinitionOptions = (command: Command): Command =>
   command
+    .addHelpText('after', '\n"TLS and login" is for this cluster, --command-config for the source.')
     .option('--from <addresses>', "host:port of some of the source's Kafka listeners", commaList)
     .option('--command-config <file>', "a client.properties with the source's TLS and login")
     .option('--topics <patterns>', 'copy these topics, also future ones', commaList)

@@ -56,11 +56,13 @@ export function statusText(status: MirrorStatus, style: Style, rowsMax: number =
     ...[...status.warnings, ...gaps].map((warning) => `${style.yellow('warning:')} ${warning}`),
   ];
   const left = timeLeftMs < 0 ? 'time left unknown' : `${secondsText(timeLeftMs)} left`;
-  const pace = `lag ${lag < 0 ? 'unknown' : count(lag)}, ${bytesText(bytesPerSecond)}/s${lag > 0 ? `, ${left}` : ''}`;
-  const bar = barOf(topics.filter((one) => !['promoted', 'deleted'].includes(one.state)));
+  const open = topics.filter((one) => !['promoted', 'deleted'].includes(one.state));
+  const isLive = open.every((one) => one.problem === '' && one.state !== 'paused');
+  const lagText = lag < 0 ? 'lag unknown' : `${isLive ? '' : 'last known '}lag ${count(lag)}`;
+  const pace = `${lagText}, ${bytesText(bytesPerSecond)}/s${lag > 0 ? `, ${left}` : ''}`;
   return [
     `mirror ${name} from ${sourceOf(status)}: ${style.bold(state)}`,
-    ...(state === 'promoted' ? [] : [`${bar ?? ''}  ${pace}`.trim()]),
+    ...(state === 'promoted' ? [] : [`${barOf(open) ?? ''}  ${pace}`.trim()]),
     '',
     table(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
     ...(topics.length > rowsMax ? [`… and ${plural(topics.length - rowsMax, 'more topic')}`] : []),
@@ -68,10 +70,14 @@ export function statusText(status: MirrorStatus, style: Style, rowsMax: number =
   ].join('\n');
 }
 
-export const problemsOf = ({ problems, topics }: MirrorStatus): readonly string[] => [
-  ...problems,
-  ...topics.flatMap(({ name, problem }) => (problem === '' ? [] : `${name}: ${problem}`)),
-];
+/** A source that is down gives all topics the same problem, which is named once. */
+export function problemsOf({ problems, topics }: MirrorStatus): readonly string[] {
+  const ofTopics = [...new Set(topics.map((one) => one.problem))].filter(Boolean).map((problem) => {
+    const names = topics.filter((one) => one.problem === problem).map((one) => one.name);
+    return `${shortened(names, 3).join(', ')}: ${problem}`;
+  });
+  return [...problems, ...ofTopics];
+}
 
 export function verdictText(partitions: readonly VerifiedPartition[], style: Style): string {
   const all = plural(partitions.length, 'partition');
@@ -118,7 +124,8 @@ export const namesText = (names: readonly string[], kind: string): string =>
 
 function barOf(topics: readonly MirroredTopicStatus[]): string | undefined {
   const partitions = topics.flatMap((topic) => topic.partitions);
-  if (partitions.length === 0 || partitions.some((one) => one.lag < 0)) return undefined;
+  if (partitions.length === 0 || partitions.some((one) => one.lag < 0 || one.problem !== ''))
+    return undefined;
   const copied = sum(partitions.map((one) => one.endOffset - one.startOffset));
   const lag = sum(partitions.map((one) => one.lag));
   return progressBar(lag === 0 ? 1 : copied / (copied + lag));

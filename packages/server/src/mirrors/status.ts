@@ -59,7 +59,7 @@ export function statusOf(
       ...reports.flatMap(({ problems }) => problems),
       ...[...stranded].map(
         ([topic, count]) =>
-          `topic "${topic}" has ${count} offsets at the source that the promotion left behind: stop its producers there, and write those records here`,
+          `topic "${topic}" has ${count} ${count === 1 ? 'offset' : 'offsets'} at the source that the promotion left behind: stop its producers there, and write those records here`,
       ),
     ],
     warnings: reports.flatMap(({ warnings }) => warnings),

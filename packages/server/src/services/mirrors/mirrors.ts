@@ -196,7 +196,12 @@ export class Mirrors {
         lag: 0,
       }));
     const isAll = request.topics.length === 0;
-    if (entries.length === 0 && (mirror.isClosed || !isAll)) return { ...NO_PLAN, topics: begun };
+    if (entries.length === 0 && (mirror.isClosed || !isAll))
+      return {
+        ...NO_PLAN,
+        topics: begun,
+        warnings: ['these topics are already promoted, or being promoted'],
+      };
     const { ends, ...plan } = await planPromotion(this.#deps, host.running(mirror.name), {
       entries,
       isAll,
