@@ -275,10 +275,10 @@ const nodeOnlyListsComponents: Rule = (files) => {
     : [`packages/server/src/node.ts: ${lines} lines; move logic into its component`];
 };
 
-/** Each protocol has its door. Besides, admin calls and some calls between brokers use clients' messages. */
+/** Each protocol has its door. Besides, admin calls and some calls between brokers use clients' messages, and a mirror is itself a client. */
 const CLIENT_MESSAGES = /^@relevo\/(rpc\/gen\/client|kafka)\//;
 const MAY_KNOW_CLIENT_MESSAGES =
-  /^packages\/server\/src\/(doors\/|peers\/|(controller|lifecycle)\/admin-[a-z-]+\.ts$)/;
+  /^packages\/server\/src\/(doors\/|peers\/|(services\/)?mirrors\/|metadata\/mirror-definitions\.ts$|(controller|lifecycle)\/admin-[a-z-]+\.ts$)/;
 
 const onlyDoorsKnowClients: Rule = (files) =>
   eachSource(
@@ -331,7 +331,11 @@ const FORBIDDEN_IMPORTS: readonly { from: RegExp; to: RegExp; why: string }[] = 
   { from: /^doors\//, to: /^@relevo\/controller\/image$/, why: 'use services/core/topics.ts' },
   { from: /^doors\//, to: /^@relevo\/(replicas|quorum)\//, why: 'doors call services' },
   { from: /^doors\//, to: /^services\/core\/access\.ts/, why: 'services authorize' },
-  { from: /^services\//, to: /^@relevo\/rpc\/gen\//, why: 'services use domain types' },
+  {
+    from: /^services\/(?!mirrors\/)/,
+    to: /^@relevo\/rpc\/gen\//,
+    why: 'services use domain types',
+  },
   {
     from: /^(coordinators|transactions|shares|services(?!\/core\/log-dirs\.ts))\//,
     to: /^@relevo\/replicas\/(?!(partition-io|refusals)$)/,
