@@ -24,6 +24,7 @@ const WORDS: Readonly<Record<string, string>> = {
   mechanism: 'SCRAM-SHA-512',
   action: 'write',
   type: 'group',
+  phase: 'promoting',
   'ClientQuota.name': 'consumer_byte_rate',
 };
 

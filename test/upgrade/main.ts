@@ -16,6 +16,7 @@ import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
+import { recordMirror } from './mirrors.ts';
 import { recordMoves } from './moves.ts';
 import { LONG_SESSIONS, recordMqtt } from './mqtt.ts';
 import { recordOwners } from './owners.ts';
@@ -118,6 +119,7 @@ try {
     hasUndo: true,
     hasSchemas: true,
     archive: await recordArchive(),
+    mirror: await recordMirror(),
     files,
   });
   process.stdout.write(`wrote ${path}: ${Object.keys(files).length} files\n`);

@@ -7,6 +7,7 @@ import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
 import { ARCHIVE, readArchive } from './archive.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
+import { MIRROR, readMirror } from './mirrors.ts';
 import { MOVES, finishMoves } from './moves.ts';
 import { MQTT, readMqtt } from './mqtt.ts';
 import { OWNERS } from './owners.ts';
@@ -111,4 +112,5 @@ export async function openRecording(name: string): Promise<void> {
     await cluster.destroy();
   }
   if (earlier.archive !== undefined) expect(await readArchive(earlier.archive)).toEqual(ARCHIVE);
+  if (earlier.mirror !== undefined) expect(await readMirror(earlier.mirror)).toEqual(MIRROR);
 }

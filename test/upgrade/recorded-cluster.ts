@@ -52,9 +52,13 @@ export interface RecordedCluster {
   /** See `schemas.ts`. */
   readonly hasSchemas?: boolean;
   readonly archive?: RecordedArchive;
+  readonly mirror?: RecordedMirror;
   /** Path below the cluster's directory → content in base64. */
   readonly files: Readonly<Record<string, string>>;
 }
+
+/** See `mirrors.ts`. */
+export type RecordedMirror = Readonly<Record<'source' | 'target', RecordedCluster['files']>>;
 
 /** The files of a directory tree, without locks and empty directories. */
 export function filesBelow(root: string): Record<string, string> {

@@ -24,7 +24,7 @@ import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from '
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
-import type { AlterMirror, CommitCheckpoints } from './mirror-commands.ts';
+import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';
 
 /** Defaults from the configuration of the node that decides. Used only while deciding. */
 export interface ClusterDefaults {

@@ -6,9 +6,16 @@ import { producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterDefaults, Decision, Nothing } from './commands.ts';
 import type { ClusterImage } from './image.ts';
+import type {
+  AlterMirror,
+  CommitCheckpoints,
+  FollowedTopic,
+  MirrorRemoval,
+  MirrorTransition,
+} from './mirror-changes.ts';
 import { FOLLOWED_SETTINGS, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
 import { checkpointOf, followsSource, topicsOfMirror } from './parts/mirrors.ts';
-import type { MirrorCheckpoint, MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
+import type { MirrorEntry, MirrorPhase, MirroredTopic } from './parts/mirrors.ts';
 import { serialOf } from './producer-id-commands.ts';
 import type { MetadataRecord } from './records.ts';
 import { replay } from './replay.ts';
@@ -23,69 +30,6 @@ import { restorationOf } from './undo-commands.ts';
 const MIRRORS_MAX = 100;
 /** A source with higher serial numbers in its producer ids must not use up those of this cluster. */
 const PASSED_SERIAL_MAX = 2 ** 31;
-
-export interface MirrorChange {
-  readonly name: string;
-  /** The mirror must have this `changeId`. It is empty for a new mirror. */
-  readonly basis: string;
-  /** This is its next `changeId`. The brokers' own changes keep the present one. */
-  readonly id: string;
-  readonly change:
-    | { readonly case: 'update'; readonly value: MirrorUpdate }
-    | { readonly case: 'follow'; readonly value: FollowedTopic }
-    | { readonly case: 'transition'; readonly value: MirrorTransition }
-    | { readonly case: 'removal'; readonly value: MirrorRemoval }
-    | { readonly case: undefined };
-}
-
-type MirrorUpdate = Pick<MirrorEntry, 'sourceClusterId' | 'definition' | 'isPaused'>;
-
-/** Creates a topic, or gives it the partitions and settings of its source. */
-interface FollowedTopic {
-  readonly name: string;
-  readonly topicId: string;
-  readonly sourceTopicId: string;
-  readonly partitions: number;
-  readonly replicationFactor: number;
-  readonly config: ReadonlyMap<string, string>;
-}
-
-interface MirrorTransition {
-  /** A key of `TRANSITIONS`. Topics in other phases stay as they are. */
-  readonly event: string;
-  readonly topics: readonly { readonly topicId: string; readonly ends: readonly number[] }[];
-  readonly problem: string;
-  /** See `MirrorEntry.isClosed`. */
-  readonly closes: boolean;
-}
-
-/** Deletes topics. A mirror that stays then creates them again. */
-interface MirrorRemoval {
-  readonly topicIds: readonly string[];
-  readonly removesMirror: boolean;
-}
-
-export interface AlterMirror extends MirrorChange {
-  readonly kind: 'alterMirror';
-  readonly seed: number;
-  /** See `DeleteTopic`. */
-  readonly hideAtMs?: number;
-}
-
-export interface CheckpointProposal {
-  readonly topicId: string;
-  readonly partition: number;
-  readonly leaderEpoch: number;
-  readonly checkpoint: MirrorCheckpoint | undefined;
-  /** A sealed log knows no higher producer id. */
-  readonly lastProducerId: number;
-}
-
-export interface CommitCheckpoints {
-  readonly kind: 'commitCheckpoints';
-  /** Each is for another partition. Outdated ones are ignored. */
-  readonly proposals: readonly CheckpointProposal[];
-}
 
 const TRANSITIONS: Readonly<Record<string, Partial<Record<MirrorPhase, MirrorPhase>>>> = {
   promote: { mirroring: 'promoting' },

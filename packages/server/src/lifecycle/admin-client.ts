@@ -29,7 +29,7 @@ import type {
 } from '@relevo/controller/commands';
 import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-commands';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import {
   alterTopicConfigRequest,

@@ -8,7 +8,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { MirrorChange } from '@relevo/controller/mirror-commands';
+import type { MirrorChange } from '@relevo/controller/mirror-changes';
 import { FOLLOWED_SETTINGS } from '@relevo/controller/mirror-rules';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';

@@ -83,7 +83,11 @@ export class GroupOffsets {
     const failures: string[] = [];
     const listed = await listGroups(link, failures);
     const found = await fetchOffsets(link, listed, failures, topics);
-    const here = new Set((await this.#deps.groups.list()).groups.map(({ group }) => group));
+    // A mirror that is altered has created groups itself.
+    const isNew = !this.#deps.image().mirrors.has(link.name);
+    const here = new Set(
+      isNew ? (await this.#deps.groups.list()).groups.map(({ group }) => group) : [],
+    );
     const warnings = [
       ...finding(
         'the state of share groups (queues) is not copied',

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-commands';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 import type { Admin } from '../services/core/admin.ts';
 import type { Caller } from '../services/core/caller.ts';

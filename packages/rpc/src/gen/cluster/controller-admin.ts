@@ -1164,7 +1164,7 @@ function readSchemaChangeAnswer(decoder: Decoder, end: number): SchemaChangeAnsw
   return { isStale, version, id, guid };
 }
 
-/** packages/controller/src/mirror-commands.ts explains these messages. */
+/** packages/controller/src/mirror-changes.ts explains these messages. */
 export interface MirrorChange {
   readonly name: string;
   readonly basis: string;

@@ -3,10 +3,11 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { checkNewMirror } from '@relevo/controller/mirror-commands';
-import type { MirrorChange } from '@relevo/controller/mirror-commands';
+import type { MirrorChange } from '@relevo/controller/mirror-changes';
 import { checkHasMirrors, mirrorNamed } from '@relevo/controller/mirror-rules';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { definitionOf, encodeDefinition } from '../../metadata/mirror-definitions.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import {
@@ -16,7 +17,6 @@ import {
   stopReasonOf,
   whyHalted,
 } from '../../mirrors/link.ts';
-import type * as api from '../../mirrors/messages.ts';
 import type { MirrorHost } from '../../mirrors/mirror-host.ts';
 import { checkNoBlockers, planDefinition, planPromotion } from '../../mirrors/plans.ts';
 import type { PlansDeps } from '../../mirrors/plans.ts';
