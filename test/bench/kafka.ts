@@ -18,9 +18,9 @@ const BROKER_JAVA = [
 ];
 
 /** Kafka's libraries and tools, which are installed on first use. Throws if that is not possible. */
-export function kafkaClassPath(): string {
-  const found = installed(`kafka-${VERSION}`, {
-    ...librariesOf('kafka.xml', `-Dkafka.version=${VERSION}`),
+export function kafkaClassPath(pom: 'kafka' | 'kafka-mirrors' = 'kafka'): string {
+  const found = installed(`${pom}-${VERSION}`, {
+    ...librariesOf(`${pom}.xml`, `-Dkafka.version=${VERSION}`),
     command: (folder) => [join(folder, 'lib', '*')],
   });
   if ('missing' in found) throw new Error(`Kafka is missing: ${found.missing}`);

@@ -1,4 +1,4 @@
-/** The checkers of `npm run chaos -- --transactions`, `--queues` and `--archive` find each anomaly, and allow what faults may cause. */
+/** The checkers of `npm run chaos -- --transactions`, `--queues`, `--archive` and `--mirror` find each anomaly, and allow what faults may cause. */
 import { describe, expect, test } from 'vitest';
 import { judge } from '../../lib/figures.ts';
 import { checkCopy } from './copy-checker.ts';
@@ -6,6 +6,7 @@ import { deliveriesOf } from './deliveries.ts';
 import { anomalyFigures, bars } from './figures.ts';
 import { checkJobs, checkLedger } from './ledger-checker.ts';
 import { cashOf, entriesOf, transferOf } from './ledger.ts';
+import { checkCounts, compareLogs } from './mirror-checker.ts';
 import { checkQueue } from './queue-checker.ts';
 import type { DeadLetter, QueueVerdict } from './queue-checker.ts';
 
@@ -158,5 +159,46 @@ describe('a restored ledger with the transfers 0, 200 and 400 of one account, an
     expect(failing('archive', checkJobs({ ...jobs, delivered: new Set(delivered) }))).toEqual(
       expected,
     );
+  });
+});
+
+describe('a mirror', () => {
+  /** A word is `offset,key,value,details`, and a tombstone has no value. */
+  const records = (text: string) =>
+    text.split(' ').map((word) => {
+      const [offset, key, value, details = ''] = word.split(',');
+      return { offset: Number(offset), key, value: value || null, details };
+    });
+  const logs = (topic: string, text: string, end = 4) => ({
+    [`shop-${topic}/0`]: { start: 0, end, records: records(text) },
+  });
+  const SOURCE = '0,a,x 1,b,y 2,a,z 3,b';
+
+  test.each([
+    ['none', SOURCE, []],
+    ['none', '1,b,y 2,a,z 3,b', ['offset 0']],
+    ['none', '0,a,x 1,b,y,header 2,a,z 3,b', ['offset 1']],
+    ['prices', '2,a,z', []],
+    ['prices', '0,a,w 2,a,z', ['offset 0']],
+    ['prices', '0,a,x 3,b', ['key a']],
+    ['prices', '1,b,y 2,a,z', ['key b']],
+  ])('of shop-%s with %s differs in %j', (topic, copy, expected) => {
+    const found = compareLogs(logs(topic, SOURCE), logs(topic, copy));
+    expect(found.map((line) => /, (.*?):/.exec(line)?.[1])).toEqual(expected);
+  });
+
+  test('must have each partition, with the same end', () => {
+    expect(compareLogs(logs('none', SOURCE), {})).toHaveLength(1);
+    expect(compareLogs(logs('none', SOURCE), logs('none', SOURCE, 5))).toHaveLength(1);
+  });
+
+  test.each([
+    ['0,aa,1:aay 1,aa,2:aax', []],
+    ['0,aa,1:aax', ['Lost']],
+    ['0,aa,1:aax 1,aa,2:aay 2,aa,3:aay', ['Duplicated']],
+    ['0,aa,1:aax 1,aa,1:aay', ['Reordered']],
+  ])('with the counts %s has the anomalies %j', (output, expected) => {
+    const anomalies = checkCounts(records('0,k,aax 1,k,aay'), records(output));
+    expect(failing('transaction', anomalies)).toEqual(expected);
   });
 });

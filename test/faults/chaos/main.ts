@@ -1,13 +1,13 @@
 /**
  * `npm run chaos -- [--kills N] [--only NAME] [--rate R] [--partitions P] [--losses-only] [--json
- * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy | --zones] [--client NAME]
+ * FILE] [--keep] [--groups | --transactions | --queues | --streams | --connectors | --mqtt | --archive | --scale | --busy | --zones | --mirror] [--client NAME]
  * [--records N] [--jobs N] [--devices N] [--faults N] [--seed N] [--mib N] [--points N]
  * [--loops N] [--seconds N] [--one-session] [--peers]`
  *
  * Starts three broker processes on this machine, keeps a steady acks=all load on them, and kills,
  * freezes and restarts them. Prints how long each failover took and whether records were lost.
  * `--groups` does the same with the instances of a consumer group. test/README.md describes
- * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale`, `--busy` and `--zones`.
+ * `--transactions`, `--queues`, `--streams`, `--connectors`, `--mqtt`, `--archive`, `--scale`, `--busy`, `--zones` and `--mirror`.
  */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -15,7 +15,7 @@ import { Relevo } from '@relevo/client';
 import { printFigures, type Bars, type Figures } from '../../lib/figures.ts';
 import { refuse, refuseUnknown, chosen, countOf, writeJson } from '../../lib/command.ts';
 import { HistoryFile } from '../history/history-file.ts';
-import { TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
+import { PATIENT, TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
 import { rollingRestart } from './rolling-restart.ts';
@@ -45,6 +45,7 @@ const { values } = parseArgs({
     mib: { type: 'string', default: '2048' },
     busy: { type: 'boolean', default: false },
     zones: { type: 'boolean', default: false },
+    mirror: { type: 'boolean', default: false },
     loops: { type: 'string', default: '40' },
     seconds: { type: 'string', default: '120' },
     'one-session': { type: 'boolean', default: false },
@@ -128,6 +129,7 @@ async function chosenSuite(): Promise<Suite> {
     'scale',
     'busy',
     'zones',
+    'mirror',
   ] as const;
   if (suites.filter((name) => values[name]).length > 1)
     refuse(`use only one of --${suites.join(', --')}`);
@@ -207,6 +209,16 @@ async function chosenSuite(): Promise<Suite> {
       cluster: network.cluster,
       ratePerSecond: 300,
       bars: ZONE_BARS,
+    };
+  }
+  if (values.mirror) {
+    const { mirror, MIRROR_BARS, MIRROR_SETTINGS } = await import('./mirror.ts');
+    const rounds = values.faults === undefined ? 6 : faults;
+    return {
+      scenarios: { mirror: (context) => mirror(context, rounds) },
+      settings: { ...PATIENT, ...MIRROR_SETTINGS },
+      cluster: { ownSessions: true },
+      bars: MIRROR_BARS,
     };
   }
   if (values.groups) {
