@@ -96,7 +96,9 @@ export async function mirrorStage(sourceCa?: string) {
       expect((await admin.listTopics()).filter(({ topic }) => !topic.startsWith('__'))).toEqual([]);
     },
     copies: async (from: string, changes: Properties) => {
+      const startMs = performance.now();
       const { exitCode, text } = await create(from, changes);
+      expect(performance.now() - startMs, 'no request times out').toBeLessThan(15_000);
       expect(exitCode, text).toBe(0);
       await copied(1);
       await admin.mirrors.delete('old', { deleteTopics: true });

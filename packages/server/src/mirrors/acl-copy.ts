@@ -222,7 +222,10 @@ async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): 
   };
   const users = await ask(
     'users',
-    source.call('any', DescribeUserScramCredentialsApi, () => ({ users: null })),
+    source.call('any', DescribeUserScramCredentialsApi, () => ({
+      // An empty list means all. With null, Kafka never answers a user who lacks the right.
+      users: [],
+    })),
   );
   const quotas = await ask(
     'quotas',
