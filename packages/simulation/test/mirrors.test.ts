@@ -426,14 +426,12 @@ test.each([true, false])('a bucket gets credentials only if it is encrypted (%s)
         options,
       }).slice();
       const change = { case: 'update', value: { ...entryOf(target), definition, isPaused: true } };
-      await target.cluster
-        .parts(0)
-        .controller.alterMirror({
-          name: 'old',
-          basis: entryOf(target).changeId,
-          id: 'next',
-          change,
-        });
+      await target.cluster.parts(0).controller.alterMirror({
+        name: 'old',
+        basis: entryOf(target).changeId,
+        id: 'next',
+        change,
+      });
       const point = await target.backups.create();
       expect(Buffer.concat([...target.store.objects.values()]).includes('hush')).toBe(false);
 
@@ -447,3 +445,14 @@ test.each([true, false])('a bucket gets credentials only if it is encrypted (%s)
     { target: { ...WITH_STORE, ...(isEncrypted && { 'archive.secret.file': 'given' }) } },
   ),
 );
+
+test('a new mirror shows no problem, and verify misses no copy that was deleted here', () =>
+  mirrored(async (stage) => {
+    await stage.source.create('t', {});
+    await stage.create();
+    expect((await stage.mirrors.status('old')).topics).toMatchObject([{ problem: '' }]);
+    await stage.target.admin.deleteTopic('t');
+    expect(await stage.mirrors.verify('old')).toMatchObject([
+      { difference: expect.stringContaining('deleted') },
+    ]);
+  }));

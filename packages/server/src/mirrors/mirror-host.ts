@@ -14,7 +14,8 @@ import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
 import type { RunningMirrorDeps } from './running-mirror.ts';
 
-const TICK_MS = 100;
+/** A tick visits all partitions, so with many it comes less often. Records do not wait for it. */
+const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
 export type MirrorHostDeps = RunningMirrorDeps & PartitionCopyDeps;
 
@@ -59,7 +60,8 @@ export class MirrorHost implements Component {
   imageChanged(): void {
     const { image, timers } = this.#deps;
     if (this.#isStopped || image().mirrors.size + this.#copies.size === 0) return;
-    this.#timer ??= timers.after(TICK_MS, () => {
+    const delayMs = Math.min(TICK_MS.min + this.#copies.size * TICK_MS.perPartition, TICK_MS.max);
+    this.#timer ??= timers.after(delayMs, () => {
       this.#timer = undefined;
       this.#tick();
       this.imageChanged();

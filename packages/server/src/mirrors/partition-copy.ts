@@ -313,7 +313,10 @@ export class PartitionCopy {
 }
 
 function checkDone(outcome: AppendOutcome | DeletionOutcome): void {
-  if (outcome.kind === 'refused') throw new ApiError(outcome.code, outcome.message);
+  if (outcome.kind !== 'refused') return;
+  const damage =
+    'the source has sent a batch with a wrong CRC: check the disk of its leader, or let another replica lead there';
+  throw new ApiError(outcome.code, outcome.code === 'CORRUPT_MESSAGE' ? damage : outcome.message);
 }
 
 type Epochs = MirrorCheckpoint['epochs'];

@@ -1,5 +1,8 @@
 /** Puts the status of a mirror together from the metadata and from what the brokers report. */
+import { NO_BROKER } from '@relevo/base/ids';
+import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
+import { whyNoLeader } from '@relevo/controller/no-leader';
 import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
   MirrorCheckpoint,
@@ -77,10 +80,20 @@ function topicStatus(
   const { topicId, name, phase } = entry;
   const topic = image.topicsById.get(topicId);
   if (topic === undefined) return { name, state: 'deleted', problem: '', lag: 0, partitions: [] };
-  const partitions = topic.partitions.flatMap((_, partition) => {
+  const partitions = topic.partitions.flatMap((placement, partition) => {
     const checkpoint = checkpointOf(image, topicId, partition);
     if (phase === 'promoted' && !checkpoint.isSealed) return [];
-    return [{ partition, ...partitionStatus(entry, checkpoint, partitionAt(topicId, partition)) }];
+    const status = {
+      partition,
+      ...partitionStatus(entry, checkpoint, partitionAt(topicId, partition)),
+    };
+    const isOffline =
+      placement.leader === NO_BROKER && !isNeverLed(placement) && phase !== 'promoted';
+    return [
+      isOffline
+        ? { ...status, problem: `it has no leader here: ${whyNoLeader(placement)}` }
+        : status,
+    ];
   });
   const stopped = partitions.find(({ isStopped }) => isStopped);
   const failing = stopped ?? partitions.find(({ problem }) => problem !== '');
@@ -101,7 +114,7 @@ function partitionStatus(
   const isFinal = finalOffset >= 0;
   const endOffset = isFinal ? finalOffset : (progress?.endOffset ?? -1);
   const isStopped = stopReason !== '' && !isFinal;
-  const failure = isFinal ? '' : (progress?.problem ?? 'its leader here has not reported yet');
+  const failure = isFinal ? '' : (progress?.problem ?? '');
   return {
     ...{ startOffset, endOffset, sourceEndOffset, sourceSeenMs, skipped, aborted, isStopped },
     lag: lagOf({ endOffset, sourceEndOffset }, checkpoint),

@@ -242,7 +242,13 @@ export class Mirrors {
     const mirror = await this.#managed(caller, name);
     const link = openLink(mirror, definitionOf(mirror), this.#deps);
     try {
-      yield* verifyTopics(this.#deps, link, this.#topics(name, topics));
+      // A copy that was deleted here is a difference, as long as the mirror should have it.
+      const entries = this.#topics(name, topics, true).filter(
+        (one) =>
+          this.#deps.image().topicsById.has(one.topicId) ||
+          (followsSource(one) && link.selectsTopic(one.name)),
+      );
+      yield* verifyTopics(this.#deps, link, entries);
     } finally {
       link.source.close();
     }
