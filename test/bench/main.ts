@@ -27,6 +27,7 @@ const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boolean> }
   ['moves', () => import('./moves.ts')],
   ['archive', () => import('./archive.ts')],
   ['schemas', () => import('./schemas.ts')],
+  ['mirror', () => import('./mirror.ts')],
   ['security', () => import('./security.ts')],
   ['http', () => import('./http.ts')],
   ['mqtt', () => import('./mqtt/mqtt.ts')],

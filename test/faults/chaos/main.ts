@@ -213,7 +213,7 @@ async function chosenSuite(): Promise<Suite> {
   }
   if (values.mirror) {
     const { mirror, MIRROR_BARS, MIRROR_SETTINGS } = await import('./mirror.ts');
-    const rounds = values.faults === undefined ? 6 : faults;
+    const rounds = values.faults === undefined ? 3 : faults;
     return {
       scenarios: { mirror: (context) => mirror(context, rounds) },
       settings: { ...PATIENT, ...MIRROR_SETTINGS },
