@@ -49,8 +49,8 @@ export class Shop {
     }
   }
 
-  async run(command: 'write' | 'stop-writing' | 'age', brokers = ''): Promise<void> {
-    await this.#java.ask(`${command} ${brokers}`);
+  run(command: 'write' | 'stop-writing' | 'age' | 'transactions', brokers = ''): Promise<string> {
+    return this.#java.ask(`${command} ${brokers}`);
   }
 
   /** Kafka Streams gets an empty directory, so it must restore its state from the changelog. */

@@ -121,6 +121,8 @@ async function promoteUnderFaults(move: Move): Promise<void> {
   await until(
     'a promotion without blockers',
     async () => {
+      // A killed application's transaction gets a marker when it expires, even if it has no record yet.
+      assert.equal(await shop.run('transactions', move.kafka.bootstrap), '[]');
       assert.deepEqual((await relevo.admin.mirrors.promote(MIRROR)).blockers, []);
       return true;
     },

@@ -37,6 +37,7 @@ class MovingShop {
           case "count" -> startStreams(input.next(), input.next());
           case "stop-counting" -> streams.close();
           case "age" -> age(input.next());
+          case "transactions" -> answer = unfinishedTransactions(input.next());
           case "read" -> answer = read(input.next(), input.next(), input.next());
           default -> throw new IllegalArgumentException("unknown command");
         }
@@ -130,6 +131,13 @@ class MovingShop {
       for (var topic : List.of("shop-prices", "shop-stock")) {
         admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.TOPIC, topic), List.of(reset))).all().get();
       }
+    }
+  }
+
+  static String unfinishedTransactions(String brokers) throws Exception {
+    try (var admin = Admin.create(Map.<String, Object>of("bootstrap.servers", brokers))) {
+      var states = List.of(TransactionState.ONGOING, TransactionState.PREPARE_ABORT, TransactionState.PREPARE_COMMIT);
+      return admin.listTransactions(new ListTransactionsOptions().filterStates(states)).all().get().toString();
     }
   }
 
