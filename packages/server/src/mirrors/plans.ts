@@ -176,6 +176,7 @@ export async function planPromotion(
     before.groups.map(({ group, offsets }) => [group, JSON.stringify(offsets)]),
   );
   const warnings = reports.flatMap((report) => [...report.problems, ...report.warnings]);
+  warnings.push(...(await deps.groupOffsets.check(link, planned)).warnings);
   for (const { name, topicId, phase } of isAll ? topicsOfMirror(image, link.name) : [])
     if (
       phase !== 'promoted' &&
