@@ -124,6 +124,8 @@ export class Fetcher {
           : new SourceError(why ?? 'it has no leader at the source');
       };
       await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
+      for (const leader of new Set(all.flatMap(({ place }) => place?.leader ?? [])))
+        void this.#loop(leader);
       if (!this.#isMeasuring) void this.#measure(all);
     } catch (error) {
       for (const { copy } of this.#all.values()) if (!copy.isChecked) copy.failed(error);
