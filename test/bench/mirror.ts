@@ -5,7 +5,8 @@
  * A record counts when all three replicas have synced it. MirrorMaker's connector runs in a standalone worker that stays warm, and
  * its clock starts when a twentieth has arrived. The mirror has fetched much more by then, so its clock starts before `create`.
  *
- * `memory` compares the peak resident memory of new brokers after a backlog and after one ten times as long.
+ * `memory` compares the peak resident memory of new brokers after one long backlog and after ten that are a tenth as long. Both
+ * sides then have copied equally much, and are equally warm.
  *
  * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick only shows that the benchmark works.
  */
@@ -87,12 +88,13 @@ async function memoryRow(kafka: KafkaCluster, short: Backlog): Promise<Row> {
   await fill(kafka, long);
   const peakAfter = async (backlog: Backlog): Promise<Figures> => {
     const target = await startTarget();
-    const figures = await mirror(kafka, target, backlog);
+    for (let copied = 0; copied < long.records; copied += backlog.records)
+      await mirror(kafka, target, backlog);
     const peaksKib = target.pids.map((pid) =>
       Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]),
     );
     await target.end();
-    return { ...figures, peakMib: Math.max(...peaksKib) / 1024 };
+    return { peakMib: Math.max(...peaksKib) / 1024 };
   };
   return {
     name: 'memory',
