@@ -18,8 +18,10 @@ import {
   read,
 } from './observability/sources.ts';
 import { stallTransaction } from './observability/stalled-transaction.ts';
+import { startMirror } from './observability/start-mirror.ts';
 
 let cluster: TestCluster;
+let source: TestCluster;
 /**
  * The metrics of all brokers together, because only the leader of the quorum reports on its voters.
  */
@@ -31,6 +33,8 @@ beforeAll(async () => {
   });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: 'orders' });
+  source = await TestCluster.start({ brokers: 1 });
+  await startMirror(relevo, source);
   const groups = new BusyGroups(relevo, 'orders');
   await groups.stall();
   const commit = await stallTransaction(relevo);
@@ -56,7 +60,7 @@ beforeAll(async () => {
   await relevo.close();
 });
 
-afterAll(() => cluster.destroy());
+afterAll(() => Promise.all([cluster.destroy(), source.destroy()]));
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number =>
   a.name < b.name ? -1 : 1;

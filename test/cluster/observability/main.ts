@@ -26,6 +26,7 @@ import { keepQueueBusy } from './busy-queue.ts';
 import { withCertificate } from './certificate.ts';
 import { dashboards, filledIn, FOLDER, metricsIn, queriesOf, read } from './sources.ts';
 import { stallTransaction } from './stalled-transaction.ts';
+import { startMirror } from './start-mirror.ts';
 
 const JOB = 'relevo';
 /** The alerts that must fire when a broker is lost, and clear when it is back. */
@@ -125,18 +126,6 @@ async function watched(program: string): Promise<string[]> {
     if (values.keep) console.log(`kept: ${directory} ${cluster.directory}`);
     else rmSync(directory, { recursive: true, force: true });
   }
-}
-
-/** Each broker leads one of its partitions. */
-async function startMirror(relevo: Relevo, source: TestCluster): Promise<void> {
-  await source.ready();
-  const old = await Relevo.connect({ brokers: source.bootstrap });
-  await old.admin.createTopic({ topic: 'mirrored', partitions: 3, replicationFactor: 1 });
-  await old.close();
-  await relevo.admin.mirrors.create('old', {
-    source: { bootstrap: [source.kafka] },
-    options: { topics: ['mirrored'] },
-  });
 }
 
 /** Otherwise the alerts about groups and transactions fire. */

@@ -62,13 +62,11 @@ export async function settingsOf(
 ): Promise<(topic: string) => SourceSettings> {
   const found = new Map<string, DescribeConfigsResult>();
   for (let at = 0; at < topics.length; at += TOPICS_PER_REQUEST) {
-    const resources = topics
-      .slice(at, at + TOPICS_PER_REQUEST)
-      .map(({ name }) => ({
-        resourceType: TOPIC_RESOURCE,
-        resourceName: name,
-        configurationKeys: null,
-      }));
+    const resources = topics.slice(at, at + TOPICS_PER_REQUEST).map(({ name }) => ({
+      resourceType: TOPIC_RESOURCE,
+      resourceName: name,
+      configurationKeys: null,
+    }));
     const { results } = await source.call('any', DescribeConfigsApi, () =>
       describeConfigsRequest({ resources }),
     );
