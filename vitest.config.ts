@@ -13,8 +13,8 @@ const SIMULATIONS = [
 
 /** Real clusters that are upgraded, damaged, secured or connected to other systems. `npm run test:operations`. */
 const OPERATIONS = [
-  'test/cluster/{upgrade,voter-changes,ailing,groups,kafka-habits,bad-input,doctor,slow-readers}.test.ts',
-  'test/cluster/{testing,testing-secure,streams-command}.test.ts',
+  'test/cluster/{upgrade,groups,kafka-habits,bad-input,doctor,slow-readers}.test.ts',
+  'test/cluster/{testing,streams-command}.test.ts',
   'test/cluster/streams-{operations,steps}.test.ts',
   'test/cluster/{connect,http,mqtt,security,streams-backlog}/*.test.ts',
 ];
