@@ -1,4 +1,4 @@
-/** Repairs of compacted logs that random runs rarely reach (`range-repair-model.test.ts`). */
+/** Repairs of compacted logs that random runs rarely reach (`range-repair-model.long.test.ts`). */
 import { describe, expect, test, vi } from 'vitest';
 import { encodeCheckpoint, replaceFileNow } from '#compiled/files/checkpoint-file';
 import type { RepairPeer } from '#compiled/repair/peer-batches';
