@@ -24,7 +24,7 @@ import {
 import type { Receipt, SendRequest, SendResponse } from '@relevo/rpc/gen/client/produce';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
-import { pause, until } from '../lib/wait.ts';
+import { DEADLINE_MS, pause, until } from '../lib/wait.ts';
 
 const TOPIC = 'orders';
 let cluster: TestCluster;
@@ -49,6 +49,15 @@ function clientOf(address: string): Client {
   const client = clients.get(address) ?? new Client(address, credentials.createInsecure());
   clients.set(address, client);
   return client;
+}
+
+/** After a refused connection, a channel fails all calls until its backoff ends, even if the broker is back. */
+function reconnect(address: string): Promise<void> {
+  return new Promise((resolve, reject) =>
+    clientOf(address).waitForReady(Date.now() + DEADLINE_MS, (error) =>
+      error === undefined ? resolve() : reject(error),
+    ),
+  );
 }
 
 const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes);
@@ -138,6 +147,7 @@ test('20 numbered calls, each cancelled and repeated, give 20 records with one r
       const [again] = await retry(request, at);
       victim.start();
       await cluster.ready();
+      await reconnect(victim.address);
       expect(again?.offset).toBe(at);
     }
     const [one] = await retry(request, at + 1);
@@ -203,6 +213,10 @@ class Sharer {
     this.#call.write(groupConsumeRequest({ request: { case: 'subscribe', value } }));
   }
 
+  get state(): string {
+    return `${this.values.length} records, ${this.#ended?.error?.message ?? 'no error'}`;
+  }
+
   /** It has read enough: what it has processed is committed. */
   async finish(): Promise<void> {
     this.#call.end();
@@ -230,24 +244,25 @@ test('callers without an SDK share a topic, and go on when one of them dies', as
   // Through different brokers.
   const sharers = cluster.brokers.map(({ address }) => new Sharer(address, topic));
   const seen = (): Set<string> => new Set(sharers.flatMap(({ values }) => values));
-  await until('all records', () => seen().size === wanted.size);
+  const shown = { state: () => sharers.map(({ state }) => state) };
+  await until('all records', () => seen().size === wanted.size, shown);
   const { address } = cluster.brokers[0] ?? { address: '' };
   const describe = async (): Promise<number[]> => {
     const request = describeGroupRequest({ group: 'sharers' });
     const { members } = await call(address, GroupAdminService.describeGroup, request);
     return members.map(({ owned }) => owned?.topics[0]?.partitions.length ?? 0);
   };
-  await until('two partitions each', async () => String(await describe()) === '2,2,2');
+  await until('two partitions each', async () => String(await describe()) === '2,2,2', shown);
   const [victim, ...others] = sharers;
   if (victim === undefined) throw new Error('no broker');
   victim.isStuck = true;
   const before = victim.values.length;
   await send(300, 600);
-  await until('records that are never finished', () => victim.values.length > before);
+  await until('records that are never finished', () => victim.values.length > before, shown);
   victim.kill();
   const processed = (): Set<string> =>
     new Set([...victim.values.slice(0, before), ...others.flatMap(({ values }) => values)]);
-  await until('the others to take them over', () => processed().size === wanted.size);
+  await until('the others to take them over', () => processed().size === wanted.size, shown);
   await Promise.all(others.map((sharer) => sharer.finish()));
 
   // Everything was committed: the next one only gets what is new.
@@ -256,7 +271,7 @@ test('callers without an SDK share a topic, and go on when one of them dies', as
   await until('the new records', () => next.values.length >= 10);
   expect(next.values.toSorted()).toEqual(Array.from({ length: 10 }, (_, at) => `${600 + at}`));
   await next.finish();
-}, 60_000);
+});
 
 test.each<[string, GroupConsumeRequest['request'], RegExp]>([
   [
