@@ -485,6 +485,13 @@ export interface RestoreFromPoint {
 
 export type Nothing = Readonly<Record<never, never>>;
 
+/** The decision of a command that has no answer, and whose records share one log entry. */
+export const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
+  records,
+  atomic: true,
+  response: {},
+});
+
 /** All commands with their answers. */
 export interface Commands {
   readonly activate: { command: Activate; answer: Nothing };

@@ -4,6 +4,7 @@ import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
+import { decided } from './commands.ts';
 import type { ClusterDefaults, Decision, Nothing } from './commands.ts';
 import type { ClusterImage } from './image.ts';
 import type {
@@ -205,9 +206,3 @@ function promotion(image: ClusterImage, topicId: Uuid): MetadataRecord[] {
     ...restorationOf(topic, topic.name),
   ];
 }
-
-const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
-  records,
-  atomic: true,
-  response: {},
-});

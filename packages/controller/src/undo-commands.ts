@@ -2,6 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import { unchanged } from './activation.ts';
+import { decided } from './commands.ts';
 import type { Decision, DeletionRef, Nothing, PurgeTopic, RestoreTopic } from './commands.ts';
 import type { ClusterImage, TopicImage } from './image.ts';
 import { checkNotMirrored } from './mirror-rules.ts';
@@ -50,9 +51,3 @@ function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): 
     `the deleted topic with id ${topicId} was ${fate} meanwhile`,
   );
 }
-
-const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
-  records,
-  atomic: true,
-  response: {},
-});

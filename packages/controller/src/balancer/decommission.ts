@@ -11,6 +11,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { registeredBroker, removalRecords } from '../broker-removal.ts';
+import { decided } from '../commands.ts';
 import type {
   AlterBalancer,
   DecommissionBroker,
@@ -21,7 +22,6 @@ import type {
 import { isEligible } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { checkMovesLevel } from '../move-commands.ts';
-import type { MetadataRecord } from '../records.ts';
 import type { Plan } from './plan.ts';
 
 /** Throws if the broker cannot be emptied. `plan` counts it as decommissioned. */
@@ -74,9 +74,3 @@ export function decideAlterBalancer(
   if (ifRebalance !== image.balancer.rebalance) return decided([]);
   return decided([{ kind: 'balancerChange', ...image.balancer, ...change }]);
 }
-
-const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
-  records,
-  atomic: true,
-  response: {},
-});
