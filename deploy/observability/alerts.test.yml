@@ -1093,3 +1093,19 @@ tests:
       - expr: count(ALERTS{alertname="RelevoMirrorSourceGrew", alertstate="firing"}) or vector(0)
         eval_time: 17m
         exp_samples: [{ labels: '{}', value: 0 }]
+
+  - name: RelevoMirrorGroupLeftBehind, until the group has moved
+    interval: 1m
+    input_series:
+      - series: 'relevo_mirror_stranded_groups{job="relevo", instance="a", mirror="old"}'
+        values: '0x4 1x9 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoMirrorGroupLeftBehind", alertstate="firing"}) or vector(0)
+        eval_time: 6m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorGroupLeftBehind", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoMirrorGroupLeftBehind", alertstate="firing"}) or vector(0)
+        eval_time: 17m
+        exp_samples: [{ labels: '{}', value: 0 }]

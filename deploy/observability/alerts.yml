@@ -489,3 +489,13 @@ groups:
           description: >-
             A producer still writes to the source, or a failover left records behind. `relevo mirror
             status {{ $labels.mirror }}` names the topics.
+
+      - alert: RelevoMirrorGroupLeftBehind
+        expr: max by (namespace, job, mirror) (relevo_mirror_stranded_groups) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} groups have gone on at the source of mirror {{ $labels.mirror }} after the promotion'
+          description: >-
+            They miss new records there, and repeat old ones here. `relevo mirror status {{ $labels.mirror }}`
+            names the groups.

@@ -42,3 +42,40 @@ test('a group that cannot be copied holds up the promotion, but no other group',
     expect((await target.admin.describeGroup('billing')).partitions).toMatchObject([{ offset: 0 }]);
     await Promise.all([queue.close(), working]);
   }));
+
+test('a group that goes on at the source after the promotion is reported until it is as far here', () =>
+  mirrored(async (stage) => {
+    const { source, target, world, mirrors } = stage;
+    const notes = async () => {
+      await world.sleep(2500);
+      const { problems, warnings } = await mirrors.status('old');
+      return [stage.metric('stranded_groups'), ...problems, ...warnings];
+    };
+    await source.create(topic, {});
+    await source.write(topic, 0, 20);
+    for (const group of ['billing', 'moved']) await commit(source, group, 5);
+    await stage.create();
+    await mirrors.promote('old', { execute: true, quietMs: 1 });
+    await commit(target, 'moved', 9);
+    // Nobody has moved this group, or wants to.
+    await commit(source, 'console-1', 20);
+    expect(await notes()).toEqual([0]);
+
+    await commit(source, 'billing', 12);
+    expect(await notes()).toEqual([1, expect.stringMatching(/"billing" is 7 offsets further/)]);
+    await commit(target, 'billing', 12);
+    expect(await notes()).toEqual([0]);
+
+    // Its other members already read here, so each record is processed twice.
+    await commit(target, 'moved', 20);
+    const forgotten = source.relevo.consumer({ group: 'moved', topics: [topic] });
+    const reading = forgotten.run({ handler: () => undefined });
+    expect(await notes()).toEqual([1, expect.stringMatching(/"moved" still reads "orders"/)]);
+    await Promise.all([forgotten.close(), reading]);
+    expect(await notes()).toEqual([0]);
+
+    // What the source got after the promotion has other offsets here.
+    await source.write(topic, 20, 25);
+    await commit(source, 'moved', 25);
+    expect(await notes()).toEqual([0, expect.stringContaining('5 offsets at the source')]);
+  }));

@@ -65,3 +65,44 @@ test('a promotion of all topics names one that was deleted here, even if it was 
       warnings: [expect.stringContaining('topic "t" is left out')],
     });
   }));
+
+test('the lag of a paused mirror includes new partitions and topics', () =>
+  mirrored(async (stage) => {
+    const { source, world, mirrors } = stage;
+    await source.create('t', {});
+    await stage.create();
+    await stage.untilCopied('t');
+    await mirrors.pause('old');
+    await source.admin.createPartitions('t', 2);
+    await source.create('u', {});
+    await source.write('t', 0, 1);
+    await source.write('t', 0, 20, () => ({ partition: 1 }));
+    await source.write('u', 0, 305);
+    await source.admin.deleteRecords({ topic: 'u', before: 5 });
+    await world.sleep(8000);
+    expect(await mirrors.status('old')).toMatchObject({
+      ...{ lag: 321, timeLeftMs: -1, problems: [], topics: [{ name: 't', lag: 21 }] },
+      warnings: [expect.stringMatching(/no copy here yet.*: t, u$/)],
+    });
+    expect(stage.metric('lag_offsets')).toBe(321);
+
+    const join = stage.separate();
+    await world.sleep(60_000);
+    expect(await mirrors.status('old')).toMatchObject({ lag: 321, problems: [] });
+    join();
+    await mirrors.resume('old');
+    await world.sleep(40_000);
+    expect(await mirrors.status('old')).toMatchObject({ lag: 0, warnings: [] });
+  }));
+
+test('a paused mirror reports records that reach the source after a promotion', () =>
+  mirrored(async (stage) => {
+    const { source, world, mirrors } = stage;
+    for (const topic of ['t', 'u']) await source.create(topic, {});
+    await stage.create();
+    await mirrors.promote('old', { topics: ['t'], execute: true, quietMs: 1 });
+    await mirrors.pause('old');
+    await source.write('t', 0, 3);
+    await world.sleep(2500);
+    expect(stage.metric('stranded_offsets')).toBe(3);
+  }));

@@ -4,6 +4,7 @@ import { createServer } from 'node:http';
 import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { expect, onTestFinished, test } from 'vitest';
+import { pause } from '../../lib/wait.ts';
 
 const eventually = <Value>(read: () => Value) =>
   expect.poll(read, { timeout: 20_000, interval: 200 });
@@ -125,7 +126,7 @@ test('an id with another meaning here is a blocker', async () => {
   await expect(create({ registry })).rejects.toThrow(/theirs version 1.*id 1/);
 });
 
-test('a large registry is asked little, and only a broken schema of a mirrored topic blocks', async () => {
+test('a slow registry is spared, no record overtakes its schema, and only a broken schema of a mirrored topic blocks', async () => {
   const { here, client, create, status } = await pair();
   await using origin = await startCluster({ brokers: 1 });
   const owner = await Relevo.connect({ bootstrap: origin.bootstrap });
@@ -133,14 +134,16 @@ test('a large registry is asked little, and only a broken schema of a mirrored t
   const { schemas } = owner.admin;
   for (let at = 0; at < 210; at++)
     await schemas.register(avro(`s${at}`, at === 0 ? 'broken' : `n${at}`));
-  const asked: string[] = [];
+  const indexedMs: number[] = [];
   // The proxy spoils schemas, which no Relevo would store.
   const proxy = createServer(({ url = '' }, response) => {
-    asked.push(url);
+    const isIndex = url.includes('/schemas?') && url.includes('offset=0&');
+    if (isIndex) indexedMs.push(performance.now());
     if (url.startsWith('/page')) return void response.end('secret');
     if (url.startsWith('/moved'))
       return void response.writeHead(302, { location: '/secret' }).end('secret');
-    fetch(origin.httpUrl + url)
+    pause(isIndex ? 400 : 0)
+      .then(() => fetch(origin.httpUrl + url))
       .then(async (answer) =>
         response.writeHead(answer.status).end((await answer.text()).replace('broken', '\\"')),
       )
@@ -155,16 +158,21 @@ test('a large registry is asked little, and only a broken schema of a mirrored t
     );
   expect((await create({ registry: { url } })).warnings.join()).toContain('s0 version 1');
   await eventually(() => status('warnings')).toContain('s0 version 1');
-  asked.length = 0;
-  await eventually(() => asked.length).toBeGreaterThan(5);
-  expect(asked.filter((path) => !path.startsWith('/schemas/ids/'))).toEqual([]);
 
-  const { id } = await schemas.register(avro('shop.orders-value', 'fresh'));
+  // An import may use any id, so the next ids of a registry do not tell whether it has changed.
+  await schemas.alter({ subject: 'shop.orders-value', mode: 'IMPORT' });
+  const { id } = await schemas.register({
+    ...avro('shop.orders-value', 'fresh'),
+    id: 900,
+    version: 1,
+  });
   await client.producer().send({ topic: 'shop.orders', value: 'x' });
   await eventually(() => here.listOffsets({ topic: 'shop.orders', at: 'latest' })).toMatchObject([
     { offset: 1 },
   ]);
   expect(await here.schemas.get({ id })).toMatchObject({ subject: 'shop.orders-value' });
+  await eventually(() => indexedMs.length).toBeGreaterThan(2);
+  expect(indexedMs[2] - indexedMs[1]).toBeGreaterThan(10 * 400 - 50);
   await schemas.register(avro('shop.bills-value', 'broken2'));
   await eventually(() => status('problems')).toContain('shop.bills-value version 1');
 });

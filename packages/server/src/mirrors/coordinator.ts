@@ -4,20 +4,20 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
 import { FOLLOWED_SETTINGS } from '@relevo/controller/mirror-rules';
-import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclCopy } from './acl-copy.ts';
 import type { GroupOffsets } from './group-offsets.ts';
+import { strandedGroups, strandedOffsets, waitingOffsets } from './leftovers.ts';
 import { whyHalted } from './link.ts';
 import type { Link } from './link.ts';
 import type { MetadataChanges } from './metadata-changes.ts';
+import type { SchemaRounds } from './schema-rounds.ts';
 import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
 import type { SourceTopic } from './source/source.ts';
 import type { ClusterProgress } from './status.ts';
@@ -31,14 +31,14 @@ export interface CoordinatorDeps extends Pick<Ports, 'clock' | 'random' | 'logge
   readonly changes: MetadataChanges;
   readonly groupOffsets: GroupOffsets;
   readonly aclCopy: AclCopy;
-  readonly copySchemas: () => Promise<readonly string[]>;
+  readonly schemas: SchemaRounds;
   readonly progress: () => Promise<ClusterProgress>;
 }
 
-type Outcome = Pick<MirrorProgress, 'problems' | 'warnings' | 'stranded'>;
-
-export const coordinatorOf = (image: ClusterImage): BrokerId | undefined =>
-  [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isEligible(image, id));
+export type Outcome = Pick<
+  MirrorProgress,
+  'problems' | 'warnings' | 'stranded' | 'strandedGroups' | 'waiting'
+>;
 
 export const notAdopted = (topic: string): string =>
   `topic "${topic}" exists here already, and a mirror never adopts a topic: delete it here, or use --exclude`;
@@ -46,7 +46,7 @@ export const notAdopted = (topic: string): string =>
 export class Coordinator {
   readonly #link: Link;
   readonly #deps: CoordinatorDeps;
-  #outcome: Outcome = { problems: [], warnings: [], stranded: [] };
+  #outcome: Outcome = { problems: [], warnings: [], stranded: [], strandedGroups: [], waiting: [] };
   #promotionProblems: readonly string[] = [];
   #refreshedMs = -Infinity;
   #polledMs = -Infinity;
@@ -132,66 +132,48 @@ export class Coordinator {
     return problems;
   }
 
-  /** A step that fails does not hold up the others. */
+  /** A step that fails does not hold up the others, and its last count stays. */
   async #refresh(mirror: MirrorEntry): Promise<void> {
-    const { groupOffsets, aclCopy, copySchemas } = this.#deps;
+    const { image, groupOffsets, aclCopy, schemas } = this.#deps;
     const link = this.#link;
     const problems: string[] = [];
     const warnings: string[] = [];
-    const isOver = mirror.isClosed && !this.#topics().some(followsSource);
-    // After the last promotion, the source is expected to go away.
+    // During a pause and after the last promotion, the source is only watched, and may go away.
+    const copies = !mirror.isPaused && (!mirror.isClosed || this.#topics().some(followsSource));
     const note = (error: unknown): void =>
-      void (isOver ? warnings : problems).push(messageOf(error));
-    const metadata = mirror.isPaused ? undefined : await link.source.metadata().catch(note);
-    let { stranded } = this.#outcome;
-    if (metadata) {
-      const selected = selectedTopics(link, metadata);
-      if (!isOver) {
-        problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
-        warnings.push(...((await copySchemas().catch(note)) ?? []));
-        warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
-        // The source's offsets mean other records in a topic that has diverged or was created again.
-        const topics = this.#topics().filter(
-          (one) =>
-            followsSource(one) &&
-            whyUnusable(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
-            whyHalted(this.#deps.image(), link, one) === undefined,
-        );
-        warnings.push(...((await groupOffsets.copy(link, topics).catch(note)) ?? []));
-      }
-      stranded = (await this.#stranded(mirror, selected).catch(note)) ?? stranded;
+      void (copies ? problems : warnings).push(messageOf(error));
+    const metadata = await link.source.metadata().catch(note);
+    if (!metadata) {
+      this.#outcome = { ...this.#outcome, problems, warnings };
+      return;
     }
-    this.#outcome = { problems, warnings, stranded };
-  }
-
-  /** Counts what the source has beyond the promoted copies, also in partitions and topics that came later. */
-  async #stranded(
-    mirror: MirrorEntry,
-    selected: readonly SourceTopic[],
-  ): Promise<Outcome['stranded']> {
-    const image = this.#deps.image();
-    const entries = new Map(topicsOfMirror(image, mirror.name).map((one) => [one.name, one]));
-    const left = selected.filter(({ name }) =>
-      entries.has(name) ? entries.get(name)?.phase === 'promoted' : mirror.isClosed,
-    );
-    const ends = await boundsOf(this.#link.source, left, 'latest');
-    return left.flatMap(({ name, id }) => {
-      const entry = entries.get(name);
-      const copied = (partition: number): number =>
-        entry?.sourceTopicId === id
-          ? Math.max(checkpointOf(image, entry.topicId, partition).finalOffset, 0)
-          : 0;
-      const count = (ends.get(name) ?? []).reduce(
-        (sum, end, at) => sum + Math.max(end - copied(at), 0),
-        0,
+    if (copies) {
+      const selected = selectedTopics(link, metadata);
+      problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
+      warnings.push(...((await schemas.recent().catch(note)) ?? []));
+      warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
+      // The source's offsets mean other records in a topic that has diverged or was created again.
+      const topics = this.#topics().filter(
+        (one) =>
+          followsSource(one) &&
+          whyUnusable(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
+          whyHalted(image(), link, one) === undefined,
       );
-      return count > 0 ? [{ topic: name, count }] : [];
-    });
+      warnings.push(...((await groupOffsets.copy(link, topics).catch(note)) ?? []));
+    }
+    const [view, last] = [{ link, mirror, metadata }, this.#outcome];
+    this.#outcome = {
+      ...{ problems, warnings },
+      waiting: (await waitingOffsets(image(), view).catch(note)) ?? last.waiting,
+      stranded: (await strandedOffsets(image(), view).catch(note)) ?? last.stranded,
+      strandedGroups:
+        (await strandedGroups(image(), view, groupOffsets).catch(note)) ?? last.strandedGroups,
+    };
   }
 
   /** The topics go on together or not at all, because one application may use them all (X3). Returns the problems. */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
-    const { groupOffsets, aclCopy, copySchemas, progress } = this.#deps;
+    const { groupOffsets, aclCopy, schemas, progress } = this.#deps;
     const topics = this.#topics().filter(({ phase }) => phase === 'promoting');
     if (topics.length === 0) return [];
     const sources = await this.#unchanged(mirror, topics);
@@ -206,7 +188,7 @@ export class Coordinator {
     if (!isCopied) return [];
     const problems = await this.#followTopics(mirror, sources);
     if (problems.length > 0) return problems;
-    await copySchemas();
+    await schemas.next();
     await aclCopy.copy(this.#link);
     await groupOffsets.copy(this.#link, topics);
     if (await this.#unchanged(mirror, topics)) await this.#transition(mirror, 'drain', topics);

@@ -8,6 +8,7 @@ import { isPaused } from './link.ts';
 import type { Link } from './link.ts';
 import { CopyStop, divergence } from './mirrored-run.ts';
 import type { PartitionCopy } from './partition-copy.ts';
+import type { SchemaRounds } from './schema-rounds.ts';
 import { RECREATED, whyUnusable } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourcePosition, SourceRead } from './source/source.ts';
@@ -33,8 +34,7 @@ const LOCATE_AGAIN_MS = 400;
 export interface FetcherDeps extends Pick<Ports, 'clock'>, StorableDeps {
   readonly image: () => ClusterImage;
   readonly copiedBytes: Counter;
-  /** Resolves when this cluster has the schemas that the source had before the call. */
-  readonly copySchemas: () => Promise<unknown>;
+  readonly schemas: SchemaRounds;
 }
 
 interface Fetched {
@@ -276,7 +276,7 @@ export class Fetcher {
   async #awaitSchemas(fetched: Fetched, offset: number): Promise<void> {
     fetched.awaitsSchemas = true;
     await fetched.copy.attempt(async () => {
-      await this.#deps.copySchemas();
+      await this.#deps.schemas.next();
       fetched.schemasTo = offset;
     });
     fetched.awaitsSchemas = false;

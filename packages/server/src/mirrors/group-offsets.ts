@@ -19,6 +19,7 @@ import type { LocatedCoordinator } from '../coordinators/coordinators.ts';
 import type { Groups } from '../coordinators/groups.ts';
 import type { Standing } from '../lifecycle/standing.ts';
 import type { Connections } from '../peers/connections.ts';
+import { NO_MEMBER } from '../services/groups/group-service.ts';
 import { LATEST } from '../services/groups/log-offsets.ts';
 import type { LogOffsets } from '../services/groups/log-offsets.ts';
 import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
@@ -77,6 +78,13 @@ export class GroupOffsets {
     const found = await fetchOffsets(link, await listGroups(link, failures), failures, topics);
     if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
     return found;
+  }
+
+  /** Returns the offsets that a group has in this cluster, by the names of their partitions. */
+  async committedHere(group: string): Promise<Map<string, number>> {
+    const request = { group, topics: undefined, ...NO_MEMBER };
+    const offsets = await this.#deps.groups.call('fetchOffsets', request);
+    return new Map(offsets.map((one) => [partitionName(one.topic, one.partition), one.offset]));
   }
 
   async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {

@@ -1,6 +1,8 @@
 /** A mirror as a broker uses it: its decoded definition, and the connections to its source. */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
@@ -81,6 +83,10 @@ export function checkDefinition(definition: MirrorDefinition): void {
     `certificates and patterns have at most ${DEFINITION_BYTES_MAX} bytes together`,
   );
 }
+
+/** Names the broker that runs the `Coordinator` of every mirror. */
+export const coordinatorOf = (image: ClusterImage): BrokerId | undefined =>
+  [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isEligible(image, id));
 
 export const isPaused = ({ mirrors }: ClusterImage, link: Link, topic: string): boolean =>
   mirrors.get(link.name)?.isPaused !== false || !link.selectsTopic(topic);

@@ -51,7 +51,7 @@ export class MirrorHost implements Component {
             'NOT_COORDINATOR',
             `another broker copies the schemas of mirror "${name}"`,
           );
-        await mirror.copySchemas();
+        await mirror.schemas.next();
         return { name };
       }),
     ];

@@ -1,6 +1,7 @@
 /** Each broker reports its own part of a mirror, so the values of all brokers add up. */
 import type { Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import { totalOf } from './leftovers.ts';
 import { isPaused } from './link.ts';
 import type { RunningMirror } from './running-mirror.ts';
 
@@ -17,8 +18,8 @@ export function measureMirrors(
     );
   measure(
     'relevo_mirror_lag_offsets',
-    'Offsets of the source that the partitions led here still lack.',
-    ({ lag }) => lag,
+    'Offsets of the source that the partitions led here still lack; one broker adds the partitions without a copy.',
+    ({ lag, outcome }) => lag + totalOf(outcome?.waiting ?? []),
   );
   measure(
     'relevo_mirror_copied_bytes_total',
@@ -49,7 +50,7 @@ export function measureMirrors(
   measure(
     'relevo_mirror_problems',
     'Failures to follow topics, settings, group offsets, schemas or ACLs; 0 except on one broker.',
-    ({ isCoordinator, coordinator }) => (isCoordinator ? coordinator.outcome.problems.length : 0),
+    ({ outcome }) => outcome?.problems.length ?? 0,
   );
   measure(
     'relevo_mirror_paused',
@@ -60,7 +61,11 @@ export function measureMirrors(
   measure(
     'relevo_mirror_stranded_offsets',
     'Offsets that the source has beyond the promoted copies; 0 except on one broker.',
-    ({ isCoordinator, coordinator }) =>
-      isCoordinator ? coordinator.outcome.stranded.reduce((sum, { count }) => sum + count, 0) : 0,
+    ({ outcome }) => totalOf(outcome?.stranded ?? []),
+  );
+  measure(
+    'relevo_mirror_stranded_groups',
+    'Groups that have gone on with promoted topics at the source; 0 except on one broker.',
+    ({ outcome }) => outcome?.strandedGroups.length ?? 0,
   );
 }

@@ -8,6 +8,7 @@ import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 import { pause } from '../services/core/patience.ts';
 import { notAdopted } from './coordinator.ts';
+import { abridged } from './copy-support.ts';
 import { isPlainName, whyHalted } from './link.ts';
 import type { Link } from './link.ts';
 import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
@@ -240,9 +241,8 @@ export function checkNoBlockers({ blockers }: MirrorPlan): void {
 const sum = (numbers: readonly number[] = []): number =>
   numbers.reduce((total, one) => total + one, 0);
 
-function listed(names: readonly string[]): string {
-  const shown = names.slice(0, NAMES_SHOWN).map((name) => `"${name}"`);
-  return (
-    shown.join(', ') + (names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '')
-  );
-}
+const listed = (names: readonly string[]): string =>
+  abridged(
+    names.map((name) => `"${name}"`),
+    NAMES_SHOWN,
+  ).join(', ');

@@ -2,7 +2,6 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { Semaphore } from '@relevo/base/semaphore';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
 import {
@@ -12,27 +11,25 @@ import {
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { definitionOf } from '../metadata/mirror-definitions.ts';
 import type { Connections } from '../peers/connections.ts';
-import { pause } from '../services/core/patience.ts';
-import { Coordinator, coordinatorOf } from './coordinator.ts';
-import type { CoordinatorDeps } from './coordinator.ts';
+import { Coordinator } from './coordinator.ts';
+import type { CoordinatorDeps, Outcome } from './coordinator.ts';
 import { Fetcher } from './fetcher.ts';
-import { openLink } from './link.ts';
+import { coordinatorOf, openLink } from './link.ts';
 import type { Link } from './link.ts';
 import type { PartitionCopy } from './partition-copy.ts';
 import type { SchemaCopy } from './schema-copy.ts';
+import { SchemaRounds } from './schema-rounds.ts';
 import { lagOf } from './status.ts';
 import type { ClusterProgress } from './status.ts';
 import type { StorableDeps } from './storable-batches.ts';
 
 const PROGRESS_DEADLINE_MS = 2_000;
-const SCHEMAS_DEADLINE_MS = 60_000;
-const SCHEMAS_INTERVAL_MS = 1_000;
 /** Rates are measured over ten samples, a second apart. */
 const SAMPLES = 10;
 const SAMPLE_MS = 1_000;
 
 export interface RunningMirrorDeps
-  extends Ports, StorableDeps, Omit<CoordinatorDeps, 'copySchemas' | 'progress'> {
+  extends Ports, StorableDeps, Omit<CoordinatorDeps, 'schemas' | 'progress'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: Connections;
   readonly schemaCopy: SchemaCopy;
@@ -41,33 +38,37 @@ export interface RunningMirrorDeps
 export class RunningMirror {
   readonly entry: MirrorEntry;
   readonly link: Link;
-  readonly coordinator: Coordinator;
+  readonly schemas: SchemaRounds;
   /** This broker leads these partitions. */
   copies: readonly PartitionCopy[] = [];
   copiedBytes = 0;
   readonly #deps: RunningMirrorDeps;
   readonly #fetcher: Fetcher;
+  readonly #coordinator: Coordinator;
   readonly #samples: { readonly atMs: number; readonly bytes: number; readonly lag: number }[] = [];
-  readonly #schemaTurns = new Semaphore(1);
-  #nextSchemaCopy: Promise<readonly string[]> | undefined;
-  #schemasAllowedMs = 0;
 
   constructor(entry: MirrorEntry, deps: RunningMirrorDeps) {
     this.entry = entry;
     this.#deps = deps;
     this.link = openLink(entry, definitionOf(entry), deps);
-    const copySchemas = (): Promise<readonly string[]> => this.copySchemas();
+    const schemas = new SchemaRounds(this.link, deps);
     const copiedBytes = { add: (bytes: number) => void (this.copiedBytes += bytes) };
-    this.#fetcher = new Fetcher(this.link, { ...deps, copySchemas, copiedBytes });
-    this.coordinator = new Coordinator(this.link, {
+    this.schemas = schemas;
+    this.#fetcher = new Fetcher(this.link, { ...deps, schemas, copiedBytes });
+    this.#coordinator = new Coordinator(this.link, {
       ...deps,
-      copySchemas,
+      schemas,
       progress: () => this.clusterProgress(),
     });
   }
 
   get isCoordinator(): boolean {
     return coordinatorOf(this.#deps.image()) === this.#deps.nodeId;
+  }
+
+  /** It is undefined on the other brokers. */
+  get outcome(): Outcome | undefined {
+    return this.isCoordinator ? this.#coordinator.outcome : undefined;
   }
 
   get lag(): number {
@@ -81,7 +82,7 @@ export class RunningMirror {
   update(entry: MirrorEntry, copies: readonly PartitionCopy[]): void {
     this.copies = copies;
     this.#fetcher.update(new Set(copies.filter(({ topic }) => topic && followsSource(topic))));
-    if (this.isCoordinator) void this.coordinator.run(entry);
+    if (this.isCoordinator) void this.#coordinator.run(entry);
     const atMs = this.#deps.clock.monotonicMs();
     if (atMs < (this.#samples.at(-1)?.atMs ?? -Infinity) + SAMPLE_MS) return;
     if (this.#samples.push({ atMs, bytes: this.copiedBytes, lag: this.lag }) > SAMPLES)
@@ -93,26 +94,6 @@ export class RunningMirror {
     this.link.source.close();
   }
 
-  /** Returns warnings. Callers share the next copy, because the running one may have begun before their schemas existed. */
-  copySchemas(): Promise<readonly string[]> {
-    const { clock, timers, image, nodeId, brokerCalls, schemaCopy } = this.#deps;
-    const { name, registry } = this.link;
-    if (registry === undefined) return schemaCopy.copy(this.link);
-    this.#nextSchemaCopy ??= this.#schemaTurns.run(async () => {
-      await pause(timers, this.#schemasAllowedMs - clock.monotonicMs());
-      this.#nextSchemaCopy = undefined;
-      const coordinator = coordinatorOf(image()) ?? nodeId;
-      if (coordinator !== nodeId) {
-        await brokerCalls.call(coordinator, methods.copySchemas, { name }, SCHEMAS_DEADLINE_MS);
-        return [];
-      }
-      return schemaCopy.copy(this.link).finally(() => {
-        this.#schemasAllowedMs = clock.monotonicMs() + SCHEMAS_INTERVAL_MS;
-      });
-    });
-    return this.#nextSchemaCopy;
-  }
-
   progress(): MirrorProgress {
     const nowMs = this.#deps.clock.monotonicMs();
     const { lag } = this;
@@ -122,7 +103,7 @@ export class RunningMirror {
     const msPerOffset =
       start && start.lag > lag ? (nowMs - start.atMs) / (start.lag - lag) : undefined;
     return mirrorProgress({
-      ...(this.isCoordinator && this.coordinator.outcome),
+      ...this.outcome,
       partitions: this.copies.map(({ progress }) => progress),
       bytesPerSecond: first
         ? Math.round(

@@ -1,7 +1,7 @@
 /**
  * Copies a schema registry with its ids. A round reads the registry's index, and then the subjects whose versions have changed.
  * Settings and soft deletions are not in the index, so all subjects are also read in turn, and after each change of the mirror,
- * such as a promotion. The index has all texts: between turns, a large registry is only asked whether it has used its next ids.
+ * such as a promotion.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
@@ -46,8 +46,6 @@ import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
-/** A registry with more versions is large, and its index is read less often. */
-const LARGE = { versions: 200, turnMs: 30_000, nextIds: [1, 2, 3] };
 /** Ids that this cluster chooses are at least this far above those of the source. */
 const ID_GAP = 1_000_000;
 const ID_GAPS_MAX = 64;
@@ -74,8 +72,6 @@ interface Progress {
   /** The subject that was read longest ago comes first. */
   readonly subjects: Map<string, { readonly versions: string; readonly problems: Problem[] }>;
   nextTurnMs: number;
-  /** It is empty unless the registry is large. */
-  nextIds: readonly number[];
 }
 
 interface Problem {
@@ -120,9 +116,7 @@ export class SchemaCopy {
     const changeId = image.mirrors.get(link.name)?.changeId ?? '';
     const last = this.#progress.get(link.name);
     const progress: Progress =
-      last?.changeId === changeId
-        ? last
-        : { changeId, subjects: new Map(), nextTurnMs: 0, nextIds: [] };
+      last?.changeId === changeId ? last : { changeId, subjects: new Map(), nextTurnMs: 0 };
     this.#progress.set(link.name, progress);
     if (link.registry !== undefined)
       await this.#round(link, this.#client(link.registry), progress).catch(asSourceError);
@@ -144,15 +138,9 @@ export class SchemaCopy {
   }
 
   async #round(link: Link, get: Get, progress: Progress): Promise<void> {
-    const { clock, image } = this.#deps;
-    const { subjects, nextIds } = progress;
+    const { clock } = this.#deps;
+    const { subjects } = progress;
     const isTurn = clock.monotonicMs() >= progress.nextTurnMs;
-    const isFinal = topicsOfMirror(image(), link.name).some(({ phase }) => phase === 'promoting');
-    if (!isTurn && !isFinal && nextIds.length > 0) {
-      const answers = await Promise.allSettled(nextIds.map((id) => get(`/schemas/ids/${id}`)));
-      if (answers.every((one) => one.status === 'fulfilled' && one.value === undefined)) return;
-    }
-    progress.nextIds = [];
     const index = await readIndex(get);
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
@@ -174,12 +162,7 @@ export class SchemaCopy {
         subjects.set(subject, { versions, problems: own });
       }
     }
-    const ids = [...(index?.values() ?? [])].flatMap((versions) => [...versions.values()]);
-    const isLarge = ids.length > LARGE.versions;
-    if (isLarge) progress.nextIds = LARGE.nextIds.map((step) => highest(ids) + step);
-    if (isTurn)
-      progress.nextTurnMs =
-        clock.monotonicMs() + (isLarge ? LARGE.turnMs : link.options.refreshMs || TURN_MS);
+    if (isTurn) progress.nextTurnMs = clock.monotonicMs() + (link.options.refreshMs || TURN_MS);
   }
 
   /** Each change is first made on a private image, so a dry run finds what the controller would refuse. */

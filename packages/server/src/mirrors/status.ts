@@ -16,6 +16,8 @@ import type {
 } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { definitionOf, redacted } from '../metadata/mirror-definitions.ts';
+import { abridged, finding } from './copy-support.ts';
+import { offsetsText } from './leftovers.ts';
 import { isPaused, resyncAdvice } from './link.ts';
 import type { Link } from './link.ts';
 
@@ -41,17 +43,21 @@ export function statusOf(
 ): MirrorStatus {
   const { name, sourceClusterId } = mirror;
   const { reports } = progress;
-  const stranded = new Map(
-    reports.flatMap((one) => one.stranded).map(({ topic, count }) => [topic, count]),
-  );
+  const countsOf = (kind: 'stranded' | 'waiting'): Map<string, number> =>
+    new Map(reports.flatMap((one) => one[kind]).map(({ topic, count }) => [topic, count]));
+  const [stranded, waiting] = [countsOf('stranded'), countsOf('waiting')];
   const topics = topicsOfMirror(image, name)
     .sort((a, b) => (a.name < b.name ? -1 : 1))
+    .map((one) => topicStatus(image, one, link, progress))
     .map((one) => ({
-      ...topicStatus(image, one, link, progress),
+      ...one,
+      lag: totalLag([one, { lag: waiting.get(one.name) ?? 0 }]),
       stranded: stranded.get(one.name) ?? 0,
     }));
   const open = topics.filter(({ state }) => state !== 'promoted' && state !== 'deleted');
-  const lag = totalLag(open);
+  const known = new Set(topics.map((one) => one.name));
+  const newTopics = [...waiting].filter(([topic]) => !known.has(topic));
+  const lag = totalLag([...open, ...newTopics.map(([, count]) => ({ lag: count }))]);
   const times = reports.map(({ timeLeftMs }) => timeLeftMs);
   let state = mirror.isPaused ? 'paused' : 'mirroring';
   if (open.some((one) => one.state === 'promoting')) state = 'promoting';
@@ -62,12 +68,16 @@ export function statusOf(
       ...reports.flatMap(({ problems }) => problems),
       ...[...stranded].map(
         ([topic, count]) =>
-          `topic "${topic}" has ${count} ${count === 1 ? 'offset' : 'offsets'} at the source that the promotion left behind: stop its producers there, and write those records here`,
+          `topic "${topic}" has ${offsetsText(count)} at the source that the promotion left behind: stop its producers there, and write those records here`,
       ),
+      ...abridged(reports.flatMap(({ strandedGroups }) => strandedGroups)),
     ],
-    warnings: reports.flatMap(({ warnings }) => warnings),
+    warnings: [
+      ...reports.flatMap(({ warnings }) => warnings),
+      ...finding('the lag includes partitions that have no copy here yet, in', [...waiting.keys()]),
+    ],
     bytesPerSecond: reports.reduce((sum, one) => sum + one.bytesPerSecond, 0),
-    timeLeftMs: lag < 0 || times.includes(-1) ? -1 : Math.max(0, ...times),
+    timeLeftMs: lag < 0 || waiting.size > 0 || times.includes(-1) ? -1 : Math.max(0, ...times),
   };
 }
 

@@ -67,6 +67,10 @@ export interface MirrorProgress {
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
   readonly stranded: readonly StrandedOffsets[];
+  /** These offsets are in partitions that the mirror has yet to create. */
+  readonly waiting: readonly StrandedOffsets[];
+  /** Each is the problem of a group that has gone on at the source after a promotion. */
+  readonly strandedGroups: readonly string[];
 }
 
 /** Creates a MirrorProgress. Missing fields get proto3's default. */
@@ -77,6 +81,8 @@ export const mirrorProgress = (init: Partial<MirrorProgress> = {}): MirrorProgre
   problems: init.problems ?? [],
   warnings: init.warnings ?? [],
   stranded: init.stranded ?? [],
+  waiting: init.waiting ?? [],
+  strandedGroups: init.strandedGroups ?? [],
 });
 
 export const MirrorProgressCodec: MessageCodec<MirrorProgress> = messageCodec(
@@ -95,6 +101,9 @@ function sizeMirrorProgress(message: MirrorProgress, encoder: Encoder): number {
   for (const item of message.warnings) size += 1 + encoder.stringSize(item);
   for (const item of message.stranded)
     size += 1 + encoder.close(encoder.open(), sizeStrandedOffsets(item, encoder));
+  for (const item of message.waiting)
+    size += 1 + encoder.close(encoder.open(), sizeStrandedOffsets(item, encoder));
+  for (const item of message.strandedGroups) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -125,6 +134,15 @@ function writeMirrorProgress(message: MirrorProgress, encoder: Encoder): void {
     encoder.nested();
     writeStrandedOffsets(item, encoder);
   }
+  for (const item of message.waiting) {
+    encoder.byte(58);
+    encoder.nested();
+    writeStrandedOffsets(item, encoder);
+  }
+  for (const item of message.strandedGroups) {
+    encoder.byte(66);
+    encoder.string(item);
+  }
 }
 
 function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
@@ -134,6 +152,8 @@ function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
   const problems: string[] = [];
   const warnings: string[] = [];
   const stranded: StrandedOffsets[] = [];
+  const waiting: StrandedOffsets[] = [];
+  const strandedGroups: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -155,12 +175,27 @@ function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
       case 50:
         stranded.push(readStrandedOffsets(decoder, decoder.end()));
         break;
+      case 58:
+        waiting.push(readStrandedOffsets(decoder, decoder.end()));
+        break;
+      case 66:
+        strandedGroups.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { partitions, bytesPerSecond, timeLeftMs, problems, warnings, stranded };
+  return {
+    partitions,
+    bytesPerSecond,
+    timeLeftMs,
+    problems,
+    warnings,
+    stranded,
+    waiting,
+    strandedGroups,
+  };
 }
 
 export interface PartitionProgress {

@@ -1,0 +1,123 @@
+/** Finds what the source has and no fetch brings here: partitions without a copy, and all that happens after a promotion. */
+import { partitionName } from '@relevo/base/ids';
+import type { ClusterImage } from '@relevo/controller/image';
+import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import type { GroupOffsets, SourceGroup } from './group-offsets.ts';
+import type { Link } from './link.ts';
+import { boundsOf, selectedTopics } from './source-topics.ts';
+import type { SourceMetadata } from './source/source.ts';
+
+/** The source as one round of the coordinator has seen it. */
+export interface SourceView {
+  readonly link: Link;
+  readonly mirror: MirrorEntry;
+  readonly metadata: SourceMetadata;
+}
+
+interface TopicOffsetCount {
+  readonly topic: string;
+  readonly count: number;
+}
+
+/** Counts the offsets of partitions that the mirror has yet to create, as during a pause. They are part of the lag. */
+export async function waitingOffsets(
+  image: ClusterImage,
+  { link, mirror, metadata }: SourceView,
+): Promise<TopicOffsetCount[]> {
+  const entries = entriesOf(image, mirror);
+  const missing = [...metadata.topics.values()].flatMap((topic) => {
+    const entry = entries.get(topic.name);
+    if (entry === undefined) {
+      const isNew = link.selectsTopic(topic.name) && !image.topicsByName.has(topic.name);
+      return isNew && !topic.isInternal && !mirror.isClosed ? topic : [];
+    }
+    const copy = image.topicsById.get(entry.topicId);
+    if (copy === undefined || !followsSource(entry) || entry.sourceTopicId !== topic.id) return [];
+    return { ...topic, partitions: topic.partitions.slice(copy.partitions.length) };
+  });
+  const starts = await boundsOf(link.source, missing, 'earliest');
+  const ends = await boundsOf(link.source, missing, 'latest');
+  return countsAbove(ends, (topic, index) => starts.get(topic)?.[index] ?? 0);
+}
+
+/** Counts what the source has beyond the promoted copies, also in partitions and topics that came later. */
+export async function strandedOffsets(
+  image: ClusterImage,
+  { link, mirror, metadata }: SourceView,
+): Promise<TopicOffsetCount[]> {
+  const entries = entriesOf(image, mirror);
+  const left = selectedTopics(link, metadata).filter(({ name }) =>
+    entries.has(name) ? entries.get(name)?.phase === 'promoted' : mirror.isClosed,
+  );
+  return countsAbove(await boundsOf(link.source, left, 'latest'), (topic, partition) => {
+    const entry = entries.get(topic);
+    return entry && entry.sourceTopicId === metadata.topics.get(topic)?.id
+      ? checkpointOf(image, entry.topicId, partition).finalOffset
+      : 0;
+  });
+}
+
+/** Returns one problem for each group that has gone on with promoted topics at the source. */
+export async function strandedGroups(
+  image: ClusterImage,
+  { link, mirror, metadata }: SourceView,
+  groupOffsets: GroupOffsets,
+): Promise<string[]> {
+  const promoted = entriesOf(image, mirror);
+  for (const { name, topicId, sourceTopicId, phase } of promoted.values()) {
+    const isSame = image.topicsById.has(topicId) && metadata.topics.get(name)?.id === sourceTopicId;
+    if (phase !== 'promoted' || !isSame) promoted.delete(name);
+  }
+  if (promoted.size === 0) return [];
+
+  const problemOf = async ({ group, hasMembers, offsets }: SourceGroup): Promise<string[]> => {
+    const [first, ...others] = offsets.filter(({ topic }) => promoted.has(topic));
+    if (first === undefined) return [];
+    // Otherwise its members may read only its other topics, which are still at the source.
+    if (hasMembers && others.length + 1 === offsets.length)
+      return [
+        `group "${group}" still reads "${first.topic}" at the source, and misses what is written here: move its consumers`,
+      ];
+    const here = await groupOffsets.committedHere(group);
+    let repeats = 0;
+    for (const { topic, partition, offset } of offsets) {
+      const entry = promoted.get(topic);
+      // A group without offsets here may be a tool's, which nobody will move.
+      if (entry === undefined || (here.size === 0 && !hasMembers)) continue;
+      const { startOffset, finalOffset } = checkpointOf(image, entry.topicId, partition);
+      const from = here.get(partitionName(topic, partition)) ?? Math.max(startOffset, 0);
+      repeats += Math.max(Math.min(offset, finalOffset) - from, 0);
+    }
+    const advice = 'stop its consumers there, and use "relevo group reset-offsets" here';
+    return repeats === 0
+      ? []
+      : [
+          `group "${group}" is ${offsetsText(repeats)} further in promoted topics at the source, and repeats those records here: ${advice}`,
+        ];
+  };
+  const groups = await groupOffsets.read(link, new Set(metadata.topics.keys()));
+  return (await Promise.all(groups.map(problemOf))).flat();
+}
+
+export const offsetsText = (count: number): string =>
+  `${count} ${count === 1 ? 'offset' : 'offsets'}`;
+
+export const totalOf = (counts: readonly TopicOffsetCount[]): number =>
+  counts.reduce((sum, { count }) => sum + count, 0);
+
+const entriesOf = (image: ClusterImage, { name }: MirrorEntry): Map<string, MirroredTopic> =>
+  new Map(topicsOfMirror(image, name).map((one) => [one.name, one]));
+
+function countsAbove(
+  ends: ReadonlyMap<string, readonly number[]>,
+  floorOf: (topic: string, index: number) => number,
+): TopicOffsetCount[] {
+  return [...ends].flatMap(([topic, ofTopic]) => {
+    const count = ofTopic.reduce(
+      (sum, end, index) => sum + Math.max(end - Math.max(floorOf(topic, index), 0), 0),
+      0,
+    );
+    return count > 0 ? { topic, count } : [];
+  });
+}

@@ -1,0 +1,87 @@
+/**
+ * Decides when the schemas of a mirror are copied. Records wait for a round that has begun after they were written, so none
+ * arrives before its schema. The index of a registry has all its texts, so rounds are the rarer the longer they take.
+ */
+import type { BrokerId } from '@relevo/base/ids';
+import type { Ports } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
+import type { ClusterImage } from '@relevo/controller/image';
+import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { Connections } from '../peers/connections.ts';
+import { pause } from '../services/core/patience.ts';
+import { coordinatorOf } from './link.ts';
+import type { Link } from './link.ts';
+import type { SchemaCopy } from './schema-copy.ts';
+
+/** The pause after a round keeps the registry busy for at most a tenth of the time, within these limits. */
+const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
+const DEADLINE_MS = 120_000;
+
+interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
+  readonly nodeId: BrokerId;
+  readonly image: () => ClusterImage;
+  readonly brokerCalls: Connections;
+  readonly schemaCopy: SchemaCopy;
+}
+
+export class SchemaRounds {
+  readonly #link: Link;
+  readonly #deps: SchemaRoundsDeps;
+  readonly #turns = new Semaphore(1);
+  #next: Promise<readonly string[]> | undefined;
+  #last: Promise<readonly string[]> | undefined;
+  #lastTookMs = 0;
+  #endedMs = -Infinity;
+  #pauseMs = 0;
+
+  constructor(link: Link, deps: SchemaRoundsDeps) {
+    this.#link = link;
+    this.#deps = deps;
+  }
+
+  /** Resolves to warnings when this cluster has the schemas that the source had before the call. */
+  next(): Promise<readonly string[]> {
+    const { timers, image, nodeId, brokerCalls, schemaCopy } = this.#deps;
+    const { name, registry } = this.#link;
+    if (registry === undefined) return schemaCopy.copy(this.#link);
+    this.#next ??= this.#turns.run(async () => {
+      // A promotion can shorten the pause.
+      while (this.#waitMs > 0) await pause(timers, Math.min(this.#waitMs, PAUSE.minMs));
+      this.#next = undefined;
+      const coordinator = coordinatorOf(image()) ?? nodeId;
+      if (coordinator === nodeId) return (this.#last = this.#round());
+      await brokerCalls.call(coordinator, methods.copySchemas, { name }, DEADLINE_MS);
+      return [];
+    });
+    return this.#next;
+  }
+
+  /** Repeats the outcome of the last round in place of a long wait, which would hold up the copy of group offsets. */
+  recent(): Promise<readonly string[]> {
+    return this.#waitMs > PAUSE.minMs && this.#last !== undefined ? this.#last : this.next();
+  }
+
+  /** Producers stand still during a promotion, so it does not spare the registry. */
+  get #waitMs(): number {
+    const { clock, image } = this.#deps;
+    const topics = topicsOfMirror(image(), this.#link.name);
+    const isUrgent = topics.some(({ phase }) => phase === 'promoting');
+    return this.#endedMs + (isUrgent ? PAUSE.minMs : this.#pauseMs) - clock.monotonicMs();
+  }
+
+  async #round(): Promise<readonly string[]> {
+    const { clock, schemaCopy } = this.#deps;
+    const beganMs = clock.monotonicMs();
+    try {
+      return await schemaCopy.copy(this.#link);
+    } finally {
+      this.#endedMs = clock.monotonicMs();
+      const tookMs = this.#endedMs - beganMs;
+      // Many new schemas make one round slow, and a large index makes all of them slow.
+      const pauseMs = PAUSE.perRoundMs * Math.min(tookMs, this.#lastTookMs);
+      this.#pauseMs = Math.min(Math.max(pauseMs, PAUSE.minMs), PAUSE.maxMs);
+      this.#lastTookMs = tookMs;
+    }
+  }
+}
