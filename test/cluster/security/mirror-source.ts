@@ -59,7 +59,12 @@ export async function mirrorStage(sourceCa?: string) {
     'sasl.password': PASSWORD,
     'ssl.truststore.location': sourceCa ?? ca,
   };
-  const create = (from: string, changes: Properties, topic = 'orders') => {
+  const create = (
+    from: string,
+    changes: Properties,
+    topic = 'orders',
+    groups = ['--groups', 'billing'],
+  ) => {
     const lines = Object.entries({ ...right, ...changes }).map((one) => one.join('='));
     const file = files.write('client.properties', lines.join('\n'));
     return run(
@@ -70,6 +75,7 @@ export async function mirrorStage(sourceCa?: string) {
       from,
       '--topics',
       topic,
+      ...groups,
       '--command-config',
       file,
     );
@@ -106,7 +112,7 @@ export async function mirrorStage(sourceCa?: string) {
   };
 }
 
-/** Creates `orders` with one record, and three topics on which ann lacks a right. */
+/** Creates `orders` with one record, and three topics on which ann lacks a right. Of the groups, she may describe `billing`. */
 export async function fill(source: KafkaConnection): Promise<void> {
   const { read, describe, describeConfigs } = OPERATIONS;
   const rights = Object.entries({
@@ -121,6 +127,7 @@ export async function fill(source: KafkaConnection): Promise<void> {
       ...{ principal: 'User:ann', host: '*', operation, permissionType: 3 },
     })),
   );
+  creations.push({ ...creations[0], resourceType: 3, resourceName: 'billing' });
   await source.call(apis.CreateAclsApi, { creations }, 2);
   const topics = rights.map(([name]) =>
     creatableTopic({ name, numPartitions: 1, replicationFactor: 1 }),
@@ -175,6 +182,11 @@ export async function tryMistakes({ refuses, copies, files }: Stage, from: strin
   await refuses(/right Describe\b/, from, {}, 'hidden');
   await refuses(/unread.*right Read/, from, {}, 'unread');
   await refuses(/opaque.*DescribeConfigs/, from, {}, 'opaque');
+  await refuses(/may describe no group/, from, {}, 'orders', []);
+  await refuses(/may not describe.*: payroll\b/, from, {}, 'orders', [
+    '--groups',
+    'billing,payroll',
+  ]);
   await copies(`${dead},${otherName}`, {
     'sasl.mechanism': 'PLAIN',
     'ssl.endpoint.identification.algorithm': '',

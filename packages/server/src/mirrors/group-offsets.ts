@@ -23,8 +23,9 @@ import { NO_MEMBER } from '../services/groups/group-service.ts';
 import { LATEST } from '../services/groups/log-offsets.ts';
 import type { LogOffsets } from '../services/groups/log-offsets.ts';
 import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
+import { isPlainName } from './link.ts';
 import type { Findings, Link } from './link.ts';
-import { fetchOffsets, listGroups } from './source-groups.ts';
+import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
 import { SourceError } from './source/source.ts';
 
@@ -34,6 +35,8 @@ const DEADLINE_MS = 10_000;
 /** This many fit into one decision of a coordinator, also with the longest metadata. */
 const OFFSETS_PER_COPY = 50;
 const CALL_CHARACTERS = 200_000;
+/** Only a right on all groups covers this name. */
+const ANY_GROUP = 'relevo-mirror-any-group';
 
 export interface GroupOffsetsDeps {
   readonly random: Random;
@@ -111,10 +114,12 @@ export class GroupOffsets {
       DescribeClusterApi,
       () => describeClusterRequest({ includeClusterAuthorizedOperations: true }),
     );
-    if ((rights & (1 << actionNumber('describe'))) === 0)
+    if ((rights & (1 << actionNumber('describe'))) === 0) {
       warnings.push(
         `the mirror's user may not describe the source cluster, so groups that it may not describe are left out unnoticed; it sees ${listed.length}`,
       );
+      failures.push(...(await missingRights(link, listed.length)));
+    }
     const state = (await link.source.metadata([GROUPS_TOPIC])).topics.get(GROUPS_TOPIC);
     if (state?.error === 'TOPIC_AUTHORIZATION_FAILED')
       warnings.push(
@@ -226,6 +231,17 @@ export class GroupOffsets {
       );
     });
   }
+}
+
+/** Finds the selected groups that the source is known to hide from the mirror's user. */
+async function missingRights(link: Link, seen: number): Promise<string[]> {
+  const names = [...link.options.groups.filter(isPlainName), ...(seen === 0 ? [ANY_GROUP] : [])];
+  const denied = await deniedGroups(link, names.filter(link.selectsGroup));
+  if (!denied.includes(ANY_GROUP))
+    return finding("the mirror's user may not describe these groups at the source", denied);
+  return [
+    "the mirror's user may describe no group of the source, so no offsets would follow: give it that right, name the groups with --groups, or use --exclude-groups '*'",
+  ];
 }
 
 const namesOf = (topics: readonly MirroredTopic[]): Set<string> =>

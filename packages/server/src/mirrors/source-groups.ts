@@ -1,7 +1,13 @@
 /** Reads the selected groups of a mirror's source. Whatever makes a result incomplete is added to `failures`. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
-import { FindCoordinatorApi, ListGroupsApi, OffsetFetchApi } from '@relevo/kafka/gen/apis';
+import {
+  DescribeGroupsApi,
+  FindCoordinatorApi,
+  ListGroupsApi,
+  OffsetFetchApi,
+} from '@relevo/kafka/gen/apis';
+import { describeGroupsRequest } from '@relevo/kafka/gen/describe-groups-request';
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { listGroupsRequest } from '@relevo/kafka/gen/list-groups-request';
 import {
@@ -76,6 +82,16 @@ export async function listGroups(
     else listed.set(group, { group, node: nodeId, hasMembers: false, isShare: false });
   }
   return [...listed.values()].filter(({ group }) => selectsGroup(group));
+}
+
+/** A listing leaves out these groups without a word. Any broker tells them by name, also if they do not exist. */
+export async function deniedGroups({ source }: Link, names: readonly string[]): Promise<string[]> {
+  const { groups } = await source.call('any', DescribeGroupsApi, () =>
+    describeGroupsRequest({ groups: names }),
+  );
+  return groups.flatMap(({ groupId, errorCode }) =>
+    errorCodeOf(errorCode) === 'GROUP_AUTHORIZATION_FAILED' ? groupId : [],
+  );
 }
 
 /** Offsets in open transactions are never returned. In the `final` topics they are a failure, because they may still count. */
