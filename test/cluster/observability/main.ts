@@ -34,7 +34,8 @@ const RAISED = ['RelevoBrokerDown', 'RelevoUnderReplicated', 'RelevoOfflineParti
 /** These depend on the machine, which may be busy with other work. */
 const OF_THE_MACHINE = /Disk|Fsync|Produce|EventLoop|Memory/;
 const TOPIC = 'observed';
-const DATA_DEADLINE_MS = 30_000;
+/** RelevoMirrorLagGrowing has data only when Prometheus has run for 40 s. */
+const DATA_DEADLINE_MS = 60_000;
 const FIRE_DEADLINE_MS = 30_000;
 const CLEAR_DEADLINE_MS = 40_000;
 
