@@ -23,6 +23,7 @@ import { ChangeOrder } from './lifecycle/change-order.ts';
 import { ControllerClient } from './lifecycle/controller-client.ts';
 import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycle.ts';
 import { DiskProof } from './lifecycle/disk-proof.ts';
+import { watchDistance } from './lifecycle/distance-watch.ts';
 import { retire } from './lifecycle/retirement.ts';
 import { Standing } from './lifecycle/standing.ts';
 import { Listeners } from './listeners.ts';
@@ -89,8 +90,9 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     if (error.code === 'BROKER_DECOMMISSIONED') void retire(config, deps).then(onFatal);
     else onFatal(new StartError('configuration', error.message));
   };
+  const onCounted = watchDistance(deps, config['controller.quorum.heartbeat.interval.ms']);
   const lifecycle = config['process.roles'].includes('broker')
-    ? createLifecycle(config, { ...measured, client, diskProof, onFatal: refused })
+    ? createLifecycle(config, { ...measured, client, diskProof, onCounted, onFatal: refused })
     : undefined;
   const order = new ChangeOrder(deps);
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });

@@ -44,3 +44,32 @@ test('with cluster.round.trip.ms, distant nodes keep their leaders and survive a
     expect(after.filter((epoch, at) => epoch !== before[at])).toHaveLength(1);
   });
 });
+
+test.each([
+  { roundTripMs: 100, setting: 0, warns: true },
+  { roundTripMs: 100, setting: 100, warns: false },
+  { roundTripMs: 20, setting: 0, warns: false },
+])(
+  'at a round trip of $roundTripMs ms and a setting of $setting, a broker warns: $warns',
+  async ({ roundTripMs, setting, warns }) => {
+    const warned: string[] = [];
+    const world = new World({
+      seed: 1,
+      onLog: ({ process, level, event }) => {
+        if (level === 'warn' && event.includes('cluster.round.trip.ms')) warned.push(process);
+      },
+    });
+    const cluster = new SimulatedCluster(world, {
+      settings: () => ({ 'cluster.round.trip.ms': String(setting) }),
+    });
+    for (const from of cluster.hosts)
+      for (const to of cluster.hosts.filter((host) => host !== from))
+        world.network.setDistance(from, to, roundTripMs / 2);
+    await world.run(async () => {
+      await cluster.start();
+      await world.sleep(12_000);
+    });
+    expect(warned.length > 0).toBe(warns);
+    expect(warned).toEqual([...new Set(warned)]);
+  },
+);

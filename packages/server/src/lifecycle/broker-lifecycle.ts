@@ -92,6 +92,8 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
   readonly diskProof: DiskProof;
   /** The cluster refuses this broker for good: stop the node and tell the operator. Called once. */
   readonly onFatal: (error: ApiError) => void;
+  /** Gets the time from each heartbeat to the reply that says it has counted. */
+  readonly onCounted?: (tookMs: number) => void;
 }
 
 /** Fraction of a session: a heartbeat that is later than this is logged. */
@@ -516,6 +518,7 @@ export class BrokerLifecycle {
     for (const [sequence, sending] of session.sent) {
       if (sequence > reply.counted) break;
       session.sent.delete(sequence);
+      this.#deps.onCounted?.(this.#deps.clock.monotonicMs() - sending.atMs);
       if (sending.atMs >= (this.#counted?.atMs ?? -Infinity)) this.#counted = sending;
       const endMs = sending.atMs + leaseMs;
       if (endMs > this.#leaseEndMs) this.#leaseEndMs = endMs;

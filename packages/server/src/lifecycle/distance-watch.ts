@@ -1,0 +1,39 @@
+/**
+ * Warns once if the nodes are much farther apart than `cluster.round.trip.ms` says. A broker's heartbeat is confirmed
+ * after a round trip to the controller, a wait for the quorum's next heartbeat, and a round trip within the quorum.
+ */
+import type { DistanceDeps } from '@relevo/base/distance';
+import { stretched, type LocalHealthDeps } from '@relevo/base/local-health';
+import type { Ports } from '@relevo/base/ports';
+
+/** Load delays some confirmations, and distance delays all. So all must be late for this long. */
+const LATE_FOR_MS = 10_000;
+/** A late one before an outage and another after it show nothing. */
+const LATE_COUNT_MIN = 20;
+/** The nodes may need this long for their own work. */
+const SLACK_MS = 20;
+
+/** Returns a function that takes the time of each confirmation. */
+export function watchDistance(
+  deps: DistanceDeps & LocalHealthDeps & Pick<Ports, 'clock' | 'logger'>,
+  quorumHeartbeatMs: number,
+): (tookMs: number) => void {
+  const { clock, logger, roundTripMs = 0 } = deps;
+  let late: { readonly sinceMs: number; fastestMs: number; count: number } | undefined;
+  let hasWarned = false;
+  return (tookMs) => {
+    if (hasWarned || tookMs <= 2 * roundTripMs + stretched(deps, quorumHeartbeatMs + SLACK_MS)) {
+      late = undefined;
+      return;
+    }
+    late ??= { sinceMs: clock.monotonicMs(), fastestMs: tookMs, count: 0 };
+    late.fastestMs = Math.min(late.fastestMs, tookMs);
+    if (++late.count < LATE_COUNT_MIN || clock.monotonicMs() - late.sinceMs < LATE_FOR_MS) return;
+    hasWarned = true;
+    logger.warn('heartbeats take longer than cluster.round.trip.ms allows for', {
+      fastestMs: Math.round(late.fastestMs),
+      roundTripMs,
+      do: 'set it on every node to the longest round trip between two nodes; if they are close together, check the load of the controllers',
+    });
+  };
+}
