@@ -123,6 +123,7 @@ export class FollowerReplica {
   /** From the leader's answer to the last subscription. */
   #answer: { readonly highWatermark: Offset; readonly logEndOffset: Offset } | undefined;
   #isLeaderConfirmed = false;
+  #lostLeaderMs = -Infinity;
 
   constructor(start: FollowerStart) {
     this.leaderEpoch = start.leaderEpoch;
@@ -150,6 +151,13 @@ export class FollowerReplica {
   get isConfirmed(): boolean {
     return this.#isLeaderConfirmed && this.progress === 'caughtUp';
   }
+  /**
+   * When the stream broke, if this log was confirmed and had all committed records then. -Infinity if it was not,
+   * or if the leader has spoken since.
+   */
+  get lostLeaderMs(): number {
+    return this.#lostLeaderMs;
+  }
   get phase(): FollowerPhase {
     return this.#phase;
   }
@@ -175,7 +183,8 @@ export class FollowerReplica {
   }
 
   /** The stream is closed; its messages no longer count. */
-  detach(): void {
+  detach(nowMs: number): void {
+    if (this.isConfirmed && this.hasCommitted) this.#lostLeaderMs = nowMs;
     if (this.#phase !== 'stopped') this.#enter('detached');
   }
 
@@ -201,6 +210,7 @@ export class FollowerReplica {
   ): FollowerEffect {
     const listens = this.#phase === 'subscribing' || this.#phase === 'following';
     if (!listens || said.leaderEpoch !== this.leaderEpoch) return NONE;
+    this.#lostLeaderMs = -Infinity;
     if (said.error === 'OFFSET_OUT_OF_RANGE') return this.#restart(said);
     if (said.error !== 'NONE') return this.#refused(nowMs);
     if (said.diverging !== undefined) return this.#diverged(said.diverging, log);

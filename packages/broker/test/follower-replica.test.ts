@@ -74,7 +74,7 @@ describe('a follower', () => {
     replica.receive(statement({ highWatermark: at(9), hasBatches: true }), log, 2);
     replica.synced(at(5));
     expect(replica.progress).toBe('caughtUp');
-    replica.detach();
+    replica.detach(0);
     expect(replica.progress).toBe('unanswered');
   });
 
@@ -194,7 +194,7 @@ describe('a follower', () => {
     });
     expect(replica.receive(old, log, 1)).toEqual({ kind: 'none' });
     expect(replica.phase).toBe('subscribing');
-    replica.detach();
+    replica.detach(0);
     expect(replica.receive(statement({ hasBatches: true }), log, 1)).toEqual({ kind: 'none' });
     replica.attach();
     replica.stop();

@@ -149,7 +149,7 @@ export class ToyCluster {
   disconnect(id: number): void {
     const broker = this.broker(id);
     broker.link = undefined;
-    broker.follower?.detach();
+    broker.follower?.detach(0);
   }
 
   /** The leader handles the next message from follower `id`. */

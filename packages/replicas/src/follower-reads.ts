@@ -7,6 +7,7 @@
  * offset is out of range, or that a log diverges. Kafka's clients obey each redirect, and would go back and forth for
  * ever if the follower kept refusing. So a leader redirects only on the follower's own, recent word.
  */
+import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import { ProducePurgatory } from '@relevo/broker/purgatory';
@@ -23,8 +24,14 @@ import type { Watchers } from './watchers.ts';
 const REVIEW_INTERVAL_MS = 500;
 /** After an error of the store, a follower leaves the records there to its leader for this long. */
 const STORE_PAUSE_MS = 10_000;
+/**
+ * An election and a session grow by fewer round trips than this. For so long, a follower that has lost its leader keeps
+ * its clients: Kafka's would wait at the silent leader for up to a minute. They miss little, because nothing more is
+ * committed without an in-sync follower.
+ */
+const FAILOVER_ROUND_TRIPS = 42;
 
-interface FollowerReadsDeps {
+interface FollowerReadsDeps extends DistanceDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly turn: LoopTurn;
@@ -98,13 +105,14 @@ export class FollowerReads {
 
   /** Returns the first offset that this replica may serve as a follower, or undefined if it may serve none (P8). */
   readableFrom(partition: Partition): Offset | undefined {
-    const { clock, image, lease, localId } = this.#deps;
+    const { clock, image, lease, localId, roundTripMs = 0 } = this.#deps;
     const { follower: role, topicId, number } = partition;
     if (role === undefined || partition.isDamagedInPart || !lease.isValid()) return undefined;
-    const { leaderEpoch, isConfirmed, hasCommitted } = role.replica;
+    const { leaderEpoch, isConfirmed, hasCommitted, lostLeaderMs } = role.replica;
     const known = image().topicsById.get(topicId)?.partitions[number];
     const isInSync = known?.leaderEpoch === leaderEpoch && known.isr.includes(localId);
-    if (!isInSync || !isConfirmed || !hasCommitted) return undefined;
+    const awaitsFailover = clock.monotonicMs() - lostLeaderMs < FAILOVER_ROUND_TRIPS * roundTripMs;
+    if (!isInSync || !((isConfirmed && hasCommitted) || awaitsFailover)) return undefined;
     const { firstOffset, logStartOffset, pointer } = partition;
     if (firstOffset >= logStartOffset) return firstOffset;
     // The leader's new log start may arrive before the image that has the upload.

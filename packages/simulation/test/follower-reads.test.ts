@@ -85,6 +85,38 @@ test('a follower gives the same records as its leader, promptly, and leaves all 
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(REDIRECTED);
   }));
 
+/** Broker 2 is the only voter, so that no cut here changes the controller. */
+const distant = (id: number) => ({
+  'cluster.round.trip.ms': '400',
+  'controller.quorum.voters': '2@broker-2:9093',
+  'process.roles': id === 2 ? 'broker,controller' : 'broker',
+});
+
+test('a distant follower keeps its clients until a silent leader is replaced', () =>
+  inZones(
+    async ({ stage, fetch }) => {
+      stage.cluster.cut(0, { out: true, into: true }, []);
+      const at = { fetchOffset: 10, currentLeaderEpoch: 0 };
+      while ((await fetch(1, at, { maxWaitMs: 500 })).errorCode === SERVED.errorCode);
+      expect(stage.cluster.parts(1)?.image().topicsByName.get('t')?.partitions[0]?.leader).toBe(1);
+    },
+    {},
+    distant,
+  ));
+
+test('a distant follower sends its clients back in the end if only it has lost the leader', () =>
+  inZones(
+    async ({ world, fetch }) => {
+      world.cut('broker-0', ['broker-1']);
+      await world.sleep(15_000);
+      expect(await fetch(1)).toMatchObject(SERVED);
+      await world.sleep(10_000);
+      expect(await fetch(1)).toMatchObject(SENT_BACK);
+    },
+    {},
+    distant,
+  ));
+
 test('a follower serves tiered records, unless its store fails or they are deleted', () =>
   inZones(async ({ world, stage, fetch }) => {
     await stage.untilRemote('t');

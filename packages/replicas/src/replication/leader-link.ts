@@ -315,7 +315,7 @@ export class LeaderLink {
     for (const followed of this.#followed.values()) {
       followed.handle = 0;
       followed.held = undefined;
-      followed.role.replica.detach();
+      followed.role.replica.detach(this.#deps.clock.monotonicMs());
     }
   }
 
