@@ -12,6 +12,7 @@ import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
+import { AclCopy } from '#compiled/mirrors/acl-copy';
 import { KafkaSource } from '#compiled/mirrors/source/kafka-source';
 
 const ORDERS = { topic: 'orders', topicId: 'AAAAAAAAAAAAAAAAAAAABA', leader: 1, leaderEpoch: 7 };
@@ -235,3 +236,11 @@ scenario(
   },
   { isRedacted: true },
 );
+
+scenario('a source without the API for ACLs is refused only with --acls', async (_, source) => {
+  const copy = new AclCopy({ image: () => ({ credentials: new Map() }) } as never);
+  const check = (acls: boolean) => copy.check({ source, options: { acls } } as never, new Set());
+  const { warnings, blockers } = await check(false);
+  expect([warnings.at(-1), blockers]).toEqual([expect.stringContaining('only with --acls'), []]);
+  expect((await check(true)).blockers).toEqual([expect.stringContaining('leave out --acls')]);
+});

@@ -35,10 +35,14 @@ export class AclCopy {
   async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
     const { image, securityAdmin } = this.#deps;
     const warnings = await usersAndQuotas(link, image());
-    const { rules, code } = await readRules(link);
+    // Hosted sources may lack this call, or have kinds of rules that Kafka does not.
+    const { rules, code } = await readRules(link).catch((error: unknown) => {
+      if (!(error instanceof ApiError)) throw error;
+      return { rules: [], code: error.message };
+    });
     if (!link.options.acls) {
-      if (rules.length > 0 || code === 'CLUSTER_AUTHORIZATION_FAILED')
-        warnings.push('the source has ACLs: they are copied only with --acls');
+      if (rules.length > 0 || !['NONE', 'SECURITY_DISABLED'].includes(code))
+        warnings.push('the source may have ACLs: they are copied only with --acls');
       return { warnings, blockers: [] };
     }
     if (code !== 'NONE') return { warnings, blockers: [refusal(code)] };
@@ -96,7 +100,10 @@ export class AclCopy {
 }
 
 interface Plan {
-  /** Changes that take rights away come first, so no part of the list allows more than the whole. */
+  /**
+   * It begins with what promoted topics keep of a removed pattern. Changes that take rights away come next, so no part of
+   * the list allows more than the whole.
+   */
   readonly changes: AccessRule[];
   readonly warnings: string[];
 }
@@ -111,20 +118,26 @@ function plan(
   const promoted = new Set(
     topicsOfMirror(image, link.name).flatMap((one) => (followsSource(one) ? [] : one.name)),
   );
-  const following = new Set(followed.filter((name) => !promoted.has(name)));
-  const mirrored = new Set([...following, ...promoted]);
   const own = new Set(
-    [...image.topicsByName.values()].flatMap(({ name, internal }) =>
-      internal || mirrored.has(name) ? [] : name,
+    [...image.topicsByName.values()].flatMap(({ id, name, internal }) =>
+      internal || image.mirroredTopics.get(id)?.mirror === link.name ? [] : name,
     ),
   );
-  const isFrozen = (rule: Acl): boolean => covers(rule, promoted) && !covers(rule, following);
+  // An earlier mirror of this name may have copied rules for what are now this cluster's own topics.
+  const settled = new Set([...own, ...promoted]);
+  const following = new Set(followed.filter((name) => !settled.has(name)));
+  const mirrored = new Set([...following, ...promoted]);
   const copied = copiedBy(image, link);
-  const users = new Set(
-    [...rules, ...copied.filter(isFrozen)].flatMap((rule) =>
-      !rule.deny && covers(rule, mirrored) ? rule.principal : [],
-    ),
-  );
+  const isLeftAlone = (rule: Acl): boolean =>
+    covers(rule, image.acls.has(aclKey(rule)) ? settled : promoted) && !covers(rule, following);
+  const moved = granteesOf(copied.filter((rule) => isLeftAlone(rule) || covers(rule, promoted)));
+  const staying = granteesOf(rules.filter((rule) => covers(rule, following)));
+  const users = new Set([...moved, ...staying]);
+  // The groups and transactional ids of an application move with its last topic.
+  const isFrozen = (rule: Acl): boolean =>
+    rule.type === 'topic'
+      ? isLeftAlone(rule)
+      : moved.has(rule.principal) && !staying.has(rule.principal);
   const isSelected = (rule: Acl): boolean => {
     if (rule.type !== 'group' && rule.type !== 'transactionalId') return covers(rule, mirrored);
     if (rule.type === 'group' && !isPattern(rule)) return link.selectsGroup(rule.name);
@@ -145,17 +158,22 @@ function plan(
     if (!isSelected(rule)) return [];
     if (!isTooWide(rule)) return rule;
     narrowed.push(rule);
-    return topicsOf(rule, mirrored).map((name) => ({ ...rule, name, prefixed: false }));
+    return perTopic(rule, mirrored);
   });
   const byKey = new Map(wanted.map((rule) => [aclKey(rule), rule]));
   const revoked = copied.filter((rule) => !byKey.has(aclKey(rule)));
   const missing = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
+  const kept = revoked
+    .filter((rule) => !isFrozen(rule))
+    .flatMap((rule) => perTopic(rule, promoted).map((one) => aclRecord(one, false, link.name)))
+    .filter((rule) => !image.acls.has(aclKey(rule)));
   const changes = [
     ...revoked.map((rule) => ({ ...rule, removed: true })),
     ...missing.map((rule) => aclRecord(rule, false, link.name)),
   ].filter((rule) => !isFrozen(rule));
+  changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed));
   return {
-    changes: changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed)),
+    changes: [...kept, ...changes],
     warnings: [
       ...finding(
         "these ACLs would cover this cluster's own topics, so they are copied for each mirrored topic instead",
@@ -166,7 +184,7 @@ function plan(
         wanted.filter((rule) => covers(rule, own)).map(ruleText),
       ),
       ...finding(
-        'these ACLs were removed at the source, and stay here because their topics are promoted',
+        'these ACLs no longer follow the source, and stay here because their topics are promoted',
         revoked.filter(isFrozen).map(ruleText),
       ),
       ...finding(
@@ -182,8 +200,12 @@ const copiedBy = ({ acls }: ClusterImage, { name }: Link): AccessRule[] =>
 const isPattern = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
 const overlap = (a: Acl, b: Acl): boolean =>
   a.type === b.type && (coversName(a, b.name) || coversName(b, a.name));
+const granteesOf = (rules: readonly Acl[]): Set<string> =>
+  new Set(rules.flatMap(({ deny, principal }) => (deny ? [] : principal)));
 const topicsOf = (rule: Acl, topics: ReadonlySet<string>): string[] =>
-  [...topics].filter((name) => coversName(rule, name));
+  rule.type === 'topic' ? [...topics].filter((name) => coversName(rule, name)) : [];
+const perTopic = (rule: Acl, topics: ReadonlySet<string>): Acl[] =>
+  topicsOf(rule, topics).map((name) => ({ ...rule, name, prefixed: false }));
 const covers = (rule: Acl, topics: ReadonlySet<string>): boolean =>
   rule.type === 'topic' &&
   (isPattern(rule) ? topicsOf(rule, topics).length > 0 : topics.has(rule.name));
