@@ -9,7 +9,7 @@ import type { AdminCallOptions } from './admin-options.ts';
 import { CallFailure } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { Connections } from './connections.ts';
-import { RelevoError, callError, callbackError } from './errors.ts';
+import { RelevoError, callError, callbackError, isRetriable } from './errors.ts';
 import type { Call } from './groups-admin.ts';
 import type { Metadata } from './metadata.ts';
 import { checkFunction, checkNames, text } from './options.ts';
@@ -38,6 +38,9 @@ interface Deps {
 const methods = wire.MirrorsService;
 /** A broker may take two minutes to examine a source. */
 const WORK_MS = 150_000;
+const VERIFY_ATTEMPTS_MAX = 5;
+/** A broker reports every second, once the source has answered it. */
+const VERIFY_SILENCE_MS = 60_000;
 
 /**
  * `timeoutMs` limits each step of a call. Changes get 150 s by default; `verify` and the wait for a promotion have no limit.
@@ -100,26 +103,52 @@ export class MirrorsAdmin {
     return status;
   }
 
-  /** Lets a broker compare the records of both sides. Look at `difference` and `lag` of each partition. */
+  /**
+   * Lets a broker compare the records of both sides. Look at `difference` and `lag` of each partition. If that broker
+   * fails, another one begins again, so `onProgress` may get a partition twice.
+   */
   async verify(
     name: string,
     options: Watched<wire.VerifyMirrorRequest, wire.VerifiedPartition> = {},
   ): Promise<readonly wire.VerifiedPartition[]> {
     const request = requestOf('verify', name, options, { topics: [] }, { onProgress: true });
+    for (let attempt = 1; ; attempt++) {
+      const done: wire.VerifiedPartition[] = [];
+      const error = await this.#verifyOnce(request, options, done);
+      if (error === undefined) return done;
+      if (isRetriable(error) && attempt < VERIFY_ATTEMPTS_MAX) continue;
+      const one = done.find(({ difference }) => difference !== '');
+      const found = one
+        ? ` has found a difference (${one.topic}-${one.partition}: ${one.difference}), and then failed`
+        : '';
+      throw callError(`verifying mirror "${name}"${found}`, error);
+    }
+  }
+
+  /** Fills `done`. Returns the error with which the stream has ended, if any. */
+  async #verifyOnce(
+    request: wire.VerifyMirrorRequest,
+    options: Watched<object, wire.VerifiedPartition>,
+    done: wire.VerifiedPartition[],
+  ): Promise<RpcError | undefined> {
     const { metadata, connections, ports } = this.#deps;
-    const { timeoutMs = Infinity, signal } = options;
+    const [{ name }, { timeoutMs = Infinity, signal }] = [request, options];
     const what = `verifying mirror "${name}"`;
-    // A stream is not retried, so it goes to a broker that has just answered.
-    const probe = { what, timeoutMs: Math.min(timeoutMs, TIMEOUT_MS), attemptMs: 15_000, signal };
+    // The stream goes to a broker that has just answered, which it does only with an active controller.
+    const probe = { what, timeoutMs: Math.min(timeoutMs, TIMEOUT_MS), attemptMs: 5_000, signal };
     const { address } = await metadata.anyBroker
       .attempt(methods.describeMirrors, { name }, probe)
       .catch((thrown: unknown) =>
         explainNoMirrors(callError(what, thrown instanceof CallFailure ? thrown.error : thrown)),
       );
-    const done: wire.VerifiedPartition[] = [];
-    const end = deferred<typeof done>();
+    const end = deferred<RpcError | undefined>();
+    const onSilence = (): void =>
+      end.resolve(new RpcError('DEADLINE_EXCEEDED', `${address} no longer answers`));
+    let silence = ports.timers.after(VERIFY_SILENCE_MS, onSilence);
     const stream = connections.channel(address).subscribe(methods.verifyMirror, request, {
       onMessage: (partition) => {
+        silence.cancel();
+        silence = ports.timers.after(VERIFY_SILENCE_MS, onSilence);
         if (partition.isDone) done.push(partition);
         try {
           options.onProgress?.(partition);
@@ -127,13 +156,14 @@ export class MirrorsAdmin {
           end.reject(callbackError('onProgress', error));
         }
       },
-      onEnd: (error) => (error ? end.reject(callError(what, error)) : end.resolve(done)),
+      onEnd: (error) => end.resolve(error),
     });
     const onTimeout = (): Error =>
       new RelevoError('TIMED_OUT', `${what} took over ${timeoutMs} ms`);
-    return bounded(end, { timers: ports.timers, timeoutMs, onTimeout, signal }).finally(() =>
-      stream.cancel(new RpcError('CANCELLED', 'the caller has left')),
-    );
+    return bounded(end, { timers: ports.timers, timeoutMs, onTimeout, signal }).finally(() => {
+      stream.cancel(new RpcError('CANCELLED', 'the caller has left'));
+      silence.cancel();
+    });
   }
 
   /** Tells what would happen. With `execute`, it resolves when the topics are complete and writable. */

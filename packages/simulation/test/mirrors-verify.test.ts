@@ -74,3 +74,57 @@ test('verify accepts compaction and a promotion, and names what the copy lacks',
       /cannot verify the mirror: .*source-0:9092/,
     );
   }));
+
+test('verify does not call a copy equal that lacks a topic, or records that the source has deleted', () =>
+  mirrored(async (stage) => {
+    const { source, target, mirrors } = stage;
+    for (const topic of ['repartition', 't']) await source.create(topic, {});
+    await stage.create({ followLogStart: ['repartition'] });
+    for (const topic of ['repartition', 't']) {
+      await source.write(topic, 0, 5);
+      await stage.untilCopied(topic);
+    }
+    await mirrors.pause('old');
+    for (const topic of ['repartition', 't']) {
+      await source.write(topic, 5, 10);
+      await source.admin.deleteRecords({ topic, before: 10 });
+    }
+    await source.create('late', {});
+    expect(await mirrors.verify('old')).toMatchObject([
+      { topic: 'late', difference: 'the copy lacks this topic' },
+      { topic: 'repartition', difference: '' },
+      { topic: 't', difference: 'the source has deleted offsets 5 to 9, which the copy lacks' },
+    ]);
+    expect(await mirrors.verify('old', { topics: ['t'] })).toHaveLength(1);
+    await mirrors.failover('old');
+    expect(await mirrors.verify('old')).toHaveLength(2);
+    await target.admin.deleteTopic('t');
+    await expect(mirrors.verify('old', { topics: ['t'] })).rejects.toThrow('nothing to compare');
+  }));
+
+test('verify names a difference that it has found before it fails', () =>
+  mirrored(async (stage) => {
+    const { source, mirrors, world } = stage;
+    for (const topic of ['gone', 't']) await source.create(topic, {});
+    await source.write('t', 0, 20);
+    await stage.create({ bytesPerSecond: 1_200 });
+    await stage.untilCopied('t');
+    await source.admin.deleteTopic('gone');
+    const verified = mirrors.verify('old').catch(String);
+    await world.sleep(1_000);
+    await source.admin.deleteTopic('t');
+    expect(await verified).toMatch(/gone-0: the source lacks this topic.*cannot verify t-0/);
+  }));
+
+test('verify begins again if its broker restarts', () =>
+  mirrored(async (stage) => {
+    const { source, target, mirrors, world } = stage;
+    await source.create('t', {});
+    await source.write('t', 0, 20);
+    await stage.create({ bytesPerSecond: 1_200 });
+    await stage.untilCopied('t');
+    const verified = mirrors.verify('old').catch(String);
+    await world.sleep(1_500);
+    await target.restart();
+    expect(await verified).toMatchObject([{ records: 20, difference: '' }]);
+  }));

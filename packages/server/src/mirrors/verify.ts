@@ -7,11 +7,12 @@ import { NO_BROKER, brokerId, partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkpointOf } from '@relevo/controller/parts/mirrors';
+import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { CLEANUP_POLICY } from '@relevo/controller/topic-config';
 import { BatchError } from '@relevo/record/batch-error';
 import { endOffsetOf } from '@relevo/record/validate';
+import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { Fetched, Leaders } from '../peers/leaders.ts';
 import { pause } from '../services/core/patience.ts';
@@ -20,7 +21,9 @@ import type { LogOffsets } from '../services/groups/log-offsets.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
 import type { Finding, Side } from './comparison/compare-logs.ts';
 import type { ComparedLog, CursorDeps } from './comparison/log-cursor.ts';
+import { isPaused } from './link.ts';
 import type { Link } from './link.ts';
+import { selectedTopics } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourcePartition, SourceRead, SourceTopic } from './source/source.ts';
 import { makeStorable } from './storable-batches.ts';
@@ -89,6 +92,11 @@ class Verification {
   async *results(topics: readonly MirroredTopic[]): AsyncGenerator<VerifiedPartition, void> {
     await this.#retrying([], () => this.#refresh(topics), FIRST_RETRY_MS);
     const tasks = topics.flatMap((entry) => this.#tasksOf(entry));
+    const lacking = await this.#retrying([], () => this.#neverCopied(topics), FIRST_RETRY_MS);
+    if (tasks.length + lacking.length === 0)
+      throw new ApiError('INVALID_REQUEST', 'there is nothing to compare: no copy is left here');
+    for (const topic of lacking)
+      yield verifiedPartition({ topic, isDone: true, difference: 'the copy lacks this topic' });
     const groups: Task[][] = [];
     while (tasks.length > 0) groups.push(tasks.splice(0, PARTITIONS_PER_REQUEST));
     for (const group of groups) {
@@ -121,6 +129,18 @@ class Verification {
     );
   }
 
+  /** Selected topics may be missing while the mirror is paused, or if their names are taken. They count if all copies do. */
+  async #neverCopied(topics: readonly MirroredTopic[]): Promise<string[]> {
+    const [image, link] = [this.#deps.image(), this.#link];
+    const asked = new Set(topics.map(({ name }) => name));
+    const others = topicsOfMirror(image, link.name).filter(({ name }) => !asked.has(name));
+    const isAll = !others.some(({ topicId }) => image.topicsById.has(topicId));
+    if (!isAll || image.mirrors.get(link.name)?.isClosed) return [];
+    const known = new Set([...asked, ...others.map(({ name }) => name)]);
+    const selected = selectedTopics(link, await link.source.metadata());
+    return selected.map(({ name }) => name).filter((name) => !known.has(name));
+  }
+
   #tasksOf(entry: MirroredTopic): Task[] {
     const { name: topic, topicId, phase } = entry;
     const [image, source] = [this.#deps.image(), this.#atSource.get(topic)];
@@ -137,12 +157,7 @@ class Verification {
         difference = 'the topic has another id at the source: it was created again';
       else if (partition >= Math.min(here, there))
         difference = `the ${here < there ? 'copy' : 'source'} lacks this partition`;
-      const range = { startOffset: 0, endOffset: 0, offset: 0, records: 0, lag: 0 };
-      return {
-        entry,
-        report: { topic, partition, isDone: false, difference, ...range },
-        fetched: {},
-      };
+      return { entry, report: verifiedPartition({ topic, partition, difference }), fetched: {} };
     });
   }
 
@@ -154,8 +169,13 @@ class Verification {
     const image = this.#deps.image();
     for (const [index, { entry, report }] of tasks.entries()) {
       const [ownStart = 0, start = 0, end = 0] = [ownStarts[index], starts[index], ends[index]];
-      const { finalOffset, stopReason } = checkpointOf(image, entry.topicId, report.partition);
+      const checkpoint = checkpointOf(image, entry.topicId, report.partition);
+      const { finalOffset, stopReason, startOffset: copiedFrom } = checkpoint;
       const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
+      // A copy that goes on may have read these records since the command began.
+      const standsStill = entry.phase === 'promoted' || isPaused(image, this.#link, entry.name);
+      const maySkip =
+        copiedFrom < 0 || copiedFrom >= start || this.#link.followsLogStart(entry.name);
       if (finalOffset >= 0) report.endOffset = Math.min(report.endOffset, finalOffset);
       report.offset = report.startOffset = Math.min(Math.max(start, ownStart), report.endOffset);
       report.lag = Math.max(0, end - Math.max(start, report.endOffset));
@@ -165,7 +185,7 @@ class Verification {
         report.difference = `the copy lacks offsets ${report.endOffset} to ${finalOffset - 1}`;
       else if (ownStart > start && !isPromoted)
         report.difference = `the copy lacks offsets ${start} to ${ownStart - 1}`;
-      else if (start > report.endOffset && stopReason !== '')
+      else if (start > report.endOffset && (stopReason !== '' || (standsStill && !maySkip)))
         report.difference = `the source has deleted offsets ${report.endOffset} to ${start - 1}, which the copy lacks`;
     }
     const filled = tasks.filter(({ report }) => report.startOffset < report.endOffset);
