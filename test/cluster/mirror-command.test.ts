@@ -52,10 +52,10 @@ test("the manual's four commands move a topic", async () => {
   await run('pause old');
   await source.fill('shop.orders');
   expect(await run('verify old')).toMatch(/but behind.*1 more offset/);
-  expect(await run('promote old --quiet-time 1', 1)).toMatch(/blocked: .*paused/);
+  expect(await run('promote old --quiet-time 1ms', 1)).toMatch(/blocked: .*paused/);
   expect(await run('status old')).toContain('last known lag');
   await run('resume old');
-  await run('promote old --execute --quiet-time 1');
+  await run('promote old --execute --quiet-time 1ms');
   expect(await target.fill('shop.orders')).toBe(3);
   expect(await run('promote old')).toContain('already promoted');
   await run('delete old');
@@ -109,10 +109,23 @@ test('failover reports the lag with its time, and the transaction that it aborte
   expect(await target.fill('pay')).toBe(3);
 });
 
+test('verify exits with 1 for a difference', async () => {
+  const { admin } = source.client;
+  for (const topic of ['v.a', 'v.b']) await source.fill(topic);
+  await run(`create two --from ${source.kafka} --topics v.*`);
+  await copied('two', 1);
+  await admin.deleteTopic('v.a');
+  expect(JSON.parse(await run('verify two --json', 1))).toMatchObject({ equal: false });
+  expect(await run('verify two --topics v.b')).toMatch(/^equal/);
+});
+
 test.each([
   ['create m --topics a', 2, '--from'],
   ['create m --from me:secret@localhost:1 --topics a', 2, 'others can see a login'],
   ['failover m --topics=', 2, '--topics needs'],
+  ['create m --from a:1 --topics a --groups b,bill-*', 2, '"bill-.*"'],
+  ['alter m --exclude tmp*', 2, '"tmp.*"'],
+  ['promote m --quiet-time 30', 2, '--quiet-time'],
   ['status m --watch', 1, 'does not exist'],
   ['verify m', 1, 'does not exist'],
 ])('refuses %s', async (line, exitCode, message) => {

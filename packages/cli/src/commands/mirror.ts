@@ -5,12 +5,12 @@ import type { MirrorStatus } from '@relevo/client';
 import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { watch } from '../live-display.ts';
-import { commaList, definitionFrom, withDefinitionOptions } from '../mirror/definition.ts';
+import { definitionFrom, patternList, withDefinitionOptions } from '../mirror/definition.ts';
 import type { DefinitionOptions } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
 import { LINE_EVERY_MS, progressOn } from '../moves/following.ts';
 import type { Output } from '../output.ts';
-import { quantityBetween } from '../quantity-options.ts';
+import { durationOption } from '../quantity-options.ts';
 import { plural } from '../units.ts';
 
 const WATCHED_ROWS_MAX = 12;
@@ -57,7 +57,7 @@ export function mirrorCommand(host: Host): Command {
     .option(
       '--quiet-time <duration>',
       'how long the source must stand still (default: 3s)',
-      quantityBetween(1, 60_000, 'ms'),
+      (text) => durationOption(text, '--quiet-time'),
     )
     .action(action(host, promote));
   addForTopics('failover', 'if the source is gone: allow writes at once; this cannot be undone')
@@ -80,8 +80,8 @@ export function mirrorCommand(host: Host): Command {
 
 /** An empty variable in a script must not select all topics. */
 function someTopics(text: string, before?: readonly string[]): readonly string[] {
-  if (commaList(text).length === 0) throw usageError('--topics needs a name or a pattern');
-  return commaList(text, before);
+  if (patternList(text).length === 0) throw usageError('--topics needs a name or a pattern');
+  return patternList(text, before);
 }
 
 async function create(

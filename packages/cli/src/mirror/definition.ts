@@ -26,10 +26,18 @@ export interface DefinitionOptions extends Readonly<Record<string, unknown>> {
 }
 
 /** Parses a list that may be repeated. A comma in braces or brackets, or after a backslash, is part of a pattern. */
-export const commaList = (text: string, before: readonly string[] = []): readonly string[] =>
+const commaList = (text: string, before: readonly string[] = []): readonly string[] =>
   [...before, ...(text.match(/(?:\\.|\{[^}]*\}|\[[^\]]*\]|[^,])+/g) ?? [])]
     .map((item) => item.trim())
     .filter(Boolean);
+
+/** As a regular expression, `shop*` matches "shopp" but not "shop.orders", and the mistake would go unnoticed. */
+export function patternList(text: string, before?: readonly string[]): readonly string[] {
+  const glob = commaList(text).find((one) => /^[\w.*-]*[\w-]\*[\w.*-]*$/.test(one));
+  if (glob === undefined) return commaList(text, before);
+  const meant = glob.replaceAll(/\.?\*/g, '.*');
+  throw usageError(`a pattern is a regular expression: write "${meant}" for "${glob}"`);
+}
 
 const rate = (text: string): number => quantityBetween(0, 1e12, 'bytes')(text.replace(/\/s$/, ''));
 
@@ -38,17 +46,17 @@ export const withDefinitionOptions = (command: Command): Command =>
     .addHelpText('after', '\n"TLS and login" is for this cluster, --command-config for the source.')
     .option('--from <addresses>', "host:port of some of the source's Kafka listeners", commaList)
     .option('--command-config <file>', "a client.properties with the source's TLS and login")
-    .option('--topics <patterns>', 'copy these topics, also future ones', commaList)
-    .option('--exclude <patterns>', 'but not these topics', commaList)
-    .option('--groups <patterns>', 'copy the offsets of these groups (default: all)', commaList)
-    .option('--exclude-groups <patterns>', 'but not of these groups', commaList)
+    .option('--topics <patterns>', 'copy these topics, also future ones', patternList)
+    .option('--exclude <patterns>', 'but not these topics', patternList)
+    .option('--groups <patterns>', 'copy the offsets of these groups (default: all)', patternList)
+    .option('--exclude-groups <patterns>', 'but not of these groups', patternList)
     .addOption(
       new Option(
         '--follow-log-start [patterns]',
         'these topics go on if unread records are deleted',
       )
         .preset('*')
-        .argParser(commaList),
+        .argParser(patternList),
     )
     .option('--acls', 'copy ACLs')
     .option('--no-acls', 'do not copy ACLs (the default)')
