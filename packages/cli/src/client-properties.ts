@@ -33,7 +33,9 @@ export async function readClientProperties(
     const file = propertiesIn(path);
     const protocol = file.get('security.protocol').toUpperCase() || 'PLAINTEXT';
     if (!/^(SASL_)?(PLAINTEXT|SSL)$/.test(protocol))
-      throw new Error('security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL');
+      throw new Error(
+        'security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL, without quotes',
+      );
     const servers = file.get('bootstrap.servers', 'metadata.broker.list').match(/[^,\s]+/g) ?? [];
     const source = {
       bootstrap: servers.map((one) => one.replace(/^\w+:\/\//, '')),

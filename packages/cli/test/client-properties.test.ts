@@ -67,6 +67,7 @@ test("a login is taken out of the registry's URL, and unused settings are report
 
 test.each([
   ['security.protocol=SASL_SSL', 'GSSAPI'],
+  ['security.protocol="SSL"', 'without quotes'],
   [`${SASL}sasl.mechanism=AWS_MSK_IAM`, 'AWS_MSK_IAM, but'],
   [`${SASL}sasl.mechanism=OAUTHBEARER`, 'OAUTHBEARER, but'],
   ['security.protocol=SSL \\\nssl.key.password=hunter2', 'must be PLAINTEXT'],
