@@ -1,5 +1,6 @@
 /** Which ACLs a mirror copies, and which it leaves alone. */
 import { expect, test } from 'vitest';
+import { numbers } from './archive-stage.ts';
 import { mirrored } from './mirrors-stage.ts';
 import type { MirrorStage } from './mirrors-stage.ts';
 
@@ -41,11 +42,13 @@ const BILLING = ['bob read topic bills', 'bob read group billing', 'bob write tr
 test('an application that has moved keeps its rights when it loses them at the source', () =>
   withAcls(['bills', 'shop.a', 'shop.b'], async (stage) => {
     const others = ['ann write topic shop.*', 'cy read topic shop.b', 'cy read group cy'];
-    await stage.atSource([...BILLING, ...others]);
+    const ofDan = ['dan read topic bills', 'dan read group d*'];
+    await stage.atSource([...BILLING, ...others, ...ofDan]);
+    await stage.target.admin.security.alterAcls({ add: [rule(ofDan[0])] });
     await stage.create({ acls: true });
     await stage.promote('bills', 'shop.a');
     await stage.atSource(['bob !all group *'], [...BILLING, ...others]);
-    await stage.expectHere([...BILLING, 'ann write topic shop.a']);
+    await stage.expectHere([...BILLING, ...ofDan, 'ann write topic shop.a']);
     expect((await stage.mirrors.status('old')).warnings.join()).toContain('group billing');
   }));
 
@@ -66,4 +69,18 @@ test('a topic that has replaced a copy gets no rights from the source', () =>
     await stage.target.create('a', {});
     await stage.atSource(['eve read topic a', 'eve write topic *']);
     await stage.expectHere(['eve write topic b']);
+  }));
+
+test('rights follow for the selected groups, and no grant arrives before a denial', () =>
+  withAcls(['t'], async (stage) => {
+    const grants = numbers(0, 500).map((number) => `user${number} read topic t`);
+    const others = ['* read group shared*', 'ann read group app', 'eve !write transactionalId x'];
+    await stage.atSource(grants);
+    await stage.atSource([...others, 'ann read group other']);
+    const created = stage.create({ acls: true, groups: ['app'] });
+    const here = () => [...stage.target.cluster.parts(0).image().acls.values()];
+    while (here().length === 0) await stage.world.sleep(0.1);
+    expect(here().filter(({ deny }) => deny)).toHaveLength(1);
+    await created;
+    await stage.expectHere([...grants, ...others]);
   }));

@@ -130,7 +130,10 @@ function plan(
   const copied = copiedBy(image, link);
   const isLeftAlone = (rule: Acl): boolean =>
     covers(rule, image.acls.has(aclKey(rule)) ? settled : promoted) && !covers(rule, following);
-  const moved = granteesOf(copied.filter((rule) => isLeftAlone(rule) || covers(rule, promoted)));
+  const moved = granteesOf([
+    ...copied.filter(isLeftAlone),
+    ...[...rules, ...copied].filter((rule) => covers(rule, promoted)),
+  ]);
   const staying = granteesOf(rules.filter((rule) => covers(rule, following)));
   const users = new Set([...moved, ...staying]);
   // The groups and transactional ids of an application move with its last topic.
