@@ -1,5 +1,5 @@
 /** `relevo mirror` and `admin.mirrors` between brokers in this process. */
-import { writeFileSync } from 'node:fs';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { afterAll, expect, test } from 'vitest';
@@ -75,7 +75,7 @@ test('alter changes only what is named, and never drops a login', async () => {
      sasl.mechanism=SCRAM-SHA-256\nsasl.username=admin\nsasl.password=${credentials.sasl?.password}`,
   );
   await run(
-    `create safe --command-config ${file} --topics a{1,3},b --topics c --exclude x --rate 1MB/s`,
+    `create safe --command-config ${file} --topics a{1,3},b --topics c --exclude x --rate 1MB/s --groups g.* --exclude-groups g1`,
   );
   expect(await run(`alter safe --from ${source.kafka}`, 2)).toContain('add --command-config');
   await run('alter safe --exclude= --follow-log-start');
@@ -84,12 +84,18 @@ test('alter changes only what is named, and never drops a login', async () => {
     options: {
       topics: ['a{1,3}', 'b', 'c'],
       excludedTopics: [],
+      groups: ['g.*'],
+      excludedGroups: ['g1'],
       followLogStart: ['*'],
       bytesPerSecond: 1e6,
     },
   });
   await guarded.fill('aa');
   await copied('safe', 2);
+  // A new password must not bring back a registry that was left out.
+  appendFileSync(file, `\nschema.registry.url=${source.cluster.httpUrl}`);
+  await run(`alter safe --command-config ${file}`);
+  expect((await mirrors.status('safe')).definition?.registry).toBeUndefined();
   expect(await run('resync safe --topics aa')).toContain('1 topic: aa');
   await copied('safe', 2);
   expect(await run('delete safe', 1)).toContain('--delete-topics');
@@ -109,14 +115,23 @@ test('failover reports the lag with its time, and the transaction that it aborte
   expect(await target.fill('pay')).toBe(3);
 });
 
-test('verify exits with 1 for a difference', async () => {
+test('--dry-run and --topics limit a command, and a problem gives exit code 1', async () => {
   const { admin } = source.client;
-  for (const topic of ['v.a', 'v.b']) await source.fill(topic);
-  await run(`create two --from ${source.kafka} --topics v.*`);
+  for (const topic of ['v.a', 'v.b', 'v.c']) await source.fill(topic);
+  await run(`create two --from ${source.kafka} --topics v.* --dry-run`);
+  await run(`create two --from ${source.kafka} --topics v.* --refresh 100ms`);
   await copied('two', 1);
+  expect(await run('failover two', 1)).toContain('--force');
+  await run('promote two --topics v.b --execute --quiet-time 1ms');
+  await run('failover two --topics v.c --force');
+  const states = (await mirrors.status('two')).topics.map(({ state }) => state);
+  expect(states).toEqual(['mirroring', 'promoted', 'promoted']);
   await admin.deleteTopic('v.a');
   expect(JSON.parse(await run('verify two --json', 1))).toMatchObject({ equal: false });
   expect(await run('verify two --topics v.b')).toMatch(/^equal/);
+  await source.fill('v.b');
+  await until('a problem', async () => (await mirrors.status('two')).problems.length > 0);
+  expect(await run('status two', 1)).toContain('problem:');
 });
 
 test.each([

@@ -15,7 +15,10 @@ function rule(text: string) {
   } as never;
 }
 
-function withAcls(topics: string[], run: (stage: MirrorStage & ReturnType<typeof tools>) => void) {
+function withAcls(
+  topics: string[],
+  run: (stage: MirrorStage & ReturnType<typeof tools>) => Promise<void>,
+) {
   const settings = { 'acl.mode': 'enforce', 'super.users': 'User:ANONYMOUS' };
   return mirrored(
     async (stage) => {
