@@ -1,6 +1,6 @@
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { expect, test } from 'vitest';
-import { statusText, verdictText } from '#compiled/mirror/mirror-view';
+import { failoverText, statusText, verdictText } from '#compiled/mirror/mirror-view';
 import { NO_STYLE } from '#compiled/style';
 
 test('a watched status of 1,000 topics fits a screen, and begins with those that have a problem', () => {
@@ -21,4 +21,14 @@ test('a difference is reported before a lag', () => {
     wire.verifiedPartition,
   );
   expect(verdictText(partitions, NO_STYLE)).toBe('t-0: offset 7\nDIFFERENT: 1 of 2 partitions');
+});
+
+test('a failover names the offsets in partitions that had no copy', () => {
+  const partitions = [wire.mirroredPartitionStatus({ lag: 2 })];
+  const topics = [7, 2].map((lag) =>
+    wire.mirroredTopicStatus({ name: `t${lag}`, lag, partitions }),
+  );
+  expect(failoverText(topics, NO_STYLE).match(/.*no copy.*/g)).toEqual([
+    't7: 5 more offsets at the source, in partitions that had no copy',
+  ]);
 });

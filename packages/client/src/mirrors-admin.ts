@@ -213,7 +213,15 @@ export class MirrorsAdmin {
   ): Promise<readonly string[]> {
     const request = requestOf('delete', name, options, { deleteTopics: false });
     const what = `deleting mirror "${name}"`;
-    return (await this.#call(methods.deleteMirror, request, what, options)).topics;
+    const { deleteTopics: _deleteTopics, timeoutMs = WORK_MS, ...rest } = options;
+    const within = { ...rest, timeoutMs };
+    // If the answer is lost, the repeated call finds no mirror, and cannot name its topics.
+    const known = request.deleteTopics ? (await this.status(name, within)).topics : [];
+    const answer = await this.#calls
+      .change(methods.deleteMirror, request, what, within, 'MIRROR_NOT_FOUND')
+      .catch(explainNoMirrors);
+    const copies = known.filter(({ state }) => state !== 'promoted' && state !== 'deleted');
+    return answer?.topics ?? copies.map((topic) => topic.name);
   }
 
   readonly #call: Call = (method, request, what, options) => {

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { MirroredRun } from '@relevo/server/mirrors/mirrored-run';
 import { CLUSTER } from '@relevo/server/services/core/caller';
 import { numbers } from './archive-stage.ts';
+import { commit, topic } from './mirror-offsets-history.ts';
 import { mirrored } from './mirrors-stage.ts';
 
 test('a wide gap holds up neither a read of the newest records nor retention', () =>
@@ -57,7 +58,7 @@ test('the lag grows also while the fetches wait for a limit', () =>
 test('a promotion of all topics names one that was deleted here, even if it was created again', () =>
   mirrored(async (stage) => {
     const { source, target, mirrors } = stage;
-    for (const topic of ['t', 'u']) await source.create(topic, {});
+    for (const name of ['t', 'u']) await source.create(name, {});
     await stage.create();
     await target.admin.deleteTopic('t');
     await target.create('t', {});
@@ -98,11 +99,64 @@ test('the lag of a paused mirror includes new partitions and topics', () =>
 test('a paused mirror reports records that reach the source after a promotion', () =>
   mirrored(async (stage) => {
     const { source, world, mirrors } = stage;
-    for (const topic of ['t', 'u']) await source.create(topic, {});
+    for (const name of ['t', 'u']) await source.create(name, {});
     await stage.create();
     await mirrors.promote('old', { topics: ['t'], execute: true, quietMs: 1 });
     await mirrors.pause('old');
     await source.write('t', 0, 3);
     await world.sleep(2500);
     expect(stage.metric('stranded_offsets')).toBe(3);
+  }));
+
+test('a pattern that matches nothing is reported', () =>
+  mirrored(async (stage) => {
+    const { source, mirrors } = stage;
+    await source.create(topic, {});
+    await commit(source, 'billing', 0);
+    const definition = stage.definition({
+      ...{ topics: [topic, 'shpo.*', 'bills'], excludedTopics: ['tmp.*'] },
+      groups: ['bill.*', 'mial.*'],
+    });
+    const { warnings } = await mirrors.create('old', definition, { validateOnly: true });
+    expect(warnings.filter((one) => one.includes('matches'))).toEqual([
+      expect.stringMatching(/^no topic .*"bills", "shpo\.\*"[^"]*$/),
+      expect.stringMatching(/^no group [^"]*: mial\.\*$/),
+    ]);
+  }));
+
+test('a deletion whose answer is lost succeeds, and names the topics', () =>
+  mirrored(async (stage) => {
+    const { source, target, world, mirrors } = stage;
+    await source.create('t', {});
+    await stage.create();
+    await stage.untilCopied('t');
+    const { controller } = target.cluster.parts(0);
+    const real = controller.for.bind(controller);
+    // The broker makes the change, and then hangs.
+    controller.for = (caller) => {
+      controller.for = real;
+      const alterMirror = (change) =>
+        real(caller)
+          .alterMirror(change)
+          .then(() => world.sleep(400_000));
+      return { alterMirror };
+    };
+    expect(await mirrors.delete('old', { deleteTopics: true })).toEqual(['t']);
+    await expect(mirrors.delete('old')).rejects.toMatchObject({ code: 'MIRROR_NOT_FOUND' });
+  }));
+
+test('a failover tells the lag of partitions without a copy, and verify only what it was asked', () =>
+  mirrored(async (stage) => {
+    const { source, world, mirrors } = stage;
+    await source.create('t', {});
+    await stage.create();
+    await stage.untilCopied('t');
+    await mirrors.pause('old');
+    await source.create('late', {});
+    expect(await mirrors.verify('old', { topics: ['t'] })).toMatchObject([{ topic: 't' }]);
+    await source.admin.createPartitions('t', 2);
+    await source.write('t', 0, 5, () => ({ partition: 1 }));
+    await world.sleep(2500);
+    stage.separate();
+    expect(await mirrors.failover('old')).toMatchObject([{ lag: 5, partitions: [{ lag: 0 }] }]);
   }));

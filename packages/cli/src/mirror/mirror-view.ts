@@ -111,9 +111,16 @@ export function failoverText(topics: readonly MirroredTopicStatus[], style: Styl
         `${id}: aborted the transaction of producer ${one.producerId} from offset ${one.firstOffset}`,
     ),
   );
+  const uncopied = topics.flatMap(({ name, lag, partitions: copies }) => {
+    const more = lag < 0 ? 0 : lag - sum(copies.map((one) => one.lag));
+    return more > 0
+      ? `${name}: ${plural(more, 'more offset')} at the source, in partitions that had no copy`
+      : [];
+  });
   return [
     table(['partition', 'end offset', 'last known lag', 'as of'], rows, style),
     '',
+    ...uncopied,
     ...(aborts.length > 0 ? aborts : ['no transaction was open']),
     `${plural(topics.length, 'topic')} can now be written to; what the source got after these times is missing too`,
   ].join('\n');

@@ -23,7 +23,7 @@ import { NO_MEMBER } from '../services/groups/group-service.ts';
 import { LATEST } from '../services/groups/log-offsets.ts';
 import type { LogOffsets } from '../services/groups/log-offsets.ts';
 import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
-import { isPlainName } from './link.ts';
+import { isPlainName, unmatched } from './link.ts';
 import type { Findings, Link } from './link.ts';
 import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
@@ -99,7 +99,12 @@ export class GroupOffsets {
     const here = new Set(
       isNew ? (await this.#deps.groups.list()).groups.map(({ group }) => group) : [],
     );
+    const names = listed.map(({ group }) => group);
     const warnings = [
+      ...finding(
+        'no group of the source matches these patterns',
+        unmatched(link.options.groups, names),
+      ),
       ...finding(
         'the state of share groups (queues) is not copied',
         listed.flatMap(({ group, isShare }) => (isShare ? group : [])),

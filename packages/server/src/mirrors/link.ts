@@ -130,6 +130,10 @@ export function selectionOf(
   };
 }
 
+/** Returns the patterns that match none of the names, and so may be misspelt. */
+export const unmatched = (patterns: readonly string[], names: readonly string[]): string[] =>
+  patterns.filter((pattern) => !names.some(matcherOf(pattern)));
+
 function matcherOf(pattern: string): Selection {
   if (pattern === '*') return () => true;
   if (isPlainName(pattern)) return (name) => name === pattern;

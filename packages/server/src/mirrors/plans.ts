@@ -9,7 +9,7 @@ import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 import { pause } from '../services/core/patience.ts';
 import { notAdopted } from './coordinator.ts';
 import { abridged } from './copy-support.ts';
-import { isPlainName, whyHalted } from './link.ts';
+import { unmatched, whyHalted } from './link.ts';
 import type { Link } from './link.ts';
 import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
 import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
@@ -52,8 +52,9 @@ export async function planDefinition(
   await checkReadable(link, topics, ends);
   const settings = await settingsOf(source, topics);
   const warnings = topicWarnings(link, topics, settings);
-  const missing = options.topics.filter((one) => isPlainName(one) && !metadata.topics.has(one));
-  if (missing.length > 0) warnings.push(`the source shows no topic ${listed(missing)}; ${hidden}`);
+  const missing = unmatched(options.topics, [...metadata.topics.keys()]);
+  if (missing.length > 0)
+    warnings.push(`no topic of the source matches ${listed(missing)} yet; ${hidden}`);
   const blockers = added
     .filter(({ name }) => image.topicsByName.has(name))
     .map(({ name }) => notAdopted(name));

@@ -46,14 +46,18 @@ export interface VerifyDeps extends CursorDeps {
   readonly offsets: Pick<LogOffsets, 'find'>;
 }
 
-/** If it cannot tell for some partitions, it reports all others and then fails. */
+/**
+ * If it cannot tell for some partitions, it reports all others and then fails. With `needsAll`, a selected topic without a
+ * copy is a difference.
+ */
 export async function* verifyTopics(
   deps: VerifyDeps,
   link: Link,
   topics: readonly MirroredTopic[],
+  needsAll: boolean,
 ): AsyncGenerator<VerifiedPartition> {
   const run = new Verification(deps, link);
-  const results = run.results(topics);
+  const results = run.results(topics, needsAll);
   try {
     for (let next = results.next(); ;) {
       const step = await new Promise<Awaited<typeof next> | undefined>((resolve, reject) => {
@@ -89,10 +93,15 @@ class Verification {
     [this.#deps, this.#link] = [deps, link];
   }
 
-  async *results(topics: readonly MirroredTopic[]): AsyncGenerator<VerifiedPartition, void> {
+  async *results(
+    topics: readonly MirroredTopic[],
+    needsAll: boolean,
+  ): AsyncGenerator<VerifiedPartition, void> {
     await this.#retrying([], () => this.#refresh(topics), FIRST_RETRY_MS);
     const tasks = topics.flatMap((entry) => this.#tasksOf(entry));
-    const lacking = await this.#retrying([], () => this.#neverCopied(topics), FIRST_RETRY_MS);
+    const lacking = needsAll
+      ? await this.#retrying([], () => this.#neverCopied(), FIRST_RETRY_MS)
+      : [];
     if (tasks.length + lacking.length === 0)
       throw new ApiError('INVALID_REQUEST', 'there is nothing to compare: no copy is left here');
     for (const topic of lacking)
@@ -129,14 +138,10 @@ class Verification {
     );
   }
 
-  /** Selected topics may be missing while the mirror is paused, or if their names are taken. They count if all copies do. */
-  async #neverCopied(topics: readonly MirroredTopic[]): Promise<string[]> {
-    const [image, link] = [this.#deps.image(), this.#link];
-    const asked = new Set(topics.map(({ name }) => name));
-    const others = topicsOfMirror(image, link.name).filter(({ name }) => !asked.has(name));
-    const isAll = !others.some(({ topicId }) => image.topicsById.has(topicId));
-    if (!isAll || image.mirrors.get(link.name)?.isClosed) return [];
-    const known = new Set([...asked, ...others.map(({ name }) => name)]);
+  /** Selected topics may be missing while the mirror is paused, or if their names are taken. */
+  async #neverCopied(): Promise<string[]> {
+    const link = this.#link;
+    const known = new Set(topicsOfMirror(this.#deps.image(), link.name).map(({ name }) => name));
     const selected = selectedTopics(link, await link.source.metadata());
     return selected.map(({ name }) => name).filter((name) => !known.has(name));
   }

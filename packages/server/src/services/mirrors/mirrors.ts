@@ -15,6 +15,7 @@ import {
   openLink,
   selectionOf,
   stopReasonOf,
+  unmatched,
   whyHalted,
 } from '../../mirrors/link.ts';
 import type { MirrorHost } from '../../mirrors/mirror-host.ts';
@@ -248,7 +249,7 @@ export class Mirrors {
           this.#deps.image().topicsById.has(one.topicId) ||
           (followsSource(one) && link.selectsTopic(one.name)),
       );
-      yield* verifyTopics(this.#deps, link, entries);
+      yield* verifyTopics(this.#deps, link, entries, topics.length === 0 && !mirror.isClosed);
     } finally {
       link.source.close();
     }
@@ -275,11 +276,11 @@ export class Mirrors {
       .filter(({ topicId }) => withDeleted || image.topicsById.has(topicId))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
     const names = all.map(({ name }) => name);
-    const unmatched = patterns.find((pattern) => !names.some(selectionOf([pattern])));
-    if (unmatched !== undefined)
+    const [wrong] = unmatched(patterns, names);
+    if (wrong !== undefined)
       throw new ApiError(
         'INVALID_REQUEST',
-        `no topic of mirror "${mirror}" matches "${unmatched}": its status lists them`,
+        `no topic of mirror "${mirror}" matches "${wrong}": its status lists them`,
       );
     const selects = selectionOf(patterns.length === 0 ? ['*'] : patterns);
     return all.filter(({ name }) => selects(name));
