@@ -70,7 +70,8 @@ test('a group that goes on at the source after the promotion is reported until i
     await commit(target, 'moved', 20);
     const forgotten = source.relevo.consumer({ group: 'moved', topics: [topic] });
     const reading = forgotten.run({ handler: () => undefined });
-    expect(await notes()).toEqual([1, expect.stringMatching(/"moved" still reads "orders"/)]);
+    expect(await notes()).toEqual([1, expect.stringMatching(/"moved" still has members/)]);
+    expect((await mirrors.status('old')).problems).toEqual([]);
     await Promise.all([forgotten.close(), reading]);
     expect(await notes()).toEqual([0]);
 

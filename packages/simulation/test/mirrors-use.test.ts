@@ -160,3 +160,18 @@ test('a failover tells the lag of partitions without a copy, and verify only wha
     stage.separate();
     expect(await mirrors.failover('old')).toMatchObject([{ lag: 5, partitions: [{ lag: 0 }] }]);
   }));
+
+test('a failure to copy is no problem any more when the last topic is promoted', () =>
+  mirrored(async (stage) => {
+    const { source, world, mirrors } = stage;
+    await source.create('t', {});
+    await stage.create();
+    await stage.untilCopied('t');
+    stage.separate();
+    while ((await mirrors.status('old')).problems.length === 0) await world.sleep(1000);
+    await mirrors.failover('old');
+    expect(await mirrors.status('old')).toMatchObject({
+      problems: [],
+      warnings: [expect.stringContaining('source-0:9092')],
+    });
+  }));

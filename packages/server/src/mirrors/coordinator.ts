@@ -37,7 +37,7 @@ export interface CoordinatorDeps extends Pick<Ports, 'clock' | 'random' | 'logge
 
 export type Outcome = Pick<
   MirrorProgress,
-  'problems' | 'warnings' | 'stranded' | 'strandedGroups' | 'waiting'
+  'problems' | 'warnings' | 'stranded' | 'strandedGroups' | 'lingeringGroups' | 'waiting'
 >;
 
 export const notAdopted = (topic: string): string =>
@@ -46,7 +46,14 @@ export const notAdopted = (topic: string): string =>
 export class Coordinator {
   readonly #link: Link;
   readonly #deps: CoordinatorDeps;
-  #outcome: Outcome = { problems: [], warnings: [], stranded: [], strandedGroups: [], waiting: [] };
+  #outcome: Outcome = {
+    problems: [],
+    warnings: [],
+    stranded: [],
+    strandedGroups: [],
+    lingeringGroups: [],
+    waiting: [],
+  };
   #promotionProblems: readonly string[] = [];
   #refreshedMs = -Infinity;
   #polledMs = -Infinity;
@@ -58,9 +65,19 @@ export class Coordinator {
     this.#deps = deps;
   }
 
+  /** The last round may have begun before a pause or the end of a promotion, so its failures are judged only now. */
   get outcome(): Outcome {
-    const problems = new Set([...this.#promotionProblems, ...this.#outcome.problems]);
-    return { ...this.#outcome, problems: [...problems].slice(0, PROBLEMS_MAX) };
+    const { problems, warnings } = this.#outcome;
+    const failures = [...new Set([...this.#promotionProblems, ...problems])].slice(0, PROBLEMS_MAX);
+    return this.#isCopying
+      ? { ...this.#outcome, problems: failures }
+      : { ...this.#outcome, problems: [], warnings: [...failures, ...warnings] };
+  }
+
+  /** During a pause and after the last promotion, the source is only watched, and may go away. */
+  get #isCopying(): boolean {
+    const mirror = this.#deps.image().mirrors.get(this.#link.name);
+    return mirror?.isPaused === false && (!mirror.isClosed || this.#topics().some(followsSource));
   }
 
   /** Call it regularly. It never rejects. */
@@ -138,16 +155,13 @@ export class Coordinator {
     const link = this.#link;
     const problems: string[] = [];
     const warnings: string[] = [];
-    // During a pause and after the last promotion, the source is only watched, and may go away.
-    const copies = !mirror.isPaused && (!mirror.isClosed || this.#topics().some(followsSource));
-    const note = (error: unknown): void =>
-      void (copies ? problems : warnings).push(messageOf(error));
+    const note = (error: unknown): void => void problems.push(messageOf(error));
     const metadata = await link.source.metadata().catch(note);
     if (!metadata) {
       this.#outcome = { ...this.#outcome, problems, warnings };
       return;
     }
-    if (copies) {
+    if (this.#isCopying) {
       const selected = selectedTopics(link, metadata);
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
       warnings.push(...((await schemas.recent().catch(note)) ?? []));
@@ -163,11 +177,10 @@ export class Coordinator {
     }
     const [view, last] = [{ link, mirror, metadata }, this.#outcome];
     this.#outcome = {
-      ...{ problems, warnings },
+      ...{ ...last, problems, warnings },
       waiting: (await waitingOffsets(image(), view).catch(note)) ?? last.waiting,
       stranded: (await strandedOffsets(image(), view).catch(note)) ?? last.stranded,
-      strandedGroups:
-        (await strandedGroups(image(), view, groupOffsets).catch(note)) ?? last.strandedGroups,
+      ...((await strandedGroups(image(), view, groupOffsets).catch(note)) ?? {}),
     };
   }
 

@@ -3,6 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { GroupOffsets, SourceGroup } from './group-offsets.ts';
 import type { Link } from './link.ts';
 import { boundsOf, selectedTopics } from './source-topics.ts';
@@ -58,46 +59,45 @@ export async function strandedOffsets(
   });
 }
 
-/** Returns one problem for each group that has gone on with promoted topics at the source. */
+/** Describes the groups that have gone on with promoted topics at the source. */
 export async function strandedGroups(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
   groupOffsets: GroupOffsets,
-): Promise<string[]> {
+): Promise<Pick<MirrorProgress, 'strandedGroups' | 'lingeringGroups'>> {
   const promoted = entriesOf(image, mirror);
   for (const { name, topicId, sourceTopicId, phase } of promoted.values()) {
     const isSame = image.topicsById.has(topicId) && metadata.topics.get(name)?.id === sourceTopicId;
     if (phase !== 'promoted' || !isSame) promoted.delete(name);
   }
-  if (promoted.size === 0) return [];
-
-  const problemOf = async ({ group, hasMembers, offsets }: SourceGroup): Promise<string[]> => {
-    const [first, ...others] = offsets.filter(({ topic }) => promoted.has(topic));
-    if (first === undefined) return [];
-    // Otherwise its members may read only its other topics, which are still at the source.
-    if (hasMembers && others.length + 1 === offsets.length)
-      return [
-        `group "${group}" still reads "${first.topic}" at the source, and misses what is written here: move its consumers`,
-      ];
+  const [stranded, lingering]: [string[], string[]] = [[], []];
+  const judge = async ({ group, hasMembers, offsets }: SourceGroup): Promise<void> => {
+    if (!offsets.some(({ topic }) => promoted.has(topic))) return;
     const here = await groupOffsets.committedHere(group);
+    // Such a group may be a tool's, which nobody will move.
+    if (here.size === 0 && !hasMembers) return;
     let repeats = 0;
     for (const { topic, partition, offset } of offsets) {
       const entry = promoted.get(topic);
-      // A group without offsets here may be a tool's, which nobody will move.
-      if (entry === undefined || (here.size === 0 && !hasMembers)) continue;
+      if (entry === undefined) continue;
       const { startOffset, finalOffset } = checkpointOf(image, entry.topicId, partition);
       const from = here.get(partitionName(topic, partition)) ?? Math.max(startOffset, 0);
       repeats += Math.max(Math.min(offset, finalOffset) - from, 0);
     }
-    const advice = 'stop its consumers there, and use "relevo group reset-offsets" here';
-    return repeats === 0
-      ? []
-      : [
-          `group "${group}" is ${offsetsText(repeats)} further in promoted topics at the source, and repeats those records here: ${advice}`,
-        ];
+    if (repeats > 0)
+      stranded.push(
+        `group "${group}" is ${offsetsText(repeats)} further in promoted topics at the source, and repeats those records here: ` +
+          'stop its consumers there, and use "relevo group reset-offsets" here',
+      );
+    // If it has offsets in other topics, its members may read only those.
+    else if (hasMembers && offsets.every(({ topic }) => promoted.has(topic)))
+      lingering.push(
+        `group "${group}" still has members at the source, which miss what is written here: unless they have just stopped, move them`,
+      );
   };
-  const groups = await groupOffsets.read(link, new Set(metadata.topics.keys()));
-  return (await Promise.all(groups.map(problemOf))).flat();
+  const all = new Set(metadata.topics.keys());
+  await Promise.all((promoted.size > 0 ? await groupOffsets.read(link, all) : []).map(judge));
+  return { strandedGroups: stranded, lingeringGroups: lingering };
 }
 
 export const offsetsText = (count: number): string =>

@@ -66,6 +66,6 @@ export function measureMirrors(
   measure(
     'relevo_mirror_stranded_groups',
     'Groups that have gone on with promoted topics at the source; 0 except on one broker.',
-    ({ outcome }) => outcome?.strandedGroups.length ?? 0,
+    ({ outcome }) => (outcome ? outcome.strandedGroups.length + outcome.lingeringGroups.length : 0),
   );
 }

@@ -74,6 +74,8 @@ export function statusOf(
     ],
     warnings: [
       ...reports.flatMap(({ warnings }) => warnings),
+      // A member that has stopped stays in its group until its session ends, so this is no problem yet.
+      ...abridged(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
       ...finding('the lag includes partitions that have no copy here yet, in', [...waiting.keys()]),
     ],
     bytesPerSecond: reports.reduce((sum, one) => sum + one.bytesPerSecond, 0),

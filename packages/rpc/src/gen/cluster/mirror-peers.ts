@@ -69,8 +69,11 @@ export interface MirrorProgress {
   readonly stranded: readonly StrandedOffsets[];
   /** These offsets are in partitions that the mirror has yet to create. */
   readonly waiting: readonly StrandedOffsets[];
-  /** Each is the problem of a group that has gone on at the source after a promotion. */
+  /**
+   * Each describes a group that has read further in promoted topics at the source, or still has members there.
+   */
   readonly strandedGroups: readonly string[];
+  readonly lingeringGroups: readonly string[];
 }
 
 /** Creates a MirrorProgress. Missing fields get proto3's default. */
@@ -83,6 +86,7 @@ export const mirrorProgress = (init: Partial<MirrorProgress> = {}): MirrorProgre
   stranded: init.stranded ?? [],
   waiting: init.waiting ?? [],
   strandedGroups: init.strandedGroups ?? [],
+  lingeringGroups: init.lingeringGroups ?? [],
 });
 
 export const MirrorProgressCodec: MessageCodec<MirrorProgress> = messageCodec(
@@ -104,6 +108,7 @@ function sizeMirrorProgress(message: MirrorProgress, encoder: Encoder): number {
   for (const item of message.waiting)
     size += 1 + encoder.close(encoder.open(), sizeStrandedOffsets(item, encoder));
   for (const item of message.strandedGroups) size += 1 + encoder.stringSize(item);
+  for (const item of message.lingeringGroups) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -143,6 +148,10 @@ function writeMirrorProgress(message: MirrorProgress, encoder: Encoder): void {
     encoder.byte(66);
     encoder.string(item);
   }
+  for (const item of message.lingeringGroups) {
+    encoder.byte(74);
+    encoder.string(item);
+  }
 }
 
 function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
@@ -154,6 +163,7 @@ function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
   const stranded: StrandedOffsets[] = [];
   const waiting: StrandedOffsets[] = [];
   const strandedGroups: string[] = [];
+  const lingeringGroups: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -181,6 +191,9 @@ function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
       case 66:
         strandedGroups.push(decoder.string());
         break;
+      case 74:
+        lingeringGroups.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -195,6 +208,7 @@ function readMirrorProgress(decoder: Decoder, end: number): MirrorProgress {
     stranded,
     waiting,
     strandedGroups,
+    lingeringGroups,
   };
 }
 
