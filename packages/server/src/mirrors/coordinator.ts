@@ -180,7 +180,7 @@ export class Coordinator {
       ...{ ...last, problems, warnings },
       waiting: (await waitingOffsets(image(), view).catch(note)) ?? last.waiting,
       stranded: (await strandedOffsets(image(), view).catch(note)) ?? last.stranded,
-      ...((await strandedGroups(image(), view, groupOffsets).catch(note)) ?? {}),
+      ...(await strandedGroups(image(), view, groupOffsets).catch(note)),
     };
   }
 
