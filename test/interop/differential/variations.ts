@@ -20,6 +20,8 @@ export interface Case {
 
 export interface Base extends View {
   readonly api: string;
+  /** All its cases change one thing, and a slow broker refuses a change that another has overtaken (K9). */
+  readonly runsAlone?: boolean;
   /** Tells several of one API apart. */
   readonly title?: string;
   /** Default: all. The fields are varied in the first and the last. */
@@ -156,7 +158,7 @@ export function caseOf(base: Base, version: number, [what, change]: Variation): 
   return {
     api,
     name: `${api} v${version} ${title === undefined ? '' : `${title}: `}${what}`,
-    runsAlone: SHARED_NAME.test(what),
+    runsAlone: base.runsAlone === true || SHARED_NAME.test(what),
     async run(scene) {
       scene.version = version;
       if (SHARED_NAME.test(what)) await scene.ask('DeleteGroups', { groupsNames: [''] });

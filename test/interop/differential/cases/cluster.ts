@@ -237,9 +237,10 @@ export const CLUSTER: readonly Base[] = [
     request: () => ({ topics: [{ topicName: '__cluster_metadata', partitions: [{}] }] }),
     without: ['leaderEpoch', 'highWatermark', 'logEndOffset', 'listeners'],
   },
-  { api: 'UnregisterBroker', request: () => ({ brokerId: 77 }) },
+  { api: 'UnregisterBroker', runsAlone: true, request: () => ({ brokerId: 77 }) },
   {
     api: 'AddRaftVoter',
+    runsAlone: true,
     request: () => ({
       ...{ clusterId: null, timeoutMs, voterId: 1, voterDirectoryId: DIRECTORY_ID },
       listeners: [{ name: 'CONTROLLER', host: '127.0.0.1', port: 1 }],
@@ -249,6 +250,7 @@ export const CLUSTER: readonly Base[] = [
   },
   {
     api: 'RemoveRaftVoter',
+    runsAlone: true,
     request: () => ({ clusterId: null, voterId: 77, voterDirectoryId: DIRECTORY_ID }),
   },
 ];
