@@ -1,13 +1,12 @@
 /**
- * Installs the clients into `node_modules/.cache/interop`, from the registries of their languages. They are no dependencies
+ * Installs the clients into the tests' cache, from the registries of their languages. They are no dependencies
  * of the workspace, because some are large or need a compiler.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { ROOT } from '../lib/paths.ts';
+import { cachedFolder } from '../lib/cached-folder.ts';
 
-const CACHE = join(ROOT, 'node_modules', '.cache', 'interop');
 const PROGRAMS = join(import.meta.dirname, 'programs');
 const INSTALL_MS_MAX = 300_000;
 
@@ -28,21 +27,20 @@ export type Installed = { readonly command: Command } | { readonly missing: stri
 
 /** A client is only missing if the program that installs it is, or outside of CI without a registry. */
 export function installed(name: string, { needs, version, ...how }: Installation): Installed {
-  const folder = join(CACHE, name);
-  const stamp = join(folder, 'installed');
-  if (!existsSync(stamp) || readFileSync(stamp, 'utf8') !== version) {
-    if (spawnSync('which', [needs]).status !== 0) return { missing: `it needs ${needs}` };
-    rmSync(folder, { recursive: true, force: true });
-    mkdirSync(folder, { recursive: true });
-    try {
-      how.install(folder);
-    } catch (error) {
-      if (process.env['CI'] === 'true' || !(error instanceof Error)) throw error;
-      return { missing: `it cannot be installed: ${error.message}` };
-    }
-    writeFileSync(stamp, version);
+  let hasInstaller = true;
+  try {
+    const folder = cachedFolder(name, version, (empty) => {
+      hasInstaller = spawnSync('which', [needs]).status === 0;
+      if (!hasInstaller) throw new Error(`it needs ${needs}`);
+      how.install(empty);
+    });
+    return { command: how.command(folder) };
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    if (!hasInstaller) return { missing: error.message };
+    if (process.env['CI'] === 'true') throw error;
+    return { missing: `it cannot be installed: ${error.message}` };
   }
-  return { command: how.command(folder) };
 }
 
 function run(folder: string, program: string, ...args: string[]): void {
