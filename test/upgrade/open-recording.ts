@@ -18,13 +18,14 @@ import { UNDO, readUndo } from './undo.ts';
 import { SCHEMAS, readSchemas } from './schemas.ts';
 
 export const RECORDINGS = recordingsIn(import.meta.dirname).map((path) => basename(path));
-/** The released levels 0, 5 and 11, and the newest. The others are opened by a long test. */
+/** The released levels 0, 5, 11 and 15, and the newest. The others are opened by a long test. */
 export const MAIN_RECORDINGS = [
   ...new Set([
     '2026-11-21.json.gz',
     '2026-12-18.json.gz',
     '2026-12-26-level-5.json.gz',
     '2026-12-28-level-11.json.gz',
+    '2026-12-30-level-15.json.gz',
     ...RECORDINGS.slice(-1),
   ]),
 ];
