@@ -1,6 +1,6 @@
 /**
  * A response as one line of text, without what must differ between two brokers: names of the run, ids, addresses,
- * messages, times, and the order of lists.
+ * messages, times, and the order of most lists.
  */
 import { ERRORS } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
@@ -17,6 +17,8 @@ const LEFT_OUT = /^(throttleTimeMs|documentation|zkMigrationReady|\w*[eE]rrorMes
 /** Only whether there is a value is compared: text that is not empty, or a number above 0. */
 const ANY_VALUE =
   /^(host|port|clusterId|logDir|totalBytes|usableBytes|sessionId|(member|group|assignment|finalizedFeatures)Epoch)$/;
+/** Clients compare these lists item by item. */
+const ORDERED = /^entity$/;
 
 export interface View {
   /** Further fields that are left out. */
@@ -46,10 +48,8 @@ export function answerText(
     const shown = (value as Message[]).filter(
       (each) => field.fields === undefined || (view.shows?.(each, scene) ?? true),
     );
-    return `${field.name}=[${shown
-      .map((each) => item(field, each))
-      .toSorted()
-      .join(' ')}]`;
+    const texts = shown.map((each) => item(field, each));
+    return `${field.name}=[${(ORDERED.test(field.name) ? texts : texts.toSorted()).join(' ')}]`;
   };
   const item = (field: Field, value: unknown): string => {
     if (value === null) return 'null';

@@ -24,10 +24,10 @@ const OTHER_FILTERS = {
   operation: [ANY, 2, 8],
   permissionType: [ANY, 2],
 };
-const quota = ({ name }: Scene): Message => ({
+const quota = ({ name }: Scene, types: readonly string[] = ['user']): Message => ({
   entries: [
     {
-      entity: [{ entityType: 'user', entityName: name }],
+      entity: types.map((entityType) => ({ entityType, entityName: name })),
       ops: [{ key: 'producer_byte_rate', value: 1e9 }],
     },
   ],
@@ -108,6 +108,19 @@ export const SECURITY: readonly Base[] = [
     // The default is for the users of other cases too.
     except: /32767|entityName=null/,
   },
+  ...[
+    ['user', 'client-id'],
+    ['client-id', 'user'],
+    ['user', 'client-id', 'user'],
+    ['user', 'ip'],
+    ['ip', 'client-id', 'user'],
+  ].map((types): Base => ({
+    api: 'AlterClientQuotas',
+    title: `parts ${types.join(' ')}`,
+    request: (scene) => quota(scene, types),
+    effect: shown('DescribeClientQuotas', quotaFilter),
+    except: /=/,
+  })),
   {
     api: 'DescribeClientQuotas',
     prepare: after('AlterClientQuotas', quota),

@@ -5,9 +5,10 @@ import type { quotaRecord } from '../../services/security/security-records.ts';
 
 type Entity = Parameters<typeof quotaRecord>[0];
 
+/** In the order of Kafka's answers, which is that of a Java HashMap. */
 export const ENTITY_FIELDS: ReadonlyMap<string, keyof Entity> = new Map([
-  ['user', 'user'],
   ['client-id', 'clientId'],
+  ['user', 'user'],
   ['ip', 'ip'],
 ]);
 
@@ -15,6 +16,13 @@ export const partsOf = (entity: Entity): EntityData[] =>
   [...ENTITY_FIELDS].flatMap(([entityType, field]) =>
     entity[field] === undefined ? [] : [{ entityType, entityName: entity[field] || null }],
   );
+
+/** The parts of a request as Kafka repeats them: in its order, and only the last of each type. */
+export function answeredParts(parts: readonly EntityData[]): EntityData[] {
+  const byType = new Map(parts.map((part) => [part.entityType, part]));
+  const types = new Set([...ENTITY_FIELDS.keys(), ...byType.keys()]);
+  return [...types].flatMap((type) => byType.get(type) ?? []);
+}
 
 export function entityOf(parts: readonly EntityData[]): Entity {
   if (

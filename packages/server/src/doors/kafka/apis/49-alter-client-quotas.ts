@@ -5,7 +5,7 @@ import { AlterClientQuotasApi } from '@relevo/kafka/gen/apis';
 import { quotaRecord } from '../../../services/security/security-records.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { entityOf } from '../quota-entities.ts';
+import { answeredParts, entityOf } from '../quota-entities.ts';
 import { securityChanges } from '../security-changes.ts';
 
 const WHOLE = /^(producer_byte|consumer_byte|connection_creation)_rate$/;
@@ -30,6 +30,9 @@ export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
     },
     responseOf: (outcomes) =>
       alterClientQuotasResponse({
-        entries: outcomes.map((outcome) => ({ ...outcome, entity: outcome.entry.entity })),
+        entries: outcomes.map((outcome) => ({
+          ...outcome,
+          entity: answeredParts(outcome.entry.entity),
+        })),
       }),
   });
