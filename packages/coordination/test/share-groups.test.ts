@@ -84,7 +84,7 @@ test('silent members are removed after the timeout of their group; a failover st
 test.each([
   ['INVALID_REQUEST', beat('')],
   ['INVALID_REQUEST', beat('a', -2)],
-  ['INVALID_REQUEST', beat('a', 0, { topics: [] })],
+  ['INVALID_REQUEST', beat('a', 0, { topics: undefined })],
   ['INVALID_TOPIC_EXCEPTION', beat('a', 1, { topics: ['a b'] })],
   ['INVALID_GROUP_ID', beat('a', 0, { group: '' })],
   ['UNKNOWN_MEMBER_ID', beat('a', 1, { group: 'other' })],
@@ -93,6 +93,14 @@ test.each([
   const coordinator = started({ shareMaxSize: 1 });
   coordinator.call('shareHeartbeat', beat('a'));
   expect(coordinator.refusal('shareHeartbeat', request)).toMatch(code);
+});
+
+test('a member can join without topics, and name some later', () => {
+  const coordinator = started();
+  const joined = coordinator.call('shareHeartbeat', beat('a', 0, { topics: [] }));
+  expect(joined).toMatchObject({ memberEpoch: 1, assignment: [] });
+  const later = coordinator.call('shareHeartbeat', beat('a', 1, { topics: beat('a').topics }));
+  expect(later.assignment).toHaveLength(1);
 });
 
 test('a group id is either a share group or a consumer group', () => {

@@ -155,7 +155,6 @@ export const DIFFERENCES: readonly Difference[] = [
   ...rows(
     'Share groups',
     [/^ShareGroupHeartbeat v1 (join: groupId|member: rackId)=/, equalWithout(/assignment=.*/)],
-    [/^ShareGroupHeartbeat v1 join: subscribedTopicNames=/, refusedWith(/INVALID_REQUEST/)],
     [/^ShareFetch .*(maxBytes=0|maxRecords=(-|min)|batchSize=|acknowledgeTypes=\[\+1)/, sameErrors],
     [/^Share(Fetch|Acknowledge) .*firstOffset=-1/, refusedWith(/INVALID_REQUEST/)],
     [/^AlterShareGroupOffsets .*startOffset=(-|m)/, (kafka) => !refuses(kafka)],

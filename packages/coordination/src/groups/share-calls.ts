@@ -17,7 +17,7 @@ export interface ShareHeartbeat {
   readonly memberEpoch: number;
   /** Undefined: unchanged. */
   readonly rack: string | undefined;
-  /** Required to join. Undefined: unchanged. */
+  /** Required to join, but may be empty. Undefined: unchanged. */
   readonly topics: readonly string[] | undefined;
   readonly caller: Caller;
 }

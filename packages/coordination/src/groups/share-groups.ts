@@ -137,8 +137,8 @@ export class ShareGroups {
     };
   }
 
-  #checkJoin({ id, members }: ShareGroup, { memberId, topics = [] }: ShareHeartbeat): void {
-    if (topics.length === 0) {
+  #checkJoin({ id, members }: ShareGroup, { memberId, topics }: ShareHeartbeat): void {
+    if (topics === undefined) {
       throw new ApiError(
         'INVALID_REQUEST',
         'the first heartbeat must say which topics the member reads',

@@ -213,7 +213,11 @@ export const GROUPS: readonly Base[] = [
     api: 'ConsumerGroupHeartbeat',
     title: 'join',
     request: firstHeartbeat,
-    also: { serverAssignor: ['range', 'uniform'], subscribedTopicRegex: ['(', 'none.*'] },
+    also: {
+      serverAssignor: ['range', 'uniform'],
+      subscribedTopicNames: ['^jobs$'],
+      subscribedTopicRegex: ['(', 'none.*'],
+    },
     without: ['heartbeatIntervalMs'],
   },
   {

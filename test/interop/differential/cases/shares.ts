@@ -68,6 +68,8 @@ export const SHARES: readonly Base[] = [
     title: 'join',
     prepare: created,
     request: join,
+    // librdkafka sends what looks like a pattern as a name.
+    also: { subscribedTopicNames: ['^jobs$'] },
     without: ['heartbeatIntervalMs'],
   },
   {

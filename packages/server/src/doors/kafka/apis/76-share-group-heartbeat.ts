@@ -18,7 +18,11 @@ export const SHARE_GROUP_HEARTBEAT: GroupApi<
     memberId,
     memberEpoch,
     rack: rackId ?? undefined,
-    topics: possibleTopics(subscribedTopicNames),
+    // To join, a member must name a topic, even if it is one that cannot exist.
+    topics:
+      memberEpoch === 0 && subscribedTopicNames?.length === 0
+        ? undefined
+        : possibleTopics(subscribedTopicNames),
     caller,
   }),
   answer: ({ memberId, memberEpoch, heartbeatIntervalMs, assignment }) =>
