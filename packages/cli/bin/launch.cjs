@@ -5,7 +5,7 @@
  */
 'use strict';
 const { isAscii } = require('node:buffer');
-const { spawnSync } = require('node:child_process');
+const { spawn, spawnSync } = require('node:child_process');
 const {
   accessSync,
   constants: { W_OK },
@@ -23,8 +23,9 @@ const { Script } = require('node:vm');
 
 const ROOT = path.join(__dirname, '..', '..', '..');
 const DIST = path.join(__dirname, '..', 'dist');
+const COMMAND = process.argv.slice(2).find((word) => !word.startsWith('-'));
 /** `relevo connect` has its own bundle, without a code cache. */
-const IS_CONNECT = process.argv.slice(2).find((word) => !word.startsWith('-')) === 'connect';
+const IS_CONNECT = COMMAND === 'connect';
 const NAME = IS_CONNECT ? 'relevo-connect' : 'relevo';
 const PACK = path.join(DIST, `${NAME}.cjs`);
 const CODE_CACHE = path.join(DIST, `relevo.${process.version}-${process.arch}.cache`);
@@ -33,16 +34,72 @@ const CODE_CACHE = path.join(DIST, `relevo.${process.version}-${process.arch}.ca
  * File reads and fsyncs run on libuv's threads, which mostly wait for the disk. With the default of four,
  * thousands of partitions would queue. More threads also let the file system commit several fsyncs together.
  */
-process.env.UV_THREADPOOL_SIZE ??= '16';
+const THREADS = 16;
+/** A directory store and the logs each need one. */
+const THREADS_MIN = 2;
+/** Flags that run other code before this file, or that tie a debugger to this process. */
+const HAS_HOOKS = /(^|\s)(-r|--(require|import|(experimental[-_])?loader|inspect))\b/.test(
+  [...process.execArgv, process.env.NODE_OPTIONS].join(' '),
+);
+const PASSED_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'];
+/** The time in which a signal that was sent to both processes reaches the child by itself. */
+const SIGNAL_DELAY_MS = 100;
+const CHILD_FLAG = '--child-of-launcher';
+
+/**
+ * libuv reads the size once, at the first use of the pool, and loading an ES module is such a use. On Windows
+ * it does not see changes of `process.env`. Returns false if the size may hold only for child processes.
+ */
+function sizeThreadPool() {
+  const given = process.env.UV_THREADPOOL_SIZE;
+  if (Number.parseInt(given, 10) >= THREADS_MIN) return true;
+  process.env.UV_THREADPOOL_SIZE = String(given === undefined ? THREADS : THREADS_MIN);
+  if (require.main === module && !HAS_HOOKS && process.platform !== 'win32') return true;
+  // The directory store must not count on threads that do not exist (store-threads.ts).
+  process[Symbol.for('relevo.earlierThreadPoolSize')] = given ?? '4';
+  return false;
+}
+
+/** Runs the command in a process whose pool has the right size, and ends as that process does. */
+function runInChild() {
+  const args = [...process.execArgv, __filename, CHILD_FLAG, ...process.argv.slice(2)];
+  const child = spawn(process.execPath, args, { stdio: ['inherit', 'inherit', 'inherit', 'ipc'] });
+  let count = 0;
+  for (const signal of PASSED_SIGNALS) {
+    process.on(signal, () => {
+      const message = { signal, count: ++count };
+      // It can only fail if the child has ended, and then this process ends too.
+      setTimeout(() => child.send(message, () => {}), SIGNAL_DELAY_MS);
+    });
+  }
+  child.on('exit', (code, signal) => process.exit(code ?? 128 + constants.signals[signal]));
+}
+
+/**
+ * A terminal or systemd signals both processes, other supervisors only the parent. A second signal would cut the
+ * shutdown short, so the child acts only on those that it has missed.
+ */
+function followParent() {
+  process.argv.splice(2, 1);
+  let seen = 0;
+  for (const signal of PASSED_SIGNALS) process.on(signal, () => void seen++);
+  endAtSignals(PASSED_SIGNALS, 2);
+  process.on('message', ({ signal, count }) => count > seen && process.emit(signal, signal));
+  // A broker that outlived a killed parent would keep its ports and its directory.
+  const die = () => process.kill(process.pid, 'SIGKILL');
+  if (process.connected) process.on('disconnect', die).channel.unref();
+  else die();
+}
 
 /**
  * The default action of signals does not apply to PID 1 in a container (kill(2)). So this handler ends the
- * process until the command installs its own.
+ * process until the command installs its own. `ownHandlers` is the number of those that this file installs.
  */
-function endAtSignals() {
-  for (const signal of ['SIGTERM', 'SIGINT']) {
+function endAtSignals(signals, ownHandlers) {
+  for (const signal of signals) {
     const end = () => {
-      if (process.listenerCount(signal) === 1) process.exit(128 + constants.signals[signal]);
+      if (process.listenerCount(signal) === ownHandlers)
+        process.exit(128 + constants.signals[signal]);
     };
     process.on(signal, end);
   }
@@ -99,8 +156,12 @@ function prepareCodeCache() {
   spawnSync(process.execPath, [__filename, '--write-code-cache'], { stdio: 'ignore' });
 }
 
-if (process.pid === 1) endAtSignals();
+const isPoolSized = sizeThreadPool();
+if (process.argv[2] === CHILD_FLAG) followParent();
+else if (process.pid === 1) endAtSignals(['SIGTERM', 'SIGINT'], 1);
 if (process.argv[2] === '--write-code-cache') void writeCodeCache();
+else if (COMMAND === 'broker' && !isPoolSized && require.main !== module && !HAS_HOOKS)
+  runInChild();
 else if (!isFresh()) void import(pathToFileURL(path.join(DIST, 'main.js')).href);
 else if (IS_CONNECT) void require(PACK).main();
 else {

@@ -13,22 +13,19 @@ import type { ByteRange, ObjectStore } from '@relevo/base/object-store';
 import { newBytes } from '../memory.ts';
 import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
+import { acquireThread, releaseThread } from './store-threads.ts';
 
 const TIMEOUT_MS = 60_000;
 /** A temporary file of this age belongs to a process that has died. */
 const STALE_MS = 3_600_000;
 /** A deletion may remove the empty folder that a write has just created. */
 const RENAME_ATTEMPTS_MAX = 10;
-/** A network volume that hangs must leave threads for the logs. */
-const CALLS_MAX = Math.ceil((Number(process.env['UV_THREADPOOL_SIZE']) || 4) / 2);
 const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
 
 export class DirectoryStore implements ObjectStore {
   readonly location: string;
   readonly #options: CallOptions;
   readonly #temporary: string;
-  readonly #waiting = new Set<() => void>();
-  #running = 0;
   #isCreated = false;
   #sweptAtMs = -Infinity;
 
@@ -145,7 +142,7 @@ export class DirectoryStore implements ObjectStore {
     run: (signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
     return storeCall(this.#options, operation, key, async (signal) => {
-      await this.#acquireThread(signal);
+      await acquireThread(signal);
       try {
         return await run(signal);
       } catch (error) {
@@ -153,23 +150,8 @@ export class DirectoryStore implements ObjectStore {
         const advice = 'set archive.store to a directory that this user may read and write';
         throw new StoreError('REFUSED', `${messageOf(error)}; ${advice}`);
       } finally {
-        this.#running--;
-        this.#waiting.values().next().value?.();
+        releaseThread();
       }
-    });
-  }
-
-  /** Never resolves if the call is aborted while it waits. */
-  #acquireThread(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const start = (): void => {
-        this.#waiting.delete(start);
-        this.#running++;
-        resolve();
-      };
-      if (this.#running < CALLS_MAX) return start();
-      this.#waiting.add(start);
-      signal.addEventListener('abort', () => this.#waiting.delete(start));
     });
   }
 }

@@ -1,0 +1,45 @@
+/**
+ * A call to a network volume that hangs keeps its thread of libuv's pool, also after its deadline. The logs need the
+ * same pool for fsyncs, so all directory stores of a process together get at most half of it.
+ */
+import { StoreError } from '@relevo/base/object-store';
+
+/** The command line's launcher sets this if the pool may have started before it changed UV_THREADPOOL_SIZE. */
+const EARLIER_SIZE = Symbol.for('relevo.earlierThreadPoolSize');
+const POOL_SIZE_DEFAULT = 4;
+const POOL_SIZE_MAX = 1024;
+const CALLS_MAX = Math.floor(poolSize() / 2);
+
+const waiting = new Set<() => void>();
+let running = 0;
+
+/** Never resolves if the call is aborted while it waits. */
+export function acquireThread(signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    if (CALLS_MAX === 0) {
+      const advice = 'start the process with UV_THREADPOOL_SIZE=2 or more';
+      throw new StoreError('REFUSED', `the only thread for files is kept for the logs; ${advice}`);
+    }
+    const start = (): void => {
+      waiting.delete(start);
+      running++;
+      resolve();
+    };
+    if (running < CALLS_MAX) return start();
+    waiting.add(start);
+    signal.addEventListener('abort', () => waiting.delete(start));
+  });
+}
+
+export function releaseThread(): void {
+  running--;
+  waiting.values().next().value?.();
+}
+
+/** The pool has at least this many threads. libuv takes 0, and text that is no number, for 1. */
+function poolSize(): number {
+  const earlier: unknown = Reflect.get(process, EARLIER_SIZE);
+  const text = typeof earlier === 'string' ? earlier : process.env['UV_THREADPOOL_SIZE'];
+  if (text === undefined) return POOL_SIZE_DEFAULT;
+  return Math.min(Math.max(Number.parseInt(text, 10) || 1, 1), POOL_SIZE_MAX);
+}
