@@ -1,6 +1,10 @@
 /**
  * The `Logger` port, using pino. Writes one JSON object per line with `level`, `time` (ISO 8601), `event` and
  * the fields, or readable lines.
+ *
+ * No key is written twice, because a reader of JSON would see only one of the values. `level`, `time` and `event`
+ * belong to the logger. Any other key belongs to the line's own field, or else to the innermost child that has
+ * it. A different value that wants the same key gets underscores after it, as many as make it unique: `event_`.
  */
 import { createRequire } from 'node:module';
 import { destination, pino, stdSerializers, stdTimeFunctions } from 'pino';
@@ -45,7 +49,7 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
   );
   const least = { severity: SEVERITY[level] };
   const setLevel = (next: LogLevel): void => void (least.severity = SEVERITY[next]);
-  return Object.assign(new PinoLogger(root, least), { flush: sink.flush, setLevel });
+  return Object.assign(new PinoLogger(root, least, []), { flush: sink.flush, setLevel });
 }
 
 const SEVERITY = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 } as const;
@@ -98,29 +102,57 @@ class PinoLogger implements Logger {
   readonly #pino: Pino;
   /** Shared with the parent and the children. */
   readonly #least: { readonly severity: number };
+  /** The fields of this child and its parents, innermost first. pino's children would repeat keys. */
+  readonly #bound: readonly LogFields[];
 
-  constructor(root: Pino, least: { readonly severity: number }) {
+  constructor(root: Pino, least: { readonly severity: number }, bound: readonly LogFields[]) {
     this.#pino = root;
     this.#least = least;
+    this.#bound = bound;
   }
 
   debug(event: string, fields?: LogFields): void {
-    if (SEVERITY.debug >= this.#least.severity) this.#pino.debug(fields, event);
+    if (SEVERITY.debug >= this.#least.severity) this.#pino.debug(this.#with(fields), event);
   }
 
   info(event: string, fields?: LogFields): void {
-    if (SEVERITY.info >= this.#least.severity) this.#pino.info(fields, event);
+    if (SEVERITY.info >= this.#least.severity) this.#pino.info(this.#with(fields), event);
   }
 
   warn(event: string, fields?: LogFields): void {
-    if (SEVERITY.warn >= this.#least.severity) this.#pino.warn(fields, event);
+    if (SEVERITY.warn >= this.#least.severity) this.#pino.warn(this.#with(fields), event);
   }
 
   error(event: string, fields?: LogFields): void {
-    if (SEVERITY.error >= this.#least.severity) this.#pino.error(fields, event);
+    if (SEVERITY.error >= this.#least.severity) this.#pino.error(this.#with(fields), event);
   }
 
   child(fields: LogFields): Logger {
-    return new PinoLogger(this.#pino.child(fields), this.#least);
+    return new PinoLogger(this.#pino, this.#least, [{ ...fields }, ...this.#bound]);
   }
+
+  #with(fields: LogFields = {}): LogFields {
+    return merged([fields, ...this.#bound]);
+  }
+}
+
+const OWN_KEYS: ReadonlySet<string> = new Set(['level', 'time', 'event']);
+
+/** All values of the layers, each under a key of its own. An earlier layer has the first claim to a key. */
+function merged(layers: readonly LogFields[]): LogFields {
+  // The fields of the children come first in the line.
+  const line = new Map<string, unknown>();
+  for (const layer of layers.toReversed())
+    for (const [key, value] of Object.entries(layer))
+      if (value !== undefined && !OWN_KEYS.has(key)) line.set(key, value);
+  for (const layer of layers) {
+    for (const [key, value] of Object.entries(layer)) {
+      if (value === undefined || Object.is(line.get(key), value)) continue;
+      let free = `${key}_`;
+      while (line.has(free)) free += '_';
+      // pino finds errors by their key.
+      line.set(free, value instanceof Error ? stdSerializers.err(value) : value);
+    }
+  }
+  return Object.fromEntries(line);
 }

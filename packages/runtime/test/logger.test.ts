@@ -60,3 +60,45 @@ test.each([true, false])("users' text stays text (pretty: %s)", async (pretty) =
   expect(stderr).toContain('u202e');
   expect(stderr).not.toMatch(/[^\P{Cc}\n]|\u202e|^\s*forged/mu);
 });
+
+test('no key is written twice, and a value that loses its key gets one with an underscore', async () => {
+  const { stderr } = await output(
+    {},
+    `const node = logger.child({ node: 1 });
+     node.info('own keys', { event: { user: 'ann' }, level: 8, time: 5, msg: 'm', pid: 2, hostname: 'h' });
+     node.info('same', { node: 1 });
+     node.info('absent', { node: undefined });
+     node.child({ node: 2 }).child({ node: 3 }).info('nested', { node: 4 });
+     node.info('taken', { node: 2, node_: 'mine' });
+     logger.child({ event: 'a', level: 'b' }).info('bound', { event: 'c' });
+     logger.child({ error: new Error('outer') }).info('errors', { error: new Error('inner') });`,
+  );
+  const lines = stderr.trim().split('\n');
+  // Parsing drops a repeated key, so the text would differ.
+  expect(lines.map((line) => JSON.stringify(JSON.parse(line)))).toEqual(lines);
+  const own = { level: 'info', time: expect.stringMatching(/Z$/) };
+  expect(lines.map((line): unknown => JSON.parse(line))).toEqual(
+    [
+      {
+        event: 'own keys',
+        node: 1,
+        event_: { user: 'ann' },
+        level_: 8,
+        time_: 5,
+        msg: 'm',
+        pid: 2,
+        hostname: 'h',
+      },
+      { event: 'same', node: 1 },
+      { event: 'absent', node: 1 },
+      { event: 'nested', node: 4, node_: 3, node__: 2, node___: 1 },
+      { event: 'taken', node: 2, node_: 'mine', node__: 1 },
+      { event: 'bound', event_: 'c', event__: 'a', level_: 'b' },
+      {
+        event: 'errors',
+        error: expect.objectContaining({ message: 'inner' }),
+        error_: expect.objectContaining({ message: 'outer' }),
+      },
+    ].map((fields) => ({ ...own, ...fields })),
+  );
+});
