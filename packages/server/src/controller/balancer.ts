@@ -11,7 +11,7 @@
  * A rebalance is recorded in the metadata, and ends when a plan is empty. It waits while brokers come
  * and go. Plans are not recorded: a new controller makes its own.
  */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
@@ -31,7 +31,7 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { VoterChanges } from './voter-changes.ts';
-import { notController } from './controller-errors.ts';
+import { isNotController, notController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const ROUND_GAP_MS = 500;
@@ -335,8 +335,8 @@ export class Balancer {
   /** The next round tries again, here or on the next controller. */
   #interrupted(error: unknown): void {
     const { logger } = this.#deps;
-    if (error instanceof ApiError)
-      logger.debug('the balancer was interrupted', { error: error.message });
+    if (error instanceof ApiError || isNotController(error))
+      logger.debug('the balancer was interrupted', { error: messageOf(error) });
     // The cluster serves without a balancer, and a crash would repeat on each next controller.
     else logger.error('the balancer has failed', { error });
   }

@@ -1,5 +1,5 @@
 /** NOT_CONTROLLER on the wire, with the active controller if it is known. */
-import { ERRORS } from '@relevo/base/errors';
+import { ApiError, ERRORS } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec } from '@relevo/rpc/gen/common/errors';
@@ -18,6 +18,10 @@ export function notController(known: ControllerInfo | undefined): RpcError {
   const message = `this node is not the active controller (${where})`;
   return new RpcError(ERRORS.NOT_CONTROLLER.status, message, { code: 'NOT_CONTROLLER', detail });
 }
+
+/** A standby refuses with an RpcError, which names its successor. A lost proposal is an ApiError. */
+export const isNotController = (error: unknown): boolean =>
+  (error instanceof ApiError || error instanceof RpcError) && error.code === 'NOT_CONTROLLER';
 
 /** The address of the active controller that an error names, if any. */
 export function controllerHint(error: unknown): string | undefined {

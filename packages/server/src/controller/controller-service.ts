@@ -60,7 +60,7 @@ import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-pub
 import { encodeRecords } from '../metadata/record-codec.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
 import { exposeCluster } from './cluster-metrics.ts';
-import { notController } from './controller-errors.ts';
+import { isNotController, notController } from './controller-errors.ts';
 import { checkSpeaksFor } from '@relevo/base/node-caller';
 import { EventLog } from './event-log.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
@@ -385,8 +385,7 @@ export class ControllerService {
     } catch (error) {
       if (mine()) {
         // A refusal means that leadership of the quorum has moved on.
-        const level =
-          error instanceof ApiError && error.code === 'NOT_CONTROLLER' ? 'info' : 'warn';
+        const level = isNotController(error) ? 'info' : 'warn';
         logger[level]('could not become the active controller', { term, error: messageOf(error) });
         this.#lost(messageOf(error));
       }

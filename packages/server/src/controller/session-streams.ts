@@ -37,6 +37,7 @@ import { heartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
+import { isNotController } from './controller-errors.ts';
 import type { EventLog } from './event-log.ts';
 import type { Proposals } from './proposals.ts';
 
@@ -546,7 +547,7 @@ export class SessionStreams {
   /** Nobody waits for the result: it shows in the metadata, or the next controller handles it. */
   #run(decision: Promise<unknown>): void {
     decision.catch((error: unknown) => {
-      if (error instanceof ApiError && error.code === 'NOT_CONTROLLER') return;
+      if (isNotController(error)) return;
       this.#deps.logger.error('could not write a change of a broker to the metadata log', {
         error: messageOf(error),
       });
