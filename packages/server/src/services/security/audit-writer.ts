@@ -68,7 +68,7 @@ export class AuditWriter {
   }
 
   write(event: AuditEvent): void {
-    if (event.kind === 'change') this.#deps.logger.info('audit', { event });
+    if (event.kind === 'change') this.#deps.logger.info('audit', { audit: event });
     if (this.#waitingBytes > WAITING_BYTES_MAX) {
       this.#dropped += event.count;
       this.#droppedTotal.add(event.count);
@@ -94,7 +94,7 @@ export class AuditWriter {
     this.#isStopped = true;
     this.#retry?.cancel();
     for (const value of this.#waiting.splice(0))
-      logger.info('audit, not stored', { event: String(value) });
+      logger.info('audit, not stored', { audit: JSON.parse(String(value)) as unknown });
   }
 
   async #drain(): Promise<void> {
