@@ -2,10 +2,13 @@
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { MUTATIONS } from '@relevo/base/mutations';
+import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
 import { TRANSITIONS } from '@relevo/simulation/tools/coverage';
 import { SEEDS_MAX, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
 import { describe, expect, test } from 'vitest';
-import { readOptions, seedsOf } from './simulate/options.ts';
+import { readOptions, rowsOf, seedsOf } from './simulate/options.ts';
+import { VARIANTS, nameOf, nextShare } from './simulate/variants.ts';
+import type { Share } from './simulate/variants.ts';
 import { readWorkspace } from './rules/tidy-rules.ts';
 
 const root = resolve(import.meta.dirname, '..');
@@ -60,7 +63,48 @@ test('the product logs each transition that coverage counts', () => {
   expect(TRANSITIONS.filter((event) => !product.includes(`'${event}'`))).toEqual([]);
 });
 
+describe('--all', () => {
+  /** The seeds of each variant, if each seed takes a second. */
+  function seedsWithin(seconds: number, seeds = Infinity): Map<string, number> {
+    const shares = VARIANTS.map((variant): Share => ({ variant, seeds: 0, usedMs: 0 }));
+    for (let now = 0; ; now++) {
+      const share = nextShare(shares, { seeds, isTimeOver: now >= seconds });
+      if (share === undefined) break;
+      share.seeds++;
+      share.usedMs += 1000;
+    }
+    return new Map(shares.map((share) => [nameOf(share.variant), share.seeds]));
+  }
+
+  test('has every scenario and every profile', () => {
+    expect([...new Set(VARIANTS.map(({ scenario }) => scenario))]).toEqual(Object.keys(SCENARIOS));
+    const profiles = Object.entries(PROFILES_OF).flatMap(([scenario, names]) =>
+      names.map((name) => `${scenario}/${name}`),
+    );
+    expect(VARIANTS.map(nameOf)).toEqual(expect.arrayContaining([...profiles, 'log-injuries']));
+  });
+
+  test('runs one seed of each even if the time is over', () => {
+    expect(new Set(seedsWithin(0).values())).toEqual(new Set([1]));
+  });
+
+  test('runs a given number of seeds of each', () => {
+    expect(new Set(seedsWithin(Infinity, 3).values())).toEqual(new Set([3]));
+  });
+
+  test('gives a swarm profile four times the time of a script', () => {
+    const seeds = seedsWithin(5000);
+    expect((seeds.get('swarm/zones') ?? 0) / (seeds.get('names') ?? 0)).toBeCloseTo(4, 0);
+  });
+});
+
 describe('the options', () => {
+  test('divide the mutations into parts that have each row once', () => {
+    const part = (index: number): number[] =>
+      rowsOf([1, 2, 3, 4, 5], readOptions(['--mutations', '--part', `${index}/3`]));
+    expect([1, 2, 3].map(part)).toEqual([[1, 4], [2, 5], [3]]);
+  });
+
   test('choose the scenario of a profile, and count seeds from the first', () => {
     const options = readOptions('--profile hung-disk --from 7 --seeds 2'.split(' '));
     expect([options.job.scenario, ...seedsOf(options)]).toEqual(['drills', 7, 8]);
@@ -72,6 +116,10 @@ describe('the options', () => {
     ['--minutes soon', 'above 0'],
     ['--seed 1 --seeds 2', 'runs one seed'],
     ['--mutation toString', 'unknown --mutation'],
+    ['--all --profile zones', 'cannot be combined with --profile'],
+    ['--part 1/2', 'needs --mutations'],
+    ['--mutations --part 0/2', 'must be I/N'],
+    ['--mutations --part 3/2', 'must be I/N'],
     ['--profile calm', 'unknown --profile'],
     ['--scenario names --profile hung-disk', 'has no profiles'],
     ['--scenario names --shrink', 'has no plan'],

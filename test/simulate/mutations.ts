@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
 import { catchingSeed, mutationRows, withSeed } from '@relevo/simulation/tools/mutation-table';
+import { rowsOf } from './options.ts';
 import type { Options } from './options.ts';
 import { inWorkers } from './workers.ts';
 
@@ -9,9 +10,8 @@ const PAGE = 'packages/simulation/MUTATIONS.md';
 
 /** Returns whether every mutation is caught. Writes each new seed at once, so it may be interrupted. */
 export async function runMutations(options: Options): Promise<boolean> {
-  const { job, isScenarioGiven, jobs, repin, every } = options;
-  const rows = mutationRows(readFileSync(PAGE, 'utf8'))
-    .filter((_, at) => at % every === 0)
+  const { job, isScenarioGiven, jobs, repin } = options;
+  const rows = rowsOf(mutationRows(readFileSync(PAGE, 'utf8')), options)
     .filter(({ mutation }) => job.mutation === undefined || mutation === job.mutation)
     .filter(({ scenario }) => !isScenarioGiven || scenario === job.scenario);
   let caught = 0;

@@ -13,6 +13,8 @@ export const USAGE = `npm run simulate -- [options]
 
   --scenario NAME  what to run; default: failover, or the scenario that has the profile
   --profile NAME   a variant of the scenario
+  --all            runs every scenario and every profile: --seeds of each, or a share of
+                   --minutes, but at least one seed
   --mutation NAME  brings a known bug back
   --seed S         runs one seed and prints its transcript
   --seeds N        runs N seeds; default: 100, or no limit with --minutes
@@ -30,11 +32,13 @@ export const USAGE = `npm run simulate -- [options]
   --mutations      runs each mutation with its seed from MUTATIONS.md; also --kept
   --repin          does the same, and replaces the seeds that no longer catch their mutation;
                    --mutation, --scenario and --seeds limit the search
-  --every N        with these two: only every Nth row of the table`;
+  --every N        with these two: only every Nth row of the table
+  --part I/N       with these two: only the rows I, I+N, I+2N and so on, counted from 1`;
 
 export interface Options {
   readonly job: Omit<Job, 'seed'>;
   readonly isScenarioGiven: boolean;
+  readonly all: boolean;
   readonly seed: string | undefined;
   readonly from: number;
   readonly seeds: number;
@@ -44,6 +48,7 @@ export interface Options {
   readonly shrink: boolean;
   readonly verbose: boolean;
   readonly every: number;
+  readonly part: { readonly index: number; readonly of: number };
   readonly mutations: boolean;
   readonly repin: boolean;
   readonly compare: string | undefined;
@@ -55,6 +60,16 @@ const TEXT = { type: 'string' } as const;
 const FLAG = { type: 'boolean', default: false } as const;
 const JOBS_MAX = 1024;
 const COUNT_MAX = 2 ** 32;
+const NOT_WITH_ALL = [
+  'scenario',
+  'profile',
+  'seed',
+  'shrink',
+  'compare',
+  'mutations',
+  'kept',
+  'repin',
+] as const;
 
 /** Throws an error that says which option is wrong. */
 export function readOptions(args: string[]): Options {
@@ -64,10 +79,15 @@ export function readOptions(args: string[]): Options {
       ...{ scenario: TEXT, profile: TEXT, mutation: TEXT, plan: TEXT, json: TEXT, compare: TEXT },
       ...{ seed: TEXT, seeds: TEXT, from: TEXT, minutes: TEXT, jobs: TEXT },
       ...{ bail: FLAG, shrink: FLAG, coverage: FLAG, verbose: FLAG },
-      ...{ kept: FLAG, mutations: FLAG, repin: FLAG, every: TEXT },
+      ...{ kept: FLAG, mutations: FLAG, repin: FLAG, every: TEXT, part: TEXT, all: FLAG },
     },
   });
-  const { seed, profile, mutation, shrink, verbose, repin, compare, json } = values;
+  const { all, seed, profile, mutation, shrink, verbose, repin, compare, json } = values;
+  const mutations = values.mutations || values.kept;
+  const other = NOT_WITH_ALL.find((name) => (values[name] ?? false) !== false);
+  if (all && other !== undefined) throw new Error(`--all cannot be combined with --${other}`);
+  if (values.part !== undefined && !mutations && !repin)
+    throw new Error('--part needs --mutations or --repin');
   const scenario = scenarioOf(values.scenario, profile);
   if (!isScenario(scenario)) throw unknown('scenario', scenario, Object.keys(SCENARIOS));
   if (mutation !== undefined && !isMutation(mutation))
@@ -87,13 +107,13 @@ export function readOptions(args: string[]): Options {
   const transcript = seed === undefined ? undefined : verbose ? 'full' : 'short';
   return {
     job: { scenario, profile, mutation, plan, transcript, hasCoverage: values.coverage },
-    ...{ seed, minutes, shrink, verbose, repin, compare, json },
+    ...{ all, seed, mutations, minutes, shrink, verbose, repin, compare, json },
     isScenarioGiven: (values.scenario ?? profile) !== undefined,
     from: values.from === 'random' ? randomInt(1, 2 ** 31) : count('from', values.from ?? 1),
     seeds: count('seeds', values.seeds ?? seeds),
     jobs: count('jobs', values.jobs ?? availableParallelism(), JOBS_MAX),
-    mutations: values.mutations || values.kept,
     every: count('every', values.every ?? 1),
+    part: partOf(values.part ?? '1/1'),
     bail: values.bail || shrink,
     planFile: values.plan,
   };
@@ -102,6 +122,16 @@ export function readOptions(args: string[]): Options {
 /** The seeds to run, in order. */
 export function* seedsOf({ seed, from, seeds }: Options): Generator<number | string> {
   for (let at = 0; at < seeds; at++) yield seed ?? from + at;
+}
+
+/** The rows that `--every` and `--part` leave. */
+export const rowsOf = <Row>(rows: readonly Row[], { every, part }: Options): Row[] =>
+  rows.filter((_, at) => at % every === 0).filter((_, at) => at % part.of === part.index - 1);
+
+function partOf(given: string): Options['part'] {
+  const [index = 0, of = 0] = /^\d+\/\d+$/.test(given) ? given.split('/').map(Number) : [];
+  if (index >= 1 && index <= of) return { index, of };
+  throw new Error(`--part must be I/N with I from 1 to N, such as 2/4, not ${given}`);
 }
 
 function scenarioOf(given: string | undefined, profile: string | undefined): string {

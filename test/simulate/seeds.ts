@@ -5,8 +5,9 @@ import { runTwice } from '@relevo/simulation/tools/job';
 import type { Job, Outcome } from '@relevo/simulation/tools/job';
 import { Totals } from '@relevo/simulation/tools/summary';
 import { printFailure, shrinkFailure } from './failures.ts';
-import { seedsOf } from './options.ts';
 import type { Options } from './options.ts';
+import { VARIANTS, nameOf, nextShare } from './variants.ts';
+import type { Share } from './variants.ts';
 import { inWorkers } from './workers.ts';
 
 /** One in this many seeds runs twice, to check determinism. */
@@ -23,19 +24,30 @@ export async function runSeeds(options: Options): Promise<boolean> {
   let failed: { job: Job; outcome: Outcome } | undefined;
   let started = 0;
 
-  function* jobs(): Generator<Job> {
-    for (const seed of seedsOf(options)) {
-      if (seconds() > 60 * options.minutes || (options.bail && failed !== undefined)) return;
-      yield { ...options.job, seed };
+  const { scenario, profile } = options.job;
+  const variants = options.all ? VARIANTS : [{ scenario, profile }];
+  const shares = variants.map((variant): Share => ({ variant, seeds: 0, usedMs: 0 }));
+
+  function* jobs(): Generator<[Job, Share]> {
+    for (;;) {
+      const isTimeOver = seconds() > 60 * options.minutes;
+      const share = nextShare(shares, { seeds: options.seeds, isTimeOver });
+      if (share === undefined || (options.bail && failed !== undefined)) return;
+      const seed = options.seed ?? options.from + share.seeds;
+      share.seeds++;
+      yield [{ ...options.job, ...share.variant, seed }, share];
     }
   }
 
-  if (!isSingle)
-    console.log(`${options.job.scenario}: seeds from ${options.from}, workers: ${options.jobs}`);
+  const what = options.all ? `${variants.length} variants` : scenario;
+  if (!isSingle) console.log(`${what}: seeds from ${options.from}, workers: ${options.jobs}`);
   const progress = setInterval(() => console.log(totals.progress(seconds())), PROGRESS_EVERY_MS);
-  await inWorkers(options.jobs, jobs(), async (job, run) => {
+  await inWorkers(options.jobs, jobs(), async ([job, share], run) => {
     const isRepeated = !isSingle && started++ % REPEAT_EVERY === 0;
+    const beforeMs = performance.now();
     const outcome = await (isRepeated ? runTwice(job, run) : run(job));
+    // A worker that crashes reports no CPU time, and its variant would get every turn.
+    share.usedMs += performance.now() - beforeMs;
     const { figures } = outcome;
     totals.add(outcome, isRepeated);
     coverage.add(figures?.coverage ?? {});
@@ -44,7 +56,7 @@ export async function runSeeds(options: Options): Promise<boolean> {
       if (!options.shrink) printFailure(job, outcome, options.planFile);
     } else if (isSingle || options.verbose) {
       const { acknowledged, events, fingerprint } = figures;
-      const line = `seed ${job.seed} passed: ${acknowledged} acknowledged, ${events} events, trace ${fingerprint}`;
+      const line = `${options.all ? `${nameOf(share.variant)} ` : ''}seed ${job.seed} passed: ${acknowledged} acknowledged, ${events} events, trace ${fingerprint}`;
       console.log([...outcome.transcript, line].join('\n'));
     }
   });
@@ -52,6 +64,7 @@ export async function runSeeds(options: Options): Promise<boolean> {
 
   const summary = totals.summary(seconds());
   if (options.job.hasCoverage === true) console.log(`\n${coverage.lines().join('\n')}\n`);
+  if (options.all) printShares(shares);
   if (!isSingle) {
     for (const [name, value] of Object.entries<number>({ ...summary })) {
       console.log(
@@ -64,4 +77,11 @@ export async function runSeeds(options: Options): Promise<boolean> {
     writeFileSync(options.json, `${JSON.stringify(summary, null, 2)}\n`);
   if (options.shrink && failed !== undefined) await shrinkFailure(failed.job, failed.outcome);
   return failed === undefined;
+}
+
+function printShares(shares: readonly Share[]): void {
+  for (const { variant, seeds, usedMs } of shares) {
+    const time = (usedMs / 1000).toFixed(1).padStart(8);
+    console.log(`  ${nameOf(variant).padEnd(40)} ${String(seeds).padStart(6)} seeds ${time} s`);
+  }
 }
