@@ -1,4 +1,5 @@
-/** In CI, properties get the same inputs in every run, so only a change can make them fail. Other runs try new inputs. */
+/** Properties get the same inputs in every run, unless `RELEVO_FIRST_HISTORY` is set. A failure prints the seed. */
 import fc from 'fast-check';
+import { firstSeed } from './history-seeds.ts';
 
-if (process.env['CI'] === 'true') fc.configureGlobal({ seed: 1 });
+fc.configureGlobal({ seed: firstSeed() });

@@ -169,10 +169,11 @@ const importsStayInTheLayers: Rule = (files) =>
 
 /**
  * The contract tests of a port are next to the port. Every implementation runs them. The coordinator without a network is
- * next to what it runs, and doors are tested with it. So is the quorum's world.
+ * next to what it runs, and doors are tested with it. So is the quorum's world. All random histories take their seeds from
+ * one place.
  */
 const SHARED =
-  /\/test\/[a-z-]+-contract\.ts$|\/coordination\/test\/coordinator\.ts$|\/quorum-world\.ts$/;
+  /\/test\/[a-z-]+-contract\.ts$|\/coordination\/test\/coordinator\.ts$|\/quorum-world\.ts$|\/test\/lib\/history-seeds\.ts$/;
 
 const testsImportPackagesByName: Rule = (files) =>
   eachSource(files, /^packages\/[^/]+\/(test|[^/]+\.ts)/, (path, text) =>

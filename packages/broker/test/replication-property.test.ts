@@ -1,5 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, firstSeed } from '../../../test/lib/history-seeds.ts';
 import { ToyCluster } from './toy-cluster.ts';
 
 type Step = (cluster: ToyCluster, a: number, b: number) => void;
@@ -52,8 +53,9 @@ describe('three replicas under any schedule', () => {
           total[key] += cluster.counts[key];
         }
       }),
-      { numRuns: 600, seed: 20261121 },
+      { numRuns: 600, seed: firstSeed(20261121) },
     );
+    if (!HAS_FIXED_SEEDS) return;
     // Make sure that the schedules cover something.
     expect(total.acked).toBeGreaterThan(300);
     expect(total.elections).toBeGreaterThan(300);
@@ -75,7 +77,7 @@ describe('three replicas under any schedule', () => {
         expect(cluster.counts.acked, describeCluster(cluster)).toBeGreaterThan(before);
         expect(cluster.truth.isr).toHaveLength(3);
       }),
-      { numRuns: 150, seed: 7 },
+      { numRuns: 150, seed: firstSeed(7) },
     );
   });
 });

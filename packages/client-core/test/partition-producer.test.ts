@@ -7,6 +7,7 @@ import type {
 } from '@relevo/client-core/partition-producer';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, firstSeed } from '../../../test/lib/history-seeds.ts';
 import { ModelLeader, answerOf, batchOf } from './model-leader.ts';
 import type { Kind, ModelBatch, Treatment } from './model-leader.ts';
 
@@ -55,8 +56,9 @@ describe('under any schedule', () => {
             if (outcome !== 'written') count(outcome);
           }
         }),
-        { numRuns: 1_000, seed: 20261218 },
+        { numRuns: 1_000, seed: firstSeed(20261218) },
       );
+      if (!HAS_FIXED_SEEDS) return;
       // Make sure that the schedules cover something.
       for (const what of [
         'written',

@@ -7,6 +7,7 @@ import type { RelevoError, Relevo } from '@relevo/client';
 import type { ErrorCode } from '@relevo/base/errors';
 import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
 import { World } from '@relevo/simulation/world';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { ModelCluster } from './model-cluster.ts';
 
 const PARTITIONS = 3;
@@ -197,17 +198,15 @@ async function run(
   });
 }
 
-const SEEDS = Array.from({ length: Number(process.env['SEEDS'] ?? 12) }, (_, index) => index + 1);
-
-describe.each(SEEDS)('seed %d', (seed) => {
+describe.each(historySeeds(12))('seed %d', (seed) => {
   test('with long deadlines nothing fails, is lost, duplicated or reordered', async () => {
     const { acked, all } = await run(seed, 60_000);
     expect(acked).toBe(all);
-    expect(all).toBeGreaterThan(500);
+    if (HAS_FIXED_SEEDS) expect(all).toBeGreaterThan(500);
   });
 
   test('with short deadlines every failure correctly says whether the record may be in the log', async () => {
     const { acked, all } = await run(1_000 + seed, 700);
-    expect(acked).toBeGreaterThan(all / 5);
+    if (HAS_FIXED_SEEDS) expect(acked).toBeGreaterThan(all / 5);
   });
 });

@@ -8,6 +8,7 @@ import { identifyPartition, partitionDirectory } from '#compiled/files/partition
 import { writeTopicId } from '#compiled/files/partition-metadata';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import {
   OTHER_TOPIC_ID,
   messageOf,
@@ -94,7 +95,7 @@ describe('a data directory with layout 1', () => {
     let steps = 0;
     for (let isCut = true; isCut; steps++) {
       isCut = false;
-      for (let seed = 1; seed <= 40; seed++) {
+      for (const seed of historySeeds(40)) {
         const disk = newDisk(seed);
         oldDirectory(disk.port());
         try {
@@ -104,27 +105,28 @@ describe('a data directory with layout 1', () => {
         }
         disk.crash();
         const found = tree(disk.port(), '/data').filter((path) => path.endsWith('quorum-state'));
-        expect(found, `step ${steps}, seed ${seed}`).toHaveLength(1);
+        const where = `step ${steps}, seed ${seed}`;
+        expect(found, where).toHaveLength(1);
         open(disk.port());
         disk.crash();
-        expect(utf8Decode(disk.contents('/data/quorum/quorum-state'))).toBe('the state');
+        expect(utf8Decode(disk.contents('/data/quorum/quorum-state')), where).toBe('the state');
         const log = '/data/quorum/00000000000000000000.log';
-        expect(utf8Decode(disk.contents(log))).toBe('the log');
+        expect(utf8Decode(disk.contents(log)), where).toBe('the log');
         for (const [topic, partition] of [['orders', 0] as const, [LONG, 7] as const]) {
           const directory = partitionDirectory(topic, partition);
           const path = `/data/${directory}/00000000000000000000.log`;
-          expect(utf8Decode(disk.contents(path))).toBe(`${topic}-${partition}`);
+          expect(utf8Decode(disk.contents(path)), where).toBe(`${topic}-${partition}`);
           const found = identifyPartition(disk.port(), '/data', directory);
-          expect(found).toMatchObject({ topic, partition, topicId: OTHER_TOPIC_ID });
+          expect(found, where).toMatchObject({ topic, partition, topicId: OTHER_TOPIC_ID });
         }
-        expect(utf8Decode(disk.contents('/data/meta.properties'))).toMatch(/^version=2\n/);
+        expect(utf8Decode(disk.contents('/data/meta.properties')), where).toMatch(/^version=2\n/);
       }
     }
     expect(steps).toBeGreaterThan(5);
   });
 
   test('has version 2 before the quorum is moved', () => {
-    for (let seed = 1; seed <= 200; seed++) {
+    for (const seed of historySeeds(200)) {
       const disk = newDisk(seed);
       oldDirectory(disk.port());
       try {
@@ -135,7 +137,7 @@ describe('a data directory with layout 1', () => {
       disk.crash();
       const isMoved = disk.port().exists('/data/quorum/quorum-state');
       const version = utf8Decode(disk.contents('/data/meta.properties')).slice(0, 9);
-      if (isMoved) expect(version).toBe('version=2');
+      if (isMoved) expect(version, `seed ${seed}`).toBe('version=2');
     }
   });
 

@@ -1,15 +1,15 @@
 /**
  * Replicas of one log compact at different times, lose sectors, and repair each other. Each must still have
- * the latest value of every key, and the right open transactions. `REPAIR_RUNS=2000` runs more seeds.
+ * the latest value of every key, and the right open transactions. `RELEVO_HISTORIES=2000` runs more seeds.
  */
 import { expect, test } from 'vitest';
 import type { RepairPeer } from '#compiled/repair/peer-batches';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { Prng } from '@relevo/simulation/prng';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { DAY_MS, Replica } from './compacting-replica.ts';
 import { NOW_MS, batch, compact, epoch, markerBatch } from './support.ts';
 
-const RUNS = Number(process.env['REPAIR_RUNS'] ?? 25);
 const STEPS = 60;
 const ATTEMPTS_MAX = 20;
 
@@ -157,7 +157,7 @@ class Partition {
 
 test('a repair from replicas that were compacted differently changes no value', async () => {
   const outcomes: string[] = [];
-  for (let seed = 0; seed < RUNS; seed++) {
+  for (const seed of historySeeds(25, 0)) {
     const partition = new Partition(seed);
     for (let step = 0; step < STEPS; step++) {
       await partition.step().catch((cause: unknown) => {
@@ -167,5 +167,5 @@ test('a repair from replicas that were compacted differently changes no value', 
     outcomes.push(...partition.outcomes);
   }
   const count = (kind: string): number => outcomes.filter((each) => each === kind).length;
-  expect(count('repaired')).toBeGreaterThan(3 * count('impossible'));
+  if (HAS_FIXED_SEEDS) expect(count('repaired')).toBeGreaterThan(3 * count('impossible'));
 }, 600_000);

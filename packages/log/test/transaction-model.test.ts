@@ -1,6 +1,6 @@
 /**
  * Random interleaved transactions with truncations, power cuts, damaged files, retention and compaction,
- * compared with a list of what was appended. `TRANSACTION_RUNS=2000` runs more seeds.
+ * compared with a list of what was appended. `RELEVO_HISTORIES=2000` runs more seeds.
  */
 import { expect, test } from 'vitest';
 import type { PartitionLog } from '#compiled/partition/partition-log';
@@ -10,6 +10,7 @@ import { decodeControlBatch } from '@relevo/record/control-batch';
 import { batchesOf, endOffsetOf } from '@relevo/record/validate';
 import { Prng } from '@relevo/simulation/prng';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import {
   DIRECTORY,
   NOW_MS,
@@ -24,7 +25,6 @@ import {
   readAll,
 } from './support.ts';
 
-const RUNS = Number(process.env['TRANSACTION_RUNS'] ?? 20);
 const STEPS = 200;
 const DAY_MS = 86_400_000;
 const SETTINGS = config({
@@ -247,7 +247,7 @@ async function readCommitted(
   return ours;
 }
 
-test.each(Array.from({ length: RUNS }, (_, seed) => seed))(
+test.each(historySeeds(20, 0))(
   'read_committed sees the committed records and no others (T2), seed %i',
   async (seed) => {
     const history = new History(seed);

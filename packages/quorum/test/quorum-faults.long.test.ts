@@ -5,11 +5,10 @@
  * (`QuorumWorld` checks each one).
  */
 import { describe, expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { QuorumWorld } from './quorum-world.ts';
 import type { Voter } from './quorum-world.ts';
 
-const SEEDS = Number(process.env['RELEVO_SEEDS'] ?? 12);
-const FIRST_SEED = Number(process.env['RELEVO_SEED'] ?? 1);
 const STORM_MS = 12_000;
 const PROPOSAL_MS = 10;
 
@@ -106,10 +105,9 @@ class Storm {
 }
 
 describe('under random faults', () => {
-  const seeds = Array.from({ length: SEEDS }, (_, at) => FIRST_SEED + at);
-  test.each(seeds)('seed %i: nothing acknowledged is lost', async (seed) => {
+  test.each(historySeeds(12))('seed %i: nothing acknowledged is lost', async (seed) => {
     const storm = new Storm(seed);
     await storm.run();
-    expect(storm.acked.length).toBeGreaterThan(50);
+    if (HAS_FIXED_SEEDS) expect(storm.acked.length).toBeGreaterThan(50);
   });
 });

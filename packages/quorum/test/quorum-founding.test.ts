@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { METADATA, QuorumWorld } from './quorum-world.ts';
 import type { Voter } from './quorum-world.ts';
 
@@ -61,7 +62,7 @@ describe('founding a cluster', () => {
   });
 
   test('works although all voters lose power at once, repeatedly, while they do it', async () => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (const seed of historySeeds(20)) {
       const it = new QuorumWorld([1, 2, 3], {}, { seed });
       const random = it.world.prng.split('founding');
       await it.world.run(async () => {

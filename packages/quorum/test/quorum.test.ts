@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { describe, expect, test } from 'vitest';
 import { DEFAULT_RAFT_OPTIONS } from '@relevo/raft/options';
 import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { METADATA, QuorumWorld } from './quorum-world.ts';
 import type { Voter } from './quorum-world.ts';
 
@@ -121,7 +122,7 @@ describe('a quorum of three', () => {
   });
 
   test('after a power loss of the whole cluster under load, every acknowledged entry is there', async () => {
-    for (let seed = 1; seed <= 6; seed++) {
+    for (const seed of historySeeds(6)) {
       const it = new QuorumWorld([1, 2, 3], { snapshotEntries: 30 }, { seed });
       await it.world.run(async () => {
         await it.boot(1, 2, 3);
@@ -139,7 +140,7 @@ describe('a quorum of three', () => {
           await it.boot(1, 2, 3);
         }
         await it.untilLed();
-        expect(acked.length).toBeGreaterThan(20);
+        if (HAS_FIXED_SEEDS) expect(acked.length).toBeGreaterThan(20);
         await it.untilEqual(acked);
       });
     }

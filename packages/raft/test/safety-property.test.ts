@@ -9,12 +9,12 @@ import type { Member, MembershipChange } from '#compiled/configuration';
 import type { Message } from '#compiled/messages';
 import { UNPINNED } from '#compiled/replica-key';
 import { describe, expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { RaftCluster, type Weather } from './raft-cluster.ts';
 import { SeededRandom } from './random.ts';
 import { directoryOf, memberOf } from './replica.ts';
 
-const SEEDS = Number(process.env['RELEVO_SEEDS'] ?? 200);
-const FIRST_SEED = Number(process.env['RELEVO_SEED'] ?? 1);
+const SEEDS = historySeeds(200);
 const STEPS = 120;
 const MS_PER_SEED_MAX = 200;
 
@@ -300,16 +300,16 @@ describe('a quorum under faults', () => {
   let commits = 0;
   let leaders = 0;
 
-  const timeoutMs = SEEDS * MS_PER_SEED_MAX + 10_000;
-  test(`${SEEDS} random histories are safe`, { timeout: timeoutMs }, () => {
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
+  const timeoutMs = SEEDS.length * MS_PER_SEED_MAX + 10_000;
+  test(`${SEEDS.length} random histories are safe`, { timeout: timeoutMs }, () => {
+    for (const seed of SEEDS) {
       const history = new History(seed);
       try {
         history.storm();
         history.heal();
       } catch (error) {
         const what = error instanceof Error ? error.message : String(error);
-        throw new Error(`seed ${seed} (RELEVO_SEED=${seed} RELEVO_SEEDS=1): ${what}`, {
+        throw new Error(`seed ${seed} (RELEVO_FIRST_HISTORY=${seed} RELEVO_HISTORIES=1): ${what}`, {
           cause: error,
         });
       }
@@ -320,11 +320,11 @@ describe('a quorum under faults', () => {
   });
 
   test('the histories covered enough', () => {
-    if (SEEDS < 50) return;
-    expect(commits / SEEDS).toBeGreaterThan(20);
-    expect(leaders / SEEDS).toBeGreaterThan(3);
+    if (!HAS_FIXED_SEEDS || SEEDS.length < 50) return;
+    expect(commits / SEEDS.length).toBeGreaterThan(20);
+    expect(leaders / SEEDS.length).toBeGreaterThan(3);
     for (const name of ['crash', 'cut', 'member', 'snapshot', 'transfer', 'wiped']) {
-      expect(counts.get(name) ?? 0, name).toBeGreaterThan(SEEDS / 10);
+      expect(counts.get(name) ?? 0, name).toBeGreaterThan(SEEDS.length / 10);
     }
   });
 });

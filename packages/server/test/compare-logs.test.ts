@@ -4,8 +4,9 @@ import { ByteWriter } from '@relevo/base/bytes';
 import { crc32c } from '@relevo/record/crc32c';
 import { codecs } from '@relevo/runtime/compression';
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 
-const SEEDS = Number(process.env['RELEVO_SEEDS'] ?? 150);
+const SEEDS = historySeeds(150);
 const [ABORT, COMMIT] = ['\0\0\0\0', '\0\0\0\x01'];
 const RECORD = {
   offset: 0,
@@ -162,7 +163,7 @@ function compare(
 }
 
 test('compaction on both sides, also after the range and between reads, is no difference', async () => {
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  for (const seed of SEEDS) {
     const below = seeded(seed);
     const all = history(below);
     const end = below(3) ? all[below(all.length)].base : all.length;
@@ -196,7 +197,7 @@ test('compaction on both sides, also after the range and between reads, is no di
 });
 
 test('a lost record is a difference exactly if it changes a last value or leaves a transaction open', async () => {
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  for (const seed of SEEDS) {
     const below = seeded(seed);
     const all = history(below);
     const logs = { source: compact(all, below), copy: compact(all, below) };
@@ -228,7 +229,7 @@ test.each([
   ['sequence number', { sequence: 1 }],
   ['transaction marker', { key: ABORT }],
 ])('a changed %s is named with its offset', async (field, change) => {
-  for (let seed = 1; seed <= SEEDS / 20; seed++) {
+  for (const seed of SEEDS.slice(0, Math.ceil(SEEDS.length / 20))) {
     const below = seeded(seed);
     const all = history(below);
     const source = compact(all, below);

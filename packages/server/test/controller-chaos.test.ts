@@ -6,6 +6,7 @@ import { brokerId } from '@relevo/base/ids';
 import { regressionsOf } from '@relevo/controller/invariants';
 import type { ClusterImage } from '@relevo/controller/image';
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { ControllerWorld } from './controller-world.ts';
 
 const NODES = [1, 2, 3, 4, 5];
@@ -108,7 +109,7 @@ async function heal(cluster: ControllerWorld): Promise<void> {
 }
 
 test('the invariants hold under random faults, and all brokers serve again afterwards', async () => {
-  for (let seed = 1; seed <= 15; seed++) await chaos(seed);
+  for (const seed of historySeeds(15)) await chaos(seed);
 }, 60_000);
 
 test('the same seed gives the same run', async () => {

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { numbers } from './archive-stage.ts';
 import { commit, offsetsHistory, offsetsOf, topic } from './mirror-offsets-history.ts';
 import { mirrored } from './mirrors-stage.ts';
 
-test.for(numbers(1, 31))('group offsets match the model with seed %i', (seed) =>
+test.for(historySeeds(30))('group offsets match the model with seed %i', (seed) =>
   offsetsHistory(seed),
 );
 

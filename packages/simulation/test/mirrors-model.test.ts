@@ -1,13 +1,12 @@
 /** Seeded histories with faults on both sides. The model is what the source has acknowledged (X1, X3). */
 import { expect, test } from 'vitest';
 import { Prng } from '@relevo/simulation/prng';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { numbers } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
 import { mirrored, recordsOf } from './mirrors-stage.ts';
 import type { MirrorStage } from './mirrors-stage.ts';
 
-const FROM = Number(process.env['RELEVO_FIRST_HISTORY'] ?? 1);
-const SEEDS = Number(process.env['RELEVO_HISTORIES'] ?? 2);
 const TOPICS = {
   plain: {},
   compacted: { 'cleanup.policy': 'compact', 'max.compaction.lag.ms': 300 },
@@ -139,7 +138,7 @@ const lastValues = (records) =>
     ),
   );
 
-test.each(numbers(FROM, FROM + SEEDS))('history %i', { timeout: 120_000 }, (seed) =>
+test.each(historySeeds(2))('history %i', { timeout: 120_000 }, (seed) =>
   mirrored(
     async (stage) => {
       const { source, target, mirrors, world } = stage;

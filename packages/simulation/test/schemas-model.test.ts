@@ -5,12 +5,9 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { REFUSE, directCalls, encoded, recordOf } from './schemas-stage.ts';
 
-const SEEDS = Array.from(
-  { length: Number(process.env['RELEVO_HISTORIES'] ?? 2) },
-  (_, at) => at + 1,
-);
 const SUBJECTS = ['a-value', 'b-value'];
 const TYPES = [
   { type: 'int', default: 0 },
@@ -28,7 +25,7 @@ const excused =
       throw error;
   };
 
-test.each(SEEDS)('no id has two meanings, and none is lost: seed %i', async (seed) => {
+test.each(historySeeds(2))('no id has two meanings, and none is lost: seed %i', async (seed) => {
   const world = new World({ seed, limitMs: 600_000 });
   await world.run(async () => {
     const cluster = new SimulatedCluster(world, {
@@ -137,7 +134,7 @@ test.each(SEEDS)('no id has two meanings, and none is lost: seed %i', async (see
         stored.push({ subject, id, version });
       }
     }
-    expect(acknowledged.length).toBeGreaterThan(10);
+    if (HAS_FIXED_SEEDS) expect(acknowledged.length).toBeGreaterThan(10);
     expect(stored).toEqual(expect.arrayContaining(acknowledged));
     expect(new Set(meanings.values()).size).toBe(meanings.size);
     for (const { subject, field } of refused)

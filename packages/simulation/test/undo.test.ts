@@ -15,6 +15,7 @@ import { World } from '@relevo/simulation/world';
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';
 import { UndoWorkload } from '#compiled/workloads/undo';
 import { expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 
 const MIB = 2 ** 20;
 const PERIOD = 'deleted.topic.retention.ms';
@@ -68,23 +69,26 @@ function staged(options: ClusterOptions, run: (stage: Stage) => Promise<void>): 
   });
 }
 
-test.each([1, 2, 3])('a random history with power cuts agrees with the model, seed %i', (seed) => {
-  const world = new World({ seed, limitMs: 600_000 });
-  return world.run(async () => {
-    const cluster = new CheckedCluster(world, { snapshotEntries: 5, settings: () => SMALL });
-    await cluster.start();
-    const client = await connectClient(world, 'client', cluster.addresses);
-    const workload = await UndoWorkload.start({ world, cluster, client }, { mayFill: false });
-    for (let step = 1; step <= 24; step++) {
-      await workload.step();
-      if (step % 12 !== 0) continue;
-      for (const id of cluster.ids) await cluster.process(id).kill({ unsynced: 'lose' });
+test.each(historySeeds(3))(
+  'a random history with power cuts agrees with the model, seed %i',
+  (seed) => {
+    const world = new World({ seed, limitMs: 600_000 });
+    return world.run(async () => {
+      const cluster = new CheckedCluster(world, { snapshotEntries: 5, settings: () => SMALL });
       await cluster.start();
-    }
-    await workload.finish();
-    expect(world.tally.acknowledged).toBeGreaterThan(10);
-  });
-});
+      const client = await connectClient(world, 'client', cluster.addresses);
+      const workload = await UndoWorkload.start({ world, cluster, client }, { mayFill: false });
+      for (let step = 1; step <= 24; step++) {
+        await workload.step();
+        if (step % 12 !== 0) continue;
+        for (const id of cluster.ids) await cluster.process(id).kill({ unsynced: 'lose' });
+        await cluster.start();
+      }
+      await workload.finish();
+      if (HAS_FIXED_SEEDS) expect(world.tally.acknowledged).toBeGreaterThan(10);
+    });
+  },
+);
 
 test('a restore never overwrites or guesses, and a purge spares the live topic', () =>
   staged({}, async ({ admin, fill, first, kept }) => {

@@ -1,17 +1,12 @@
 /** Live, as a backlog and with restarts, a random topology gives the results of a plain computation over sorted arrays. */
 import { Prng } from '@relevo/simulation/prng';
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { drive, values } from './drive.ts';
 import { START_MS, below, randomHistory } from './model/history.ts';
 import type { Row } from './model/history.ts';
 import { STEPS, source } from './model/steps.ts';
 import type { ModelStep } from './model/steps.ts';
-
-const { RELEVO_HISTORIES = 16, RELEVO_FIRST_HISTORY = 1 } = process.env;
-const SEEDS = Array.from(
-  { length: Number(RELEVO_HISTORIES) },
-  (_, at) => Number(RELEVO_FIRST_HISTORY) + at,
-);
 
 function randomSteps(random: Prng, hasDisorder: boolean): Map<string, ModelStep> {
   const steps = new Map<string, ModelStep>();
@@ -30,7 +25,7 @@ function randomSteps(random: Prng, hasDisorder: boolean): Map<string, ModelStep>
 const byTime = (rows: Row[]): Row[] => rows.toSorted((a, b) => a.timestamp - b.timestamp);
 const line = ({ n }, { key, timestamp }): string => `${timestamp - START_MS} ${key} ${n}`;
 
-test.each(SEEDS)('history %i', async (seed) => {
+test.each(historySeeds(16))('history %i', async (seed) => {
   const random = new Prng(seed);
   const [partitions, hasDisorder] = [random.pick([1, 2, 3, 3]), random.chance(0.4)];
   const steps = randomSteps(random, hasDisorder);

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { firstSeed } from '../../lib/history-seeds.ts';
 import { MOSQUITTO, startMosquitto } from '../../lib/servers/mosquitto.ts';
 import { DIFFERENCES } from './differences.ts';
 import { play } from './play.ts';
@@ -17,7 +18,8 @@ export function compareWithMosquitto(ports: () => number[], seeds: string): void
     });
     afterAll(() => mosquitto?.destroy());
 
-    const all = Array.from({ length: last - first + 1 }, (_, at) => first + at);
+    const shift = process.env['MQTT_SEEDS'] === undefined ? firstSeed() - 1 : 0;
+    const all = Array.from({ length: last - first + 1 }, (_, at) => shift + first + at);
     test.each(all)('the script of seed %i delivers the same', async (seed) => {
       const [script, name] = [scriptOf(seed), `seed${seed}`];
       const expected = await play(script, { name, ports: mosquitto.ports, mergesCopies: true });

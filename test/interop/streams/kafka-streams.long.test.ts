@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
+import { firstSeed } from '../../lib/history-seeds.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { installed, librariesOf } from '../install.ts';
 import { CASES } from './cases.ts';
@@ -19,7 +20,7 @@ if ('missing' in found)
 
 const generated = CASES.flatMap((each, index) =>
   Array.from({ length: SEEDS }, (_, round) => {
-    const seed = round * 1_000 + index;
+    const seed = firstSeed(0) + round * 1_000 + index;
     return { ...each, seed, turns: generate(seed, each.shape ?? {}) };
   }),
 );

@@ -1,10 +1,9 @@
 /** Instances and brokers come, go, hang and lose their connections, while records are written. */
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { groupScenario, upTo } from './group-world.ts';
 import type { GroupWorld, Instance } from './group-world.ts';
 
-const FIRST = Number(process.env['RELEVO_SEED'] ?? 1);
-const SEEDS = Number(process.env['RELEVO_SEEDS'] ?? 5);
 const STEPS = 15;
 const INSTANCES = 3;
 
@@ -66,7 +65,7 @@ async function chaos(scene: GroupWorld): Promise<void> {
   await Promise.all([...running].map(({ consumer }) => consumer.close()));
 }
 
-test.each(upTo(SEEDS).map((index) => FIRST + index))(
+test.each(historySeeds(5))(
   'every record is read, and no partition has two owners (seed %i)',
   (seed) => groupScenario(chaos, { brokers: 3, seed })(),
 );

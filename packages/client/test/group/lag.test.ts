@@ -2,9 +2,9 @@
 import type { Relevo } from '@relevo/client';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { queueScenario, type QueueWorld } from '../queue/queue-world.ts';
 
-const SEEDS = Number(process.env.LAG_SEEDS ?? 3);
 const SETTINGS = {
   'group.stall.ms': '3000',
   'log.cleaner.backoff.ms': '200',
@@ -91,7 +91,7 @@ async function checkHistory({ client, world }: QueueWorld, topic: string, seed: 
   await Promise.all(checks);
 }
 
-test.each(Array.from({ length: SEEDS }, (_, at) => at + 1))(
+test.each(historySeeds(3))(
   'lag is what the group then reads, or says that it is a bound: seed %i',
   (seed) =>
     scenario(async (scene) => {

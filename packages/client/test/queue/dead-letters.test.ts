@@ -4,11 +4,11 @@ import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
 import type { BrokerParts } from '@relevo/server/node-types';
 import { CLUSTER } from '@relevo/server/services/core/access';
 import type { Redrive } from '@relevo/server/services/inspection/redrives';
+import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
 
-const SEEDS = Number(process.env['RELEVO_SEEDS'] ?? 1);
 const ERRORS = ['status code 503', 'status code 404', 'status code 401', 'no; "user"'];
 const CREW = { topic: 'dead', group: 'crew' };
 
@@ -112,7 +112,7 @@ function scenario(
 
 const valuesOf = (letters: readonly Letter[]): string[] => letters.map(({ value }) => value).sort();
 
-test.each(upTo(SEEDS))(
+test.each(historySeeds(1, 0))(
   'no job is repeated or skipped, despite races and crashes: history %i',
   (seed) =>
     scenario(async ({ via, fail, settle, listed, sent }, { world, cluster, queues }) => {

@@ -10,14 +10,14 @@ import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
-import { upTo } from '../group/group-world.ts';
+import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 
 await loadFormats();
 
 const topic = 'orders';
 const orders = defineTopic(topic, { value: z.object({ n: z.int().min(0), pad: z.string() }) });
 
-test.each(upTo(Number(process.env['RELEVO_HISTORIES'] ?? 4)))('history %i', async (seed) => {
+test.each(historySeeds(4, 0))('history %i', async (seed) => {
   const world = new World({ seed, limitMs: 600_000 });
   const below = (limit: number): number => Math.floor(world.prng.float() * limit);
   await world.run(async () => {

@@ -3,6 +3,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { firstSeed } from '../../../../test/lib/history-seeds.ts';
 import { RULES, ShareRig } from './share-rig.ts';
 
 const LIMIT = 2;
@@ -207,6 +208,6 @@ test('jobs behave as in the model, through failovers, compaction and late writes
       const model = new Model(logged, isOrdered);
       for (const each of all) model.step(each);
     }),
-    { seed: 932, numRuns: 100 },
+    { seed: firstSeed(932), numRuns: 100 },
   );
 });

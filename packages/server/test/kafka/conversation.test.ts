@@ -2,6 +2,7 @@
 import { CLIENT_ITEMS_MAX } from '@relevo/kafka/client-limits';
 import { ApiVersionsResponseCodec } from '@relevo/kafka/gen/api-versions-response';
 import { describe, expect, test } from 'vitest';
+import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import {
   API_VERSIONS,
   DoorWorld,
@@ -14,7 +15,6 @@ import {
 import type { DoorClient } from './door-world.ts';
 
 const MIB = 1024 * 1024;
-const SEEDS = 30;
 const UNSUPPORTED_VERSION = 35;
 
 const on = (what: string, run: (door: DoorWorld, client: DoorClient) => Promise<void>): void =>
@@ -250,7 +250,7 @@ describe('nothing is read', () => {
 });
 
 test('every request is answered, whatever the sizes and however long the answers take', async () => {
-  for (let seed = 0; seed < SEEDS; seed++) {
+  for (const seed of historySeeds(30, 0)) {
     await DoorWorld.run(async (door) => {
       const prng = door.world.prng.split('requests');
       const clients = await Promise.all(Array.from({ length: 4 }, () => door.connect()));

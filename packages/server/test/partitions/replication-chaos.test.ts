@@ -1,13 +1,12 @@
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { describe, expect, test } from 'vitest';
+import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { PartitionWorld } from './partition-world.ts';
 import type { TestClient } from './partition-world.ts';
 
 const ALL = [1, 2, 3];
 const PARTITIONS = [0, 1];
 const FAULTS = 25;
-/** Set RELEVO_SEEDS=200 for a longer run. */
-const SEEDS = Number(process.env['RELEVO_SEEDS'] ?? 8);
 
 interface Acked {
   readonly partition: number;
@@ -122,7 +121,7 @@ async function mend(world: PartitionWorld): Promise<void> {
 }
 
 describe('three brokers under faults keep all acknowledged records', () => {
-  test.each(Array.from({ length: SEEDS }, (_, at) => at + 1))('seed %i', async (seed) => {
+  test.each(historySeeds(8))('seed %i', async (seed) => {
     const world = new PartitionWorld(`chaos-${seed}`);
     await world.run(async () => {
       await world.boot(...ALL);
@@ -162,7 +161,7 @@ describe('three brokers under faults keep all acknowledged records', () => {
         }
         expect(new Set(kept).size).toBe(kept.length);
       }
-      expect(writer.acked.length).toBeGreaterThan(50);
+      if (HAS_FIXED_SEEDS) expect(writer.acked.length).toBeGreaterThan(50);
     });
   });
 });
