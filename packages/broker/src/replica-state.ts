@@ -13,8 +13,8 @@
  *                   a follower subscribes, both ended cleanly  verifying   end the wait early
  *                   another follower subscribes with more      verifying   refuse it, wait longer
  *                   stops leading                              unverified
- *     behind        a leader answers                           truncated
- *     truncated     has caught up with a verified leader       restored
+ *     behind,       has caught up with a verified leader       restored
+ *      truncated
  *     behind,       reconciled: see `#step`                    unverified  clear the mark
  *      truncated
  *     restored      reconciled: see `#step`                    verified    clear the mark
@@ -29,6 +29,7 @@
  * The controller's side is in its `partition-commands.ts`.
  */
 import { assert } from '@relevo/base/assert';
+import type { DistanceDeps } from '@relevo/base/distance';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
@@ -63,7 +64,8 @@ type Completeness =
   | ({ readonly kind: 'truncated' } & Ineligible)
   /**
    * It has resigned because `longer` has more records. Like `truncated`, but until `untilMs` it
-   * does not lead even if all peers are offline, so that `longer` can take over.
+   * does not lead even if all peers are offline, or if it follows another leader that is not
+   * verified, so that `longer` can take over.
    */
   | ({ readonly kind: 'behind'; readonly longer: BrokerId; readonly untilMs: number } & Ineligible)
   /**
@@ -168,6 +170,8 @@ const PEER_WAIT_MS = 10_000;
 const CLEAN_WAIT_MS = 1_000;
 /** How long a replica that is behind waits for the longer one to lead. */
 const TAKE_OVER_MS = 10_000;
+/** Each other short replica may be elected and resign first, which takes about six round trips. */
+const TAKE_OVER_ROUND_TRIPS = 21;
 
 const UNVERIFIED: Completeness = { kind: 'unverified' };
 const VERIFIED: Completeness = { kind: 'verified' };
@@ -185,12 +189,14 @@ const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
 
 export class ReplicaState {
   readonly #localId: BrokerId;
+  readonly #takeOverMs: number;
   #completeness: Completeness = UNVERIFIED;
   #condition: Condition = USABLE;
   #hadCleanEnd = false;
 
-  constructor(localId: BrokerId) {
+  constructor(localId: BrokerId, { roundTripMs = 0 }: DistanceDeps = {}) {
     this.#localId = localId;
+    this.#takeOverMs = TAKE_OVER_MS + TAKE_OVER_ROUND_TRIPS * roundTripMs;
   }
 
   // ------------------------------------------------------------------------------------ answers
@@ -346,7 +352,7 @@ export class ReplicaState {
     if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
     if (isMutated('longer-logs-out-of-sync') && !leader.isr.includes(follower)) return COMPARE;
     if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return COMPARE;
-    const untilMs = nowMs + TAKE_OVER_MS;
+    const untilMs = nowMs + this.#takeOverMs;
     this.#hadCleanEnd = false;
     this.#completeness = { kind: 'behind', longer: follower, untilMs, shorter: undefined };
     return { kind: 'resign', truncateTo: end.endOffset };
@@ -383,11 +389,13 @@ export class ReplicaState {
    * caught up, and the leader is verified. Any other leader proves nothing: both may lack records.
    */
   followed(isVerified: boolean): void {
-    const { kind } = this.#completeness;
+    const state = this.#completeness;
+    const { kind } = state;
     if (kind === 'verified') return;
     assert(kind !== 'verifying', 'a leader does not follow');
     const isProven = isVerified || kind === 'restored' || isMutated('unconfirmed-leader-confirms');
     if (kind === 'unverified') this.#completeness = isProven ? VERIFIED : UNVERIFIED;
+    else if (state.kind === 'behind' && !isProven) state.shorter = undefined;
     else this.#completeness = { kind: isProven ? 'restored' : 'truncated', shorter: undefined };
   }
 
@@ -408,6 +416,7 @@ export class ReplicaState {
    * truncate to it. If all brokers lose power, every log may be truncated: the last one back leads.
    *
    *     it is in neither set, or has no peers   eligible: it catches up, or nobody has more
+   *     a peer has more, and a third one leads  does not return: short logs would take turns for ever
    *     another replica leads                   see STEPS_OF_FOLLOWER
    *     a peer is known to have more            as in the last two rows
    *     a peer is known to have less            eligible: only one of two disks has lost records
@@ -423,13 +432,14 @@ export class ReplicaState {
     const members = [...isr, ...elr];
     const peers = members.filter((id) => id !== localId);
     if (peers.length === members.length || peers.length === 0) return 'eligible';
+    const isBehind =
+      state.kind === 'behind' && nowMs < state.untilMs && peers.includes(state.longer);
     if (leader !== localId && leader !== NO_BROKER) {
       if (isMutated('cut-follower-leaves') && progress !== 'unanswered') return 'leaves';
+      if (isBehind && leader !== state.longer && progress === 'caughtUp') return 'waits';
       return STEPS_OF_FOLLOWER[progress];
     }
     const isReported = offline.includes(localId);
-    const isBehind =
-      state.kind === 'behind' && nowMs < state.untilMs && peers.includes(state.longer);
     if (!isBehind && peers.some((id) => id === state.shorter)) return 'eligible';
     if (!isBehind && peers.every((id) => offline.includes(id))) {
       if (isReported) return 'leaves';

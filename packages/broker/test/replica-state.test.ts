@@ -16,8 +16,8 @@ const at = (lastEpoch: number, endOffset: number): StatedPosition => ({
  * Applies a script of events to broker 1, and returns the effect of the last one. It leads epoch 3
  * with a log that ends at 20. Broker 2 is in sync, 3 is an eligible leader, and 4 is neither.
  */
-function play(script: string) {
-  const state = new ReplicaState(brokerId(1));
+function play(script: string, roundTripMs = 0) {
+  const state = new ReplicaState(brokerId(1), { roundTripMs });
   const leader = {
     ...{ leaderEpoch: 3 as LeaderEpoch, isr: ids([1, 2]), peers: ids([2, 3]) },
     ...{ hasHeardAll: false, hasHeardInSync: false },
@@ -115,7 +115,8 @@ test.each<[string, string, unknown?]>([
   ['leads, hears 2, 5 s, 4 has more, 5 s, news', 'verifying', 'extended'],
   ['leads, 2 has more, stops, commits, has peers', 'behind', false],
   ['leads, 2 has more, is alone', 'unverified', true],
-  ['leads, 2 has more, follows', 'truncated'],
+  ['leads, 2 has more, follows', 'behind'],
+  ['leads, 2 has more, catches up', 'restored'],
   ['torn, hears all', 'truncated', false],
   ['leads, hears 2, commits, 10 s, news', 'verified', undefined],
   ['torn, has peers', 'truncated', false],
@@ -171,6 +172,7 @@ const STEPS = {
   offline: [false, { offline: true, mayLack: false }],
 };
 const BEHIND_2 = 'leads, 2 has more';
+const FOLLOWS = { isr: [1, 2, 3], offline: [1], progress: 'caughtUp' } as const;
 
 test.each<[string, Cluster & Partial<Situation>, keyof typeof STEPS]>([
   ['opens', { isr: [1, 2], leader: 1 }, 'quiet'],
@@ -204,6 +206,12 @@ test.each<[string, Cluster & Partial<Situation>, keyof typeof STEPS]>([
   [BEHIND_2, { isr: [1, 2], offline: [2], leader: 1, nowMs: 10_000 }, 'eligible'],
   [BEHIND_2, { isr: [1, 2], offline: [1, 2], leader: -1 }, 'waits'],
   [BEHIND_2, { isr: [1, 3], offline: [1, 3], leader: -1 }, 'leaves'],
+  // A third one leads. It may be as short, and the longer one must get its turn.
+  [`${BEHIND_2}, follows`, { ...FOLLOWS, leader: 3 }, 'waits'],
+  [`${BEHIND_2}, follows`, { ...FOLLOWS, leader: 3, nowMs: 10_000 }, 'returns'],
+  [`${BEHIND_2}, follows`, { ...FOLLOWS, leader: 3, isr: [1, 3] }, 'returns'],
+  [`${BEHIND_2}, follows`, { ...FOLLOWS, leader: 2 }, 'returns'],
+  [`${BEHIND_2}, catches up`, { ...FOLLOWS, leader: 3 }, 'returns'],
   // Another one has less.
   ['torn, 2 has less', { isr: [1], elr: [2, 3], offline: [2], leader: 1 }, 'eligible'],
   ['torn, 2 has less', { isr: [1], elr: [3], leader: 1 }, 'ineligible'],
@@ -214,6 +222,12 @@ test.each<[string, Cluster & Partial<Situation>, keyof typeof STEPS]>([
   const { state } = play(script);
   const report = state.report(situation(cluster));
   expect([state.reconciled(situation(cluster)), report]).toEqual(STEPS[step]);
+});
+
+test('at a distance, a replica that is behind waits longer for the one that has more', () => {
+  const { state } = play(`${BEHIND_2}, follows`, 400);
+  const returns = (nowMs: number) => state.reconciled(situation({ ...FOLLOWS, leader: 3, nowMs }));
+  expect([18_000, 19_000].map(returns)).toEqual([false, true]);
 });
 
 test.each<[Cluster & Partial<Situation>, string]>([

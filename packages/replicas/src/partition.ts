@@ -7,6 +7,7 @@
  * event from here and whose effects are carried out here.
  */
 import { assert, defined } from '@relevo/base/assert';
+import type { DistanceDeps } from '@relevo/base/distance';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH, partitionName } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -67,7 +68,7 @@ export interface PartitionEvents {
   failed(partition: Partition): void;
 }
 
-export interface PartitionDeps extends GroupCommitDeps {
+export interface PartitionDeps extends GroupCommitDeps, DistanceDeps {
   readonly logger: Logger;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
@@ -114,7 +115,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.topicChanged(topic);
     this.#deps = deps;
     this.traffic = deps.trafficOf(topic.id, topic.name);
-    this.state = new ReplicaState(deps.leaderOptions.localId);
+    this.state = new ReplicaState(deps.leaderOptions.localId, deps);
     this.groupCommit = new GroupCommit(this, deps);
   }
 
