@@ -148,7 +148,9 @@ export class ArchiveWorkload {
 
   async #createPoint({ world, client }: Rig): Promise<string> {
     const askedMs = world.nowMs;
-    const { id } = await client.admin.backups.create(CALL);
+    // A point takes about ten round trips between the nodes.
+    const timeoutMs = world.overDistance(CALL.timeoutMs);
+    const { id } = await client.admin.backups.create({ timeoutMs });
     const { completeUntilMs } = defined(this.#checker.points.get(id), 'a new point is listed');
     check(
       completeUntilMs >= askedMs,

@@ -51,6 +51,9 @@ const COMMON_TRIGGERS: readonly Trigger[] = [
   'isrGrown',
 ];
 
+/** One way. `cluster.round.trip.ms` allows no more than twice this. */
+const DISTANT_MS = 200;
+
 export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'): SwarmPlan {
   const prng = new Prng(seed).split(`swarm/${name}`);
   const profile = PROFILES[name];
@@ -93,7 +96,8 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   if (hasArchive) steps.push(...drawStoreSteps(archive, durationMs));
   const racks = profile.hasRacks === true ? prng.split('racks') : undefined;
   if (racks) steps.push(...drawRackSteps(racks, durationMs));
-  const distance = racks && { rackDistanceMs: racks.pick([2, 15, 30]) };
+  const { isDistant = false } = profile;
+  const distance = racks && { rackDistanceMs: isDistant ? DISTANT_MS : racks.pick([2, 15, 30]) };
   steps.sort((one, other) => one.atMs - other.atMs);
   const drawnLayout = prng.pick(
     profile.layouts ?? (prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS),
@@ -130,7 +134,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     clockJumpMs: prng.pick(isTimed ? [300, 5_000] : [2_000, 2 * HOUR_MS]),
     snapshotEntries: prng.pick([3, 3, 15, 10_000]),
     settings: {
-      ...drawSettings(prng.split('settings')),
+      ...drawSettings(prng.split('settings'), isDistant),
       ...balancer,
       ...journal,
       ...undo,
@@ -141,7 +145,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
       }),
       ...(hasArchive && drawArchiveSettings(archive)),
       // Uploads of tiny ranges keep up only if the brokers know of the distance.
-      ...(hasArchive &&
+      ...((hasArchive || isDistant) &&
         distance && { 'cluster.round.trip.ms': String(2 * distance.rackDistanceMs) }),
     },
     // Timestamps far from now are refused or start new segments, and neither leaves a tail.
@@ -152,6 +156,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
     workloads,
     steps,
     ...(isSettled && { isSettled }),
+    ...(isDistant && { isDistant }),
     ...(isInspected && { isInspected }),
     ...(isUpgrade && { recording: prng.uint32() }),
   };
@@ -336,7 +341,7 @@ const drawBalancer = (prng: Prng): Record<string, string> => ({
   'balancer.moves.per.broker': String(prng.pick([2, 10, 100])),
 });
 
-function drawSettings(prng: Prng): Record<string, string> {
+function drawSettings(prng: Prng, isDistant: boolean): Record<string, string> {
   const choices = {
     'log.retention.check.interval.ms': [200, 1_000],
     'log.index.interval.bytes': [0, 500],
@@ -344,7 +349,7 @@ function drawSettings(prng: Prng): Record<string, string> {
     'log.young.bytes.max': [0, 2 * KIB, 8 * KIB],
     'log.scrub.interval.ms': [1_000, 3_000],
     'log.cleaner.io.max.bytes.per.second': [64 * KIB],
-    'replica.lag.time.max.ms': [400, 800],
+    ...(!isDistant && { 'replica.lag.time.max.ms': [400, 800] }),
     'leader.handback.delay.ms': [0, 500],
   };
   const chosen = Object.entries(choices).filter(() => prng.chance(0.5));

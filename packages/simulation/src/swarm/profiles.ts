@@ -34,6 +34,7 @@ export type ProfileName =
   | 'undo'
   | 'archive'
   | 'zones'
+  | 'regions'
   | 'hostile'
   | 'idle';
 
@@ -55,6 +56,8 @@ export interface Profile {
   readonly damagesTwo?: boolean;
   /** Whether the nodes are in three racks. Default: false. */
   readonly hasRacks?: boolean;
+  /** Whether the racks are as far apart as the product allows. Default: false. */
+  readonly isDistant?: boolean;
   /** See `SwarmPlan`. Default: false. */
   readonly isInspected?: boolean;
   /** Default: all, and mostly the smallest. */
@@ -67,6 +70,31 @@ const OUTAGES = [...PROCESS_FAULTS, ...NETWORK_FAULTS];
 const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE, ...OPERATIONS];
 const TOPIC_CHANGES = ['create', 'delete', 'grow', 'alter'] as const;
 const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
+
+const ZONES: Profile = {
+  description: 'three distant racks, of which one is cut off or loses its disks',
+  kinds: [
+    ...OUTAGES,
+    ...DISK_FAULTS,
+    ...RACK_STEPS,
+    'create',
+    'grow',
+    'electLeaders',
+    'deleteRecords',
+  ],
+  workloads: {
+    ...RECORDS,
+    kafka: 0.5,
+    groups: 0.1,
+    transactions: 0.2,
+    compaction: 0.1,
+    archive: 0.1,
+  },
+  moves: 0.25,
+  hasRacks: true,
+  // Each rack has one voter.
+  layouts: [4, 5, 6].map((nodes) => ({ nodes, brokers: nodes, voters: 3 })),
+};
 
 export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   mixed: {
@@ -234,29 +262,13 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     moves: 0.25,
     layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
   },
-  zones: {
-    description: 'three distant racks, of which one is cut off or loses its disks',
-    kinds: [
-      ...OUTAGES,
-      ...DISK_FAULTS,
-      ...RACK_STEPS,
-      'create',
-      'grow',
-      'electLeaders',
-      'deleteRecords',
-    ],
-    workloads: {
-      ...RECORDS,
-      kafka: 0.5,
-      groups: 0.1,
-      transactions: 0.2,
-      compaction: 0.1,
-      archive: 0.1,
-    },
-    moves: 0.25,
-    hasRacks: true,
-    // Each rack has one voter.
-    layouts: [4, 5, 6].map((nodes) => ({ nodes, brokers: nodes, voters: 3 })),
+  zones: ZONES,
+  regions: {
+    ...ZONES,
+    description: 'the same at the longest supported round trip, 400 ms',
+    isDistant: true,
+    // Nothing notices a fault in less than a few round trips.
+    durationMs: 10_000,
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',

@@ -76,6 +76,7 @@ export class SwarmCluster extends CheckedCluster {
           : this.#onEnded(id, messageOf(reason))),
     });
     this.#plan = plan;
+    if (plan.isDistant === true) world.roundTripMs = 2 * (plan.rackDistanceMs ?? 0);
     this.#settings = {
       ...drawShortSettings(world),
       ...QUEUE_SETTINGS,

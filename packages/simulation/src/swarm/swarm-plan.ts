@@ -176,6 +176,8 @@ export interface SwarmPlan extends Layout {
   readonly recording?: number;
   /** The nodes are in `RACKS`, with this delay each way between two racks. Default: there are no racks. */
   readonly rackDistanceMs?: number;
+  /** Whether the timeouts of nodes and workloads grow with `rackDistanceMs`. Default: false. */
+  readonly isDistant?: boolean;
 }
 
 export const RACKS: readonly string[] = ['rack-0', 'rack-1', 'rack-2'];

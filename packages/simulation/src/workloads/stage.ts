@@ -35,8 +35,8 @@ export function drawShortSettings(world: World): Record<string, string> {
   const prng = world.prng.split('settings');
   const producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
   const numbers = {
-    'broker.session.timeout.ms': 1_000,
-    'replica.lag.time.max.ms': 1_500,
+    'broker.session.timeout.ms': world.overDistance(1_000),
+    'replica.lag.time.max.ms': world.overDistance(1_500),
     'leader.handback.delay.ms': 200,
     'log.roll.ms': prng.pick([1_000, 1_000, 1_000, DAY_MS]),
     'log.cleaner.backoff.ms': 500,

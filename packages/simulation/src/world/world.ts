@@ -113,6 +113,8 @@ export class World {
   readonly coverage: Record<string, number> = {};
   /** Readers name one of these racks, and so may read from followers. */
   readerRacks: readonly string[] = [];
+  /** The round trip between nodes that `overDistance` allows for. */
+  roundTripMs = 0;
   readonly #options: WorldOptions;
   readonly #processes: Map<string, SimulatedProcess> = new Map();
   #failure: SimulationFailure | undefined;
@@ -134,6 +136,11 @@ export class World {
   /** Returns the option `rack` for a new reader. Without `readerRacks`, it draws no random number. */
   drawRack(): { readonly rack?: string } {
     return this.readerRacks.length === 0 ? {} : { rack: this.prng.pick(this.readerRacks) };
+  }
+
+  /** Fits a timeout that suits one site to `roundTripMs`. It grows as the brokers' own session does. */
+  overDistance(timeoutMs: number): number {
+    return timeoutMs + 21 * this.roundTripMs;
   }
 
   get nowMs(): number {

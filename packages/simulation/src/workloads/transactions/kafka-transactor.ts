@@ -77,7 +77,8 @@ export class KafkaTransactor implements Transactor {
     if (this.#version === 1) await Promise.all(underWay);
     this.#added.clear();
     if (!this.#needsEpoch) return;
-    const answer = await this.#calls.init(this.#claim, TRANSACTION_TIMEOUT_MS);
+    const timeoutMs = this.#actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS);
+    const answer = await this.#calls.init(this.#claim, timeoutMs);
     if (this.#succeeds('InitProducerId', answer)) this.#become(answer.response);
     else this.isFenced = true;
   }

@@ -26,7 +26,7 @@ async function processWithSdk(actor: Actor): Promise<void> {
     topics: [INPUT],
     by: prng.pick(['partition', 'key'] as const),
     commitIntervalMs: prng.pick([100, POLL_MS]),
-    transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+    transactionTimeoutMs: actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS),
     handler: async (record, { send }) => {
       const { partition, key, value } = record;
       stage.history.inputs.push(readOf(actor, INPUT, record));

@@ -23,7 +23,7 @@ export class SdkTransactor implements Transactor {
     this.#actor = actor;
     this.#producer = client.producer({
       transactionalId: actor.name,
-      transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
+      transactionTimeoutMs: actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS),
       lingerMs: actor.prng.pick([0, 2]),
       deliveryTimeoutMs: actor.prng.pick([1_500, 120_000]),
     });

@@ -203,7 +203,7 @@ export class TransactionWorkload {
   }
 
   #deadlineOf(beganMs: number): number {
-    let deadlineMs = beganMs + TRANSACTION_TIMEOUT_MS + ABORT_SLACK_MS;
+    let deadlineMs = beganMs + this.#world.overDistance(TRANSACTION_TIMEOUT_MS) + ABORT_SLACK_MS;
     for (const { fromMs, toMs } of this.#outages) {
       if (fromMs <= deadlineMs) deadlineMs = Math.max(deadlineMs, toMs);
     }

@@ -106,7 +106,8 @@ export class Writer {
       this.#current = this.#open();
       attempt.isZombie = (await this.#transact('commit')) === 'committed';
     }
-    if (style === 'slow') await pause(this.#actor, TRANSACTION_TIMEOUT_MS * prng.between(0.7, 1.8));
+    const timeoutMs = this.#actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS);
+    if (style === 'slow') await pause(this.#actor, timeoutMs * prng.between(0.7, 1.8));
     else if (prng.chance(0.3)) await pause(this.#actor, prng.between(0, 200));
     if (prng.chance(0.3) && !(await this.#writeSome(attempt, write))) return false;
     if (style === 'abort') return false;
