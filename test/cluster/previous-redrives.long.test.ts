@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { API, clientOf, readAll } from '../lib/http.ts';
 import { until } from '../lib/wait.ts';
-import { FROM_SOURCE, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
+import { earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 
 /** This is the last release whose positions have no marks. */
 const COMMIT = '245b8e30';
@@ -21,7 +21,7 @@ test.skipIf(!hasCommit(COMMIT))(
       settings: { ...API, ...PATIENT, 'default.replication.factor': 1, 'min.insync.replicas': 1 },
     });
     onTestFinished(() => cluster.destroy());
-    const old = [...FROM_SOURCE, previous.cli];
+    const old = [previous.cli];
     cluster.broker(1).start(old);
     await cluster.ready(120_000);
     const api = clientOf(cluster);

@@ -7,12 +7,7 @@ import { connectInbox } from '../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
 import { DELIVERY, readDelivery, recordDelivery } from '../upgrade/delivery.ts';
-import {
-  FROM_SOURCE,
-  PREVIOUS_COMMIT,
-  earlierVersion,
-  hasCommit,
-} from '../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 import { MOVES, finishMoves, recordMoves } from '../upgrade/moves.ts';
 import { LONG_SESSIONS, MQTT, readMqtt, recordMqtt } from '../upgrade/mqtt.ts';
 import { OWNERS, recordOwners } from '../upgrade/owners.ts';
@@ -46,7 +41,7 @@ test.skipIf(!hasCommit(PREVIOUS_COMMIT))(
     const settings = { ...PATIENT, ...LONG_SESSIONS, ...OPTIONAL_LOGINS };
     const cluster = await TestCluster.create({ ...WITH_MQTT, settings });
     onTestFinished(() => cluster.destroy());
-    const old = [...FROM_SOURCE, previous.cli];
+    const old = [previous.cli];
     for (const broker of cluster.brokers) broker.start(old);
     await cluster.ready(120_000);
     const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });

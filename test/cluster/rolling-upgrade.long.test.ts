@@ -10,7 +10,7 @@ import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/feature
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
-import { FROM_SOURCE, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
+import { earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 import type { EarlierVersion } from '../upgrade/earlier-version.ts';
 
 const FIRST_RELEASE = 'ba7d2a1';
@@ -29,7 +29,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
     first = earlierVersion(FIRST_RELEASE);
     previous = earlierVersion(SECOND_RELEASE);
     cluster = await TestCluster.create({ settings: PATIENT });
-    for (const broker of cluster.brokers) broker.start([...FROM_SOURCE, previous.cli]);
+    for (const broker of cluster.brokers) broker.start([previous.cli]);
     await cluster.ready(90_000);
     relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   });
@@ -77,7 +77,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
         // Only an upgraded controller takes the value.
         await broker.stop();
         await relevo.admin.alterTopicConfig({ topic, set: ANY_SIZE });
-        broker.start([...FROM_SOURCE, previous.cli]);
+        broker.start([previous.cli]);
         await cluster.ready(90_000);
         await until('all replicas to be in sync', isInSync);
         expect(await level()).toBe(5);
@@ -112,7 +112,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
   test('a cluster of the first release takes writes at each step of a rolling upgrade', async () => {
     const old = await TestCluster.create({ cli: first.cli, secret: false });
     onTestFinished(() => old.destroy());
-    for (const broker of old.brokers) broker.start([...FROM_SOURCE, first.cli]);
+    for (const broker of old.brokers) broker.start([first.cli]);
     await old.ready(90_000);
     const client = await Relevo.connect({ bootstrap: old.bootstrap, logLevel: 'silent' });
     onTestFinished(() => client.close());
@@ -143,7 +143,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
     for (const size of sizes) await producer.send({ topic, value: randomBytes(size) });
     const program = join(version.folder, 'earlier-client.ts');
     copyFileSync(join(import.meta.dirname, '../upgrade/earlier-client.ts'), program);
-    const args = [...FROM_SOURCE, program, cluster.broker(1).address, how, topic];
+    const args = ['--import=tsx', program, cluster.broker(1).address, how, topic];
     const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 60_000 });
     return JSON.parse(stdout);
   }

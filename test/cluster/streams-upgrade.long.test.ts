@@ -7,7 +7,7 @@ import { Relevo, serializers } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { until } from '../lib/wait.ts';
-import { FROM_SOURCE, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
+import { earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 
 const RELEASE = '245b8e30';
 const APP = join(import.meta.dirname, '../upgrade/streams-app.mjs');
@@ -46,7 +46,7 @@ afterAll(async () => {
 });
 
 async function start(release: 'old' | 'new', options) {
-  const program = release === 'old' ? [...FROM_SOURCE, join(earlier.folder, 'app.mjs')] : [APP];
+  const program = release === 'old' ? [join(earlier.folder, 'app.mjs')] : [APP];
   const settings = {
     bootstrap: cluster.bootstrap,
     stateDir: join(earlier.folder, 'state'),

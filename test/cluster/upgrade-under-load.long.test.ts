@@ -22,12 +22,7 @@ import { ROOT } from '../lib/paths.ts';
 import { pause, until } from '../lib/wait.ts';
 import { untilHandedBack } from '../lib/workload.ts';
 import { JAVA_CLIENTS, OPERATOR, tourBroker } from '../upgrade/broker-tour.ts';
-import {
-  FROM_SOURCE,
-  PREVIOUS_COMMIT,
-  earlierVersion,
-  hasCommit,
-} from '../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 import { OPTIONAL_LOGINS } from '../upgrade/security.ts';
 
 const RECORDER = join(ROOT, 'test/upgrade/call-recorder.mjs');
@@ -154,8 +149,7 @@ async function startPreviousRelease(): Promise<Context> {
   });
   const recorder = join(previous.folder, 'call-recorder.mjs');
   copyFileSync(RECORDER, recorder);
-  for (const broker of cluster.brokers)
-    broker.start([...FROM_SOURCE, `--import=${recorder}`, previous.cli]);
+  for (const broker of cluster.brokers) broker.start([`--import=${recorder}`, previous.cli]);
   await cluster.ready(120_000);
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   onTestFinished(() => relevo.close());

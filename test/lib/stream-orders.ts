@@ -16,11 +16,10 @@ export function startInstance(
   id: string,
   brokers: readonly string[],
   checkout: string = ROOT,
-  flags: readonly string[] = [],
 ): LineProcess {
   // A program that is given as text finds its packages from the working directory.
   const program = readFileSync(join(import.meta.dirname, 'stream-orders-app.mjs'), 'utf8');
-  const args = [...flags, '--input-type=module', '--eval', program, 'app', id, brokers.join()];
+  const args = ['--input-type=module', '--eval', program, 'app', id, brokers.join()];
   return new LineProcess(process.execPath, args, { cwd: checkout });
 }
 

@@ -1,8 +1,17 @@
-/** The sources of an earlier commit, which run without a build, on the libraries of this workspace. */
+/** The packages of an earlier commit, which run on the libraries of this workspace. */
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
+import { buildSync } from 'esbuild';
 import { ROOT } from '../lib/paths.ts';
 
 /** The version that a rolling upgrade starts from. */
@@ -11,11 +20,8 @@ export const PREVIOUS_COMMIT: string = readFileSync(
   'utf8',
 ).trim();
 
-/** Arguments with which node runs the sources. */
-export const FROM_SOURCE: readonly string[] = [
-  `--import=${import.meta.resolve('tsx')}`,
-  '--conditions=@relevo/source',
-];
+const NOT_NEEDED: ReadonlySet<string> = new Set(['console', 'examples', 'simulation']);
+const RELATIVE_IMPORT = /((?:from |import[ (])"\.[^"]*)\.ts"/g;
 
 /** A shallow clone may lack it. */
 export const hasCommit = (commit: string): boolean =>
@@ -35,13 +41,45 @@ export function earlierVersion(commit: string): EarlierVersion {
   const scope = join(folder, 'node_modules', '@relevo');
   mkdirSync(scope, { recursive: true });
   const archive = join(outer, 'sources.tar');
-  execFileSync('git', ['archive', '--output', archive, commit], { cwd: ROOT });
+  execFileSync(
+    'git',
+    [
+      'archive',
+      '--output',
+      archive,
+      commit,
+      'packages',
+      'proto',
+      'package.json',
+      'tsconfig.base.json',
+    ],
+    { cwd: ROOT },
+  );
   execFileSync('tar', ['-xf', archive, '-C', folder]);
-  for (const name of readdirSync(join(folder, 'packages')))
+  for (const name of readdirSync(join(folder, 'packages'))) {
     symlinkSync(join(folder, 'packages', name), join(scope, name));
+    if (!NOT_NEEDED.has(name)) stripTypes(join(folder, 'packages', name));
+  }
   return {
     folder,
-    cli: join(folder, 'packages/cli/src/main.ts'),
+    cli: join(folder, 'packages/cli/dist/main.js'),
     remove: () => rmSync(outer, { recursive: true }),
   };
+}
+
+/** Writes `dist/` as tsc would, in a tenth of its time. With tsx, each start of a broker would take seconds. */
+function stripTypes(folder: string): void {
+  const sources = readdirSync(join(folder, 'src'), { recursive: true, encoding: 'utf8' });
+  const { outputFiles } = buildSync({
+    absWorkingDir: folder,
+    entryPoints: sources.filter((path) => path.endsWith('.ts')).map((path) => join('src', path)),
+    outbase: 'src',
+    outdir: 'dist',
+    target: 'node20',
+    write: false,
+  });
+  for (const { path, text } of outputFiles) {
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text.replaceAll(RELATIVE_IMPORT, '$1.js"'));
+  }
 }

@@ -5,7 +5,7 @@ import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';
-import { FROM_SOURCE, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 
 const COMMIT = '245b8e306bb355ef2a65a570421a74eafcd83b22';
 const TIERED = { 'remote.storage.enable': 'true', 'local.retention.ms': '1' };
@@ -21,7 +21,7 @@ test.skipIf(!hasCommit(COMMIT)).each(['without a store', 'with a store'])(
       settings: { ...PATIENT, 'log.segment.bytes': 65_536, 'log.retention.check.interval.ms': 100 },
     });
     onTestFinished(() => cluster.destroy());
-    for (const broker of cluster.brokers) broker.start([...FROM_SOURCE, previous.cli]);
+    for (const broker of cluster.brokers) broker.start([previous.cli]);
     await cluster.ready(180_000);
     await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
     const { admin } = relevo;

@@ -7,12 +7,7 @@ import { gzipSync } from 'node:zlib';
 import { checkPipeline } from '@relevo/connect';
 import { expect, onTestFinished, test } from 'vitest';
 import { until } from '../../lib/wait.ts';
-import {
-  FROM_SOURCE,
-  PREVIOUS_COMMIT,
-  earlierVersion,
-  hasCommit,
-} from '../../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 import { connectStage } from './stage.ts';
 
 const stage = connectStage();
@@ -499,7 +494,7 @@ test.runIf(hasCommit(PREVIOUS_COMMIT))(
     onTestFinished(() => earlier.remove());
     const { append, at, compress, copyTruncate, once, positions, source } = folder();
     const program = `
-    import { create } from './packages/connect/src/connectors/files/source.ts';
+    import { create } from './packages/connect/dist/connectors/files/source.js';
     const [paths, stored] = JSON.parse(process.argv[1]);
     const source = create({ paths, follow: false }, { directory: '/', logger: { warn() {} } });
     const values = [];
@@ -510,7 +505,7 @@ test.runIf(hasCommit(PREVIOUS_COMMIT))(
     console.log(JSON.stringify([values, stored]));`;
     const onceEarlier = () => {
       const given = JSON.stringify([source.paths, Object.fromEntries(positions)]);
-      const command = [...FROM_SOURCE, '--input-type=module', '--eval', program, given];
+      const command = ['--input-type=module', '--eval', program, given];
       const [values, stored] = JSON.parse(
         text(execFileSync(process.execPath, command, { cwd: earlier.folder })),
       );

@@ -14,7 +14,7 @@ import {
   startShardedMongodb,
 } from '../../lib/servers/mongodb.ts';
 import { until } from '../../lib/wait.ts';
-import { FROM_SOURCE, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 import { connectStage } from './stage.ts';
 
 const test = anyTest.skipIf('missing' in MONGOD);
@@ -179,15 +179,7 @@ anyTest.skipIf('missing' in MONGOD || !hasCommit(BEFORE_CANONICAL_IDS))(
     const file = join(mkdtempSync(join(stage.directory, 'earlier-')), 'kept.yaml');
     symlinkSync(join(ROOT, 'packages/connect/node_modules'), join(file, '../node_modules'));
     writeFileSync(file, JSON.stringify(pipelines[0]));
-    const args = [
-      ...FROM_SOURCE,
-      earlier.cli,
-      'connect',
-      'run',
-      file,
-      '-b',
-      String(stage.bootstrap),
-    ];
+    const args = [earlier.cli, 'connect', 'run', file, '-b', String(stage.bootstrap)];
     const worker = new LineProcess(process.execPath, args);
     await stage.read('kept', 20);
     worker.signal('SIGTERM');

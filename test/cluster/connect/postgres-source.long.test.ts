@@ -3,7 +3,7 @@ import { keyedPartition } from '@relevo/client/internal';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { until } from '../../lib/wait.ts';
-import { FROM_SOURCE, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 import { replicaStage } from './postgres-replica.ts';
 
 /** The last version that partitioned all keys by their text. */
@@ -49,7 +49,7 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL to PostgreSQL', ()
       await replica.sql(`CREATE TABLE t (id citext PRIMARY KEY, n int); CREATE TABLE target (LIKE t INCLUDING ALL);
       INSERT INTO t SELECT 'User' || generate_series(1, 60), 0`);
       for (let round = 0; round < 2; round++) {
-        await replica.startProcess('source', { program: [...FROM_SOURCE, earlier.cli] });
+        await replica.startProcess('source', { program: [earlier.cli] });
         await replica.settle();
         await replica.stop('source');
         await replica.sql('UPDATE t SET n = n + 1');

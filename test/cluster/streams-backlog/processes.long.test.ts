@@ -4,12 +4,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { PATIENT, TestCluster } from '../../lib/cluster.ts';
 import { readResults, startInstance, writeOrders } from '../../lib/stream-orders.ts';
 import { until } from '../../lib/wait.ts';
-import {
-  FROM_SOURCE,
-  PREVIOUS_COMMIT,
-  earlierVersion,
-  hasCommit,
-} from '../../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 
 let cluster: TestCluster;
 let relevo: Relevo;
@@ -29,7 +24,7 @@ afterAll(async () => {
 });
 
 function start(id: string, checkout?: string) {
-  const instance = startInstance(id, cluster.bootstrap, checkout, checkout ? FROM_SOURCE : []);
+  const instance = startInstance(id, cluster.bootstrap, checkout);
   onTestFinished(() => instance.signal('SIGKILL'));
   return instance;
 }
