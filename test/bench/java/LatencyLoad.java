@@ -11,6 +11,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -37,13 +38,18 @@ class LatencyLoad {
           case "commits" -> commits(input.next(), input.next(), input.nextInt(), input.nextInt(), input.nextInt());
           default -> throw new IllegalArgumentException(command);
         };
-        System.out.println("{" + DeliveryLoad.percentiles(Arrays.stream(ns).boxed().toList()) + "}");
+        System.out.println("{" + percentiles(ns) + "}");
       }
     } catch (Exception error) {
       error.printStackTrace();
       System.exit(1);
     }
     System.exit(0);
+  }
+
+  static String percentiles(long[] ns) {
+    var sorted = Arrays.stream(ns).sorted().toArray();
+    return "\"p50Ms\":" + sorted[sorted.length / 2] / 1e6 + ",\"p99Ms\":" + sorted[sorted.length * 99 / 100] / 1e6;
   }
 
   /** Works like Kafka's tool EndToEndLatency, which prints only whole milliseconds. */
@@ -89,12 +95,18 @@ class LatencyLoad {
         for (int i = first; i < requests; i += GROUPS) {
           long dueNs = startNs + i * 1_000_000_000L / perS;
           while (System.nanoTime() < dueNs) LockSupport.parkNanos(dueNs - System.nanoTime());
-          consumer.commitSync(CommitLoad.offsets(topic, offsets, i));
+          consumer.commitSync(offsets(topic, offsets, i));
           ns[i] = System.nanoTime() - dueNs;
         }
       }));
     }
     for (var group : running) group.get();
     return ns;
+  }
+
+  static Map<TopicPartition, OffsetAndMetadata> offsets(String topic, int count, long offset) {
+    var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
+    for (int at = 0; at < count; at++) offsets.put(new TopicPartition(topic, at), new OffsetAndMetadata(offset));
+    return offsets;
   }
 }

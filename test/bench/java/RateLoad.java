@@ -1,10 +1,10 @@
 import java.time.Duration;
-import java.util.Arrays;
 import java.util.Map;
 import java.util.Random;
 import java.util.Scanner;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.stream.LongStream;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -14,7 +14,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /**
  * Runs Kafka's clients in one JVM that stays warm. Each line of its input is `BROKERS TOPIC` and a load,
  * and is answered with a line of JSON. The loads are `produce MS RECORDS BYTES BATCH_BYTES` (until either limit),
- * `follow` (the same with a consumer at the end), `consume RECORDS TIMES` and `end-to-end RECORDS BYTES`.
+ * `follow` (the same with a consumer at the end), `consume RECORDS TIMES`, `end-to-end RECORDS BYTES`
+ * and `transactions MS`.
  */
 class RateLoad {
   record Writes(long ms, long records, int bytes, int batchBytes) {
@@ -48,8 +49,8 @@ class RateLoad {
       case "produce" -> rate(produce(new Writes(input)));
       case "follow" -> follow(new Writes(input));
       case "consume" -> consume(input.nextLong(), input.nextInt());
-      case "end-to-end" -> DeliveryLoad.percentiles(
-          Arrays.stream(LatencyLoad.endToEnd(brokers, topic, input.nextInt(), input.nextInt())).boxed().toList());
+      case "end-to-end" -> LatencyLoad.percentiles(LatencyLoad.endToEnd(brokers, topic, input.nextInt(), input.nextInt()));
+      case "transactions" -> transactions(input.nextLong());
       default -> throw new IllegalArgumentException(load);
     };
   }
@@ -87,6 +88,27 @@ class RateLoad {
       records.set(produce(writes));
       reading.get();
       return rate(records.get());
+    }
+  }
+
+  /** One transaction after the other, each with 10 records of 100 bytes over all partitions. */
+  String transactions(long ms) {
+    var settings = Map.<String, Object>of("bootstrap.servers", brokers, "transactional.id", topic);
+    try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+      producer.initTransactions();
+      int partitions = producer.partitionsFor(topic).size();
+      var latencies = LongStream.builder();
+      startNs = System.nanoTime();
+      for (long ns = startNs; ns < startNs + ms * 1_000_000; ns = System.nanoTime()) {
+        producer.beginTransaction();
+        for (int i = 0; i < 10; i++) producer.send(new ProducerRecord<>(topic, i % partitions, null, new byte[100]));
+        // Otherwise the commit can overtake the records (docs/coming-from-kafka.md, "Clients").
+        producer.flush();
+        producer.commitTransaction();
+        latencies.add(System.nanoTime() - ns);
+      }
+      var all = latencies.build().toArray();
+      return "\"perS\":" + all.length * 1e9 / (System.nanoTime() - startNs) + "," + LatencyLoad.percentiles(all);
     }
   }
 

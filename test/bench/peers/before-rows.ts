@@ -36,14 +36,18 @@ export const BEFORE_ROWS: Plan = {
     }),
 };
 
-/** One Java producer, as in delivery-peers.ts. Both versions get the same time, not the same work. */
+/** One Java producer. Both versions get the same time, not the same work. */
 export const TRANSACTION_ROWS: Plan = {
   'before-transactions': async (stage) => {
     const runs: Record<string, Run> = {};
-    for (const [name, { kafka, pids }] of Object.entries(await versions(stage))) {
-      const load = await stage.startJava('DeliveryLoad', kafka);
+    const load = await stage.startJava('RateLoad');
+    for (const [name, system] of Object.entries(await versions(stage))) {
+      const { kafka, pids } = system;
+      await system.createTopic('written', { partitions: 3, replicas: 3 });
       const commitFor = async (seconds: number): Promise<Figures> =>
-        JSON.parse(await load.ask(`transactions ${sized(seconds) * 1000} 1`)) as Figures;
+        JSON.parse(
+          await load.ask(`${kafka} written transactions ${sized(seconds * 1000)}`),
+        ) as Figures;
       await commitFor(5);
       runs[name] = (share) => withCpu(pids, () => commitFor(4 * share));
     }

@@ -9,8 +9,6 @@ import type { KafkaCluster } from '../kafka.ts';
 import { RelevoSystem } from './relevo-system.ts';
 
 const JAVA_SOURCES = [
-  'test/bench/java/CommitLoad.java',
-  'test/bench/java/DeliveryLoad.java',
   'test/bench/java/LatencyLoad.java',
   'test/bench/java/RateLoad.java',
   'test/interop/programs/KafkaTools.java',
