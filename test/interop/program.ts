@@ -82,10 +82,8 @@ interface Actions {
   readonly commitAlone: [Place & OfGroup & { offset: number }, null];
   /** Only librdkafka: that consumer takes the partition. The offset of its first record. */
   readonly resumeAlone: [Place, number];
-  /** Sends a record every 10 ms, with the client's default settings. */
+  /** Only Java: sends a record every 10 ms, with the client's default settings. */
   readonly sendFor: [OfTopic & { ms: number }, Gaps];
-  /** As a member of a group, with the client's default settings. */
-  readonly receiveFor: [OfTopic & OfGroup & { ms: number }, Gaps];
   readonly createTopic: [OfTopic & { partitions: number; replicas: number; config?: Config }, null];
   readonly describeTopic: [OfTopic, readonly Partition[]];
   readonly topics: [object, readonly string[]];

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { eventsOf, longestPauseMs, shareMs } from './group-events.ts';
+import { eventsOf, longestPauseMs } from './group-events.ts';
 
 /** An instance that reads a partition, at these times. */
 const reader = (name: string, partition: number, ...times: readonly number[]): string[] =>
@@ -29,10 +29,4 @@ describe('the pause of the others, while a member joins', () => {
     const seen = events(...reader('a', 0, 990, 4_500, 9_000), ...reader('b', 1, 990, 1_500, 2_010));
     expect(longestPauseMs(seen, 'new', window)).toBe(3_500);
   });
-});
-
-it('a member has its share when it has read all partitions of it', () => {
-  const seen = events('new joins 100', ...reader('new', 4, 150, 160), ...reader('new', 7, 300));
-  expect(shareMs(seen, 'new', 2)).toBe(200);
-  expect(shareMs(seen, 'new', 3)).toBe(Infinity);
 });

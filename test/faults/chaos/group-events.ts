@@ -86,18 +86,6 @@ export function takeoverMs(
   return Math.max(0, ...[...had].map((partition) => taken.get(partition) ?? Infinity));
 }
 
-/** How long it took from its join until an instance had got records of so many partitions. */
-export function shareMs(events: readonly GroupEvent[], instance: string, share: number): number {
-  const own = events.filter((event) => event.instance === instance);
-  const joinedMs = own.find(({ what }) => what === 'joins')?.atMs ?? Infinity;
-  const read = new Set<number>();
-  for (const { what, atMs, partition } of own) {
-    if (what === 'got') read.add(partition);
-    if (read.size >= share) return atMs - joinedMs;
-  }
-  return Infinity;
-}
-
 /**
  * The longest time without a record for an instance that was there before and after, while another one joined or left.
  */

@@ -15,7 +15,7 @@ export class GroupProcess {
   readonly name: string;
   readonly #file: string;
   readonly #process: LineProcess;
-  #events: GroupEvent[] = [];
+  readonly #events: GroupEvent[] = [];
   #readBytes = 0;
 
   /** `file` is what the program writes its events to. */
@@ -25,15 +25,10 @@ export class GroupProcess {
     this.#process = new LineProcess(program, args);
   }
 
-  /** All events so far, but for those that were forgotten. */
+  /** All events so far. */
   get events(): readonly GroupEvent[] {
     this.#read();
     return this.#events;
-  }
-
-  forgetEvents(): void {
-    this.#read();
-    this.#events = [];
   }
 
   ready(): Promise<unknown> {

@@ -90,7 +90,6 @@ class JavaClient {
     return switch (request.action) {
       case "produce" -> produce(request);
       case "sendFor" -> sendFor(topic, request.ms);
-      case "receiveFor" -> receiveFor(topic, request.group, request.ms);
       case "read" -> read(place, request.offset, request.count);
       case "offsetAt" -> offsetAt(place, request.timestamp);
       case "join" -> join(request);
@@ -309,20 +308,6 @@ class JavaClient {
               else gaps.failed++;
             });
         Thread.sleep(10);
-      }
-    }
-    return gaps;
-  }
-
-  private Gaps receiveFor(String topic, String group, int ms) {
-    var settings = new HashMap<>(servers);
-    settings.put("group.id", group);
-    var gaps = new Gaps();
-    try (var consumer =
-        new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
-      consumer.subscribe(List.of(topic));
-      for (var endNs = System.nanoTime() + ms * 1_000_000L; System.nanoTime() < endNs; ) {
-        if (!consumer.poll(Duration.ofMillis(100)).isEmpty()) gaps.news();
       }
     }
     return gaps;

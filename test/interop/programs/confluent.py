@@ -8,7 +8,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaExcepti
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from confluent_kafka.admin import NewPartitions, NewTopic, ResourceType
-from lines import Gaps, bytes_of, serve, text_of
+from lines import bytes_of, serve, text_of
 
 SERVERS = {"bootstrap.servers": sys.argv[1], **json.loads(os.environ.get("LOGIN", "{}"))}
 SECONDS = 60
@@ -207,38 +207,6 @@ def resume_alone(topic, partition):
     return message.offset()
 
 
-def send_for(topic, ms):
-    producer = Producer(SERVERS)
-    gaps = Gaps()
-
-    def done(error, _):
-        if error:
-            gaps.failed += 1
-        else:
-            gaps.news()
-
-    end = time.monotonic() + ms / 1000
-    while time.monotonic() < end:
-        producer.produce(topic, value=b"x", on_delivery=done)
-        producer.poll(0)
-        time.sleep(0.01)
-    producer.flush()
-    return gaps.answer()
-
-
-def receive_for(topic, group, ms):
-    consumer = Consumer({**SERVERS, "group.id": group})
-    consumer.subscribe([topic])
-    gaps = Gaps()
-    end = time.monotonic() + ms / 1000
-    while time.monotonic() < end:
-        message = consumer.poll(0.1)
-        if message is not None and not message.error():
-            gaps.news()
-    consumer.close()
-    return gaps.answer()
-
-
 def results(futures):
     return [future.result(SECONDS) for future in futures.values()]
 
@@ -289,8 +257,6 @@ def delete_records(topic, partition, offset):
 
 serve(
     {
-        "sendFor": send_for,
-        "receiveFor": receive_for,
         "produce": produce,
         "beginTransaction": begin_transaction,
         "endTransaction": end_transaction,

@@ -1,6 +1,5 @@
 """kafka-python. Argument: the brokers."""
 import sys
-import time
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewPartitions, NewTopic
@@ -13,7 +12,7 @@ from kafka.errors import (
     RebalanceInProgressError,
 )
 from kafka.structs import OffsetAndMetadata
-from lines import Gaps, bytes_of, serve, text_of
+from lines import bytes_of, serve, text_of
 
 SERVERS = {"bootstrap_servers": sys.argv[1].split(",")}
 SECONDS = 60
@@ -160,34 +159,6 @@ def leave():
     member.close(autocommit=False)
 
 
-def send_for(topic, ms):
-    producer = KafkaProducer(**SERVERS)
-    gaps = Gaps()
-
-    def fail(_):
-        gaps.failed += 1
-
-    end = time.monotonic() + ms / 1000
-    while time.monotonic() < end:
-        sent = producer.send(topic, value=b"x")
-        sent.add_callback(lambda _: gaps.news())
-        sent.add_errback(fail)
-        time.sleep(0.01)
-    producer.flush()
-    return gaps.answer()
-
-
-def receive_for(topic, group, ms):
-    consumer = KafkaConsumer(topic, **SERVERS, group_id=group)
-    gaps = Gaps()
-    end = time.monotonic() + ms / 1000
-    while time.monotonic() < end:
-        if consumer.poll(100):
-            gaps.news()
-    consumer.close()
-    return gaps.answer()
-
-
 def describe_topic(topic):
     partitions = admin().describe_topics([topic])[0]["partitions"]
     return sorted(
@@ -243,8 +214,6 @@ serve(
         "join": join,
         "poll": poll,
         "leave": leave,
-        "sendFor": send_for,
-        "receiveFor": receive_for,
         "createTopic": create_topic,
         "describeTopic": describe_topic,
         "topics": lambda: admin().list_topics(),

@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module';
 import lz4 from 'lz4-napi';
 import zstd from '@mongodb-js/zstd';
-import { Gaps, Inbox, LOGIN, bytesOf, serve, textOf } from './lines.mjs';
+import { Inbox, LOGIN, bytesOf, serve, textOf } from './lines.mjs';
 
 const [folder, servers] = process.argv.slice(2);
 const require = createRequire(`${folder}/`);
@@ -158,30 +158,9 @@ async function leave() {
   await member.consumer.disconnect();
 }
 
-async function sendFor({ topic, ms }) {
-  const producer = kafka.producer();
-  await producer.connect();
-  const gaps = await Gaps.ofSends(ms, () => producer.send({ topic, messages: [{ value: 'x' }] }));
-  await producer.disconnect();
-  return gaps;
-}
-
-async function receiveFor({ topic, group, ms }) {
-  const consumer = kafka.consumer({ groupId: group });
-  const gaps = new Gaps();
-  await consumer.connect();
-  await consumer.subscribe({ topic });
-  await consumer.run({ eachMessage: async () => gaps.news() });
-  await new Promise((done) => setTimeout(done, ms));
-  await consumer.disconnect();
-  return gaps;
-}
-
 const topicResource = (name) => ({ type: ConfigResourceTypes.TOPIC, name });
 
 void serve({
-  sendFor,
-  receiveFor,
   produce,
   beginTransaction,
   endTransaction,

@@ -59,39 +59,3 @@ export class Inbox {
     this.#finish();
   }
 }
-
-/** Measures the longest time without news. */
-export class Gaps {
-  longestMs = 0;
-  failed = 0;
-  firstMs = 0;
-  lastMs = 0;
-
-  news() {
-    const nowMs = Date.now();
-    if (this.firstMs === 0) this.firstMs = nowMs;
-    else this.longestMs = Math.max(this.longestMs, nowMs - this.lastMs);
-    this.lastMs = nowMs;
-  }
-
-  /** Calls `send` every 10 ms, and returns when all are acknowledged or have failed. */
-  static async ofSends(ms, send) {
-    const gaps = new Gaps();
-    const endMs = performance.now() + ms;
-    const sent = [];
-    const attempt = async () => {
-      try {
-        await send();
-        gaps.news();
-      } catch {
-        gaps.failed++;
-      }
-    };
-    while (performance.now() < endMs) {
-      sent.push(attempt());
-      await new Promise((next) => setTimeout(next, 10));
-    }
-    await Promise.all(sent);
-    return gaps;
-  }
-}

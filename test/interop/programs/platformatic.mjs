@@ -1,9 +1,8 @@
 /** @platformatic/kafka. Arguments: the folder where it is installed, and the brokers. */
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
-import { inspect } from 'node:util';
 import { pathToFileURL } from 'node:url';
-import { Gaps, Inbox, bytesOf, serve, textOf } from './lines.mjs';
+import { Inbox, bytesOf, serve, textOf } from './lines.mjs';
 
 const [folder, servers] = process.argv.slice(2);
 const library = createRequire(`${folder}/`).resolve('@platformatic/kafka');
@@ -135,21 +134,6 @@ void serve({
   leave: async () => {
     member.inbox.close();
     await member.consumer.close(true);
-  },
-  sendFor: async ({ topic, ms }) => {
-    const producer = new Producer(common);
-    const messages = [{ topic, value: Buffer.from('x') }];
-    return Gaps.ofSends(ms, () => producer.send({ messages }));
-  },
-  receiveFor: async ({ topic, group, ms }) => {
-    const consumer = new Consumer({ ...common, groupId: group });
-    const gaps = new Gaps();
-    const stream = await consumer.consume({ topics: [topic] });
-    stream.on('data', () => gaps.news());
-    stream.on('error', (error) => console.error(inspect(error, { depth: 9 })));
-    await new Promise((done) => setTimeout(done, ms));
-    await consumer.close(true);
-    return gaps;
   },
   offsetAt: async ({ topic, partition, timestamp }) => {
     const partitions = [{ partitionIndex: partition, timestamp: BigInt(timestamp) }];
