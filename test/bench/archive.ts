@@ -10,7 +10,8 @@
  *     replace   A broker with 4 GiB loses its disk, and starts again until it is in sync. With tiering, 5 % are local.
  *     voter     The same for a broker that is also a controller. The quorum waits 3 s before it replaces a voter.
  *
- * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick only shows that the benchmark works.
+ * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick uses only Kafka's clients, and
+ * replaces only one broker.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -38,7 +39,7 @@ const { values } = parseArgs({
     json: { type: 'string' },
   },
 });
-const sized = (amount: number) => Math.ceil(amount * (values.quick ? 0.05 : 1));
+const sized = (amount: number) => Math.ceil(amount * (values.quick ? 0.005 : 1));
 
 const MIB = 2 ** 20;
 const RATE = 'recordsPerS';
@@ -75,7 +76,7 @@ async function startRelevo(allVote = true) {
       ...PATIENT,
       'archive.store': join(home, 'store'),
       'backup.interval.ms': 0,
-      'log.retention.check.interval.ms': 5000,
+      'log.retention.check.interval.ms': values.quick ? 200 : 5000,
     },
   });
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap, logLevel: 'error' });
@@ -131,7 +132,7 @@ async function points(stage: Stage): Promise<Prepared> {
     pids,
     topic: 'wide',
     partitions: sized(1000),
-    seconds: sized(20),
+    seconds: values.quick ? 0.2 : 20,
   };
   await create(order.topic, {}, order.partitions);
   const producer = stage.startNode(join(import.meta.dirname, 'peers/steady-producer.ts'), ROOT);
@@ -141,7 +142,7 @@ async function points(stage: Stage): Promise<Prepared> {
     // A cluster with regular points also watches the uploads of all topics.
     await admin.alterBrokerSettings({ set: { 'backup.interval.ms': '1h' } });
     const sending = send();
-    await pause(1000 + 250 * order.seconds);
+    await pause(1000 * Math.min(1, order.seconds) + 250 * order.seconds);
     const startMs = performance.now();
     await admin.backups.create();
     const figures = { pointMs: performance.now() - startMs, ...(await sending) };
@@ -157,23 +158,52 @@ async function points(stage: Stage): Promise<Prepared> {
 
 async function reads(stage: Stage): Promise<Prepared> {
   const { cluster, pids, untilUploaded } = await startRelevo();
-  const kafkaPids = await stage.startKafka();
-  const { kafka } = stage;
-  ends.push(() => kafka.stop());
   const records = sized(1_000_000);
+  const read = (brokers: string, of: number[]) =>
+    withCpu(of, () => load(stage, brokers, 'old', `consume ${records} 2`));
+  await writeOld(stage, cluster.kafka, records);
+  await untilUploaded(0);
+  const kafkaPids = values.quick ? undefined : await startTieredKafka(stage, records);
+  const readKafka = kafkaPids && (() => read(stage.kafka.bootstrap, kafkaPids));
+  // Kafka's compilers need about 30 GB.
+  for (let left = 15; left > 0; left--) await readKafka?.();
+  const switchDelay = () => cluster.brokers.forEach((broker) => broker.signal('SIGUSR2'));
+  return {
+    runs: {
+      Relevo: () => read(cluster.kafka, pids),
+      ...(readKafka && { Kafka: readKafka }),
+      [SLOW]: () => {
+        switchDelay();
+        return read(cluster.kafka, pids).finally(switchDelay);
+      },
+    },
+    bars: [
+      atLeast(1, RATE, 'Kafka'),
+      ...['Kafka', 'Relevo'].map((other) => ({ ...atLeast(0.5, RATE, other), system: SLOW })),
+    ],
+    isReadOnly: true,
+  };
+}
+
+async function writeOld(stage: Stage, brokers: string, records: number): Promise<void> {
   const settings = { ...TIERED, 'local.retention.ms': '1000', 'segment.bytes': `${64 * MIB}` };
   const configs = Object.entries(settings).map(([name, value]) => ({ name, value }));
-  for (const brokers of [cluster.kafka, kafka.bootstrap]) {
-    await createTopic(brokers, {
-      name: 'old',
-      numPartitions: PARTITIONS,
-      replicationFactor: 3,
-      configs,
-    });
-    await pause(2000);
-    await load(stage, brokers, 'old', produce(records));
-  }
-  await untilUploaded(0);
+  await createTopic(brokers, {
+    name: 'old',
+    numPartitions: PARTITIONS,
+    replicationFactor: 3,
+    configs,
+  });
+  await pause(sized(2000));
+  await load(stage, brokers, 'old', produce(records));
+}
+
+/** Returns the process ids, when all records are only in the store. */
+async function startTieredKafka(stage: Stage, records: number): Promise<number[]> {
+  const pids = await stage.startKafka();
+  const { kafka } = stage;
+  ends.push(() => kafka.stop());
+  await writeOld(stage, kafka.bootstrap, records);
   const offsets = (time: string) =>
     kafka.tool(
       'GetOffsetShell',
@@ -186,27 +216,7 @@ async function reads(stage: Stage): Promise<Prepared> {
     );
   const latest = await offsets('latest');
   await until('Kafka to tier all', async () => (await offsets('earliest-local')) === latest, LONG);
-
-  const read = (brokers: string, of: number[], times = 2) =>
-    withCpu(of, () => load(stage, brokers, 'old', `consume ${records} ${times}`));
-  const switchDelay = () => cluster.brokers.forEach((broker) => broker.signal('SIGUSR2'));
-  // Kafka's compilers need about 30 GB.
-  for (let left = sized(15); left > 0; left--) await read(kafka.bootstrap, kafkaPids);
-  return {
-    runs: {
-      Relevo: () => read(cluster.kafka, pids),
-      Kafka: () => read(kafka.bootstrap, kafkaPids),
-      [SLOW]: () => {
-        switchDelay();
-        return read(cluster.kafka, pids).finally(switchDelay);
-      },
-    },
-    bars: [
-      atLeast(1, RATE, 'Kafka'),
-      ...['Kafka', 'Relevo'].map((other) => ({ ...atLeast(0.5, RATE, other), system: SLOW })),
-    ],
-    isReadOnly: true,
-  };
+  return pids;
 }
 
 async function replace(stage: Stage, isVoter = false): Promise<Prepared> {
@@ -238,7 +248,11 @@ async function replace(stage: Stage, isVoter = false): Promise<Prepared> {
     'segment.bytes': Math.max(MIB, local >> 3),
   };
   return {
-    runs: { Relevo: await filled(tiered, bytes / 10), without: await filled({}, Infinity) },
+    runs: {
+      // Each partition keeps its active segment.
+      Relevo: await filled(tiered, Math.max(bytes / 10, 2 * PARTITIONS * MIB)),
+      ...(!values.quick && { without: await filled({}, Infinity) }),
+    },
     bars: [atMost(0.2, 'seconds', 'without'), shown('copiedMib', 'without')],
   };
 }
@@ -264,14 +278,15 @@ function kafkaTiering(): string[] {
 
 export function run(): Promise<boolean> {
   return compared(values, async (comparison) => {
-    const kafka = installKafka(kafkaTiering());
+    const kafka = installKafka(values.quick ? [] : kafkaTiering(), { isQuick: values.quick });
     if (kafka === undefined) return false;
     const stage = new Stage(kafka, undefined);
     const rounds = Number(values.rounds ?? sized(3));
+    const only = values.only ?? (values.quick ? 'uploads,points,reads,replace' : undefined);
     const rows = { uploads, points, reads, replace, voter: () => replace(stage, true) };
-    for (const [name, prepare] of chosen('row', values.only, rows)) {
+    for (const [name, prepare] of chosen('row', only, rows)) {
       const row = { name, ...(await prepare(stage)) };
-      await comparison.measure([row], { rounds, warmUps: values.quick ? 0 : 1 });
+      await comparison.measure([row], { rounds, warmUps: 1 });
       for (const end of ends.splice(0)) await end();
     }
     await stage.end();

@@ -12,11 +12,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { pause } from '../lib/wait.ts';
+import { warmUpMs } from './baseline.ts';
 import { source } from './programs.ts';
 
 const THIS_FILE = fileURLToPath(import.meta.url);
 const MB = 1_000_000;
-const WARM_UP_MS = 500;
 const WRITE_BYTES = 64 * 1024;
 
 /** MB/s that are on the disk, from a client in another process. */
@@ -42,7 +42,7 @@ export async function fileMbPerS(seconds: number): Promise<number> {
     };
     socket.on('drain', push);
     push();
-    await pause(WARM_UP_MS);
+    await pause(warmUpMs(seconds));
     const before = synced;
     const startMs = performance.now();
     await pause(seconds * 1000);

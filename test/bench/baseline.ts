@@ -11,6 +11,8 @@ import { CHANNEL_OPTIONS, PATHS, raw } from './baseline-wire.ts';
 const IN_FLIGHT_BYTES = 8 * 1024 * 1024;
 const MB = 1_000_000;
 
+export const warmUpMs = (seconds: number): number => 500 * Math.min(1, seconds);
+
 async function withServer<Value>(use: (client: Client) => Promise<Value>): Promise<Value> {
   const child = spawn(
     process.execPath,
@@ -56,7 +58,7 @@ export function sinkMbPerS(messageBytes: number, seconds: number): Promise<numbe
         let answered = 0;
         let countedFrom = 0;
         let startMs = 0;
-        const warmUpEndMs = performance.now() + 500;
+        const warmUpEndMs = performance.now() + warmUpMs(seconds);
         const push = (): void => {
           while (sent - answered < window) {
             stream.write(message);
@@ -97,7 +99,7 @@ export function sourceMbPerS(messageBytes: number, seconds: number): Promise<num
         stream.write(request);
         let bytes = 0;
         let startMs = 0;
-        const warmUpEndMs = performance.now() + 500;
+        const warmUpEndMs = performance.now() + warmUpMs(seconds);
         stream.on('error', reject);
         stream.on('data', (message: Buffer) => {
           const now = performance.now();

@@ -1,8 +1,12 @@
-/** `npm run bench -- chart FILE` draws docs/figures.svg from what `npm run bench:kafka -- --json FILE` has written. */
+/**
+ * `npm run bench -- chart FILE` draws docs/figures.svg from what `npm run bench:kafka -- --json FILE` has written.
+ * `--quick` in place of FILE draws made-up figures, and writes nothing.
+ */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT } from '../lib/paths.ts';
 
+const RATE = 'recordsPerS';
 const ROWS = {
   'java-defaults': "1 KiB, the producer's defaults",
   'java-followed': 'the same, with a consumer',
@@ -23,6 +27,13 @@ const SERIES = [
 ];
 const [WIDTH, LEFT, TOP, BARS_WIDTH, STEP] = [720, 210, 64, 460, 16];
 
+interface Line {
+  readonly row: string;
+  readonly figure: string;
+  readonly against: string;
+  readonly ratio: number;
+}
+
 const text = (x: number, y: number, words: string): string =>
   `<text x="${x}" y="${y + 11}">${words}</text>`;
 const box = (x: number, y: number, width: number, colour: string): string =>
@@ -31,16 +42,30 @@ const box = (x: number, y: number, width: number, colour: string): string =>
 export async function run(): Promise<boolean> {
   const file = process.argv[2];
   if (file === undefined) throw new Error('usage: npm run bench -- chart FILE');
-  const rates = JSON.parse(readFileSync(file, 'utf8')).filter(
-    ({ figure, ratio }) => figure === 'recordsPerS' && ratio > 0,
-  );
+  if (file === '--quick') {
+    const lines = Object.keys(ROWS).flatMap((name) =>
+      SERIES.map(({ suffix, against }) => ({
+        row: name + suffix,
+        figure: RATE,
+        against,
+        ratio: 1.25,
+      })),
+    );
+    return svgOf(lines).match(/>1\.25</g)?.length === lines.length;
+  }
+  writeFileSync(join(ROOT, 'docs/figures.svg'), svgOf(JSON.parse(readFileSync(file, 'utf8'))));
+  return true;
+}
+
+function svgOf(lines: readonly Line[]): string {
+  const rates = lines.filter(({ figure, ratio }) => figure === RATE && ratio > 0);
   const groups = Object.entries(ROWS).map(([name, title]) => {
     const bars = SERIES.flatMap(({ suffix, against, colour }) =>
       rates
         .filter((line) => line.row === name + suffix && line.against === against)
         .map(({ ratio }) => ({ ratio, colour })),
     );
-    if (bars.length === 0) throw new Error(`${file} lacks the row ${name}: run all of bench:kafka`);
+    if (bars.length === 0) throw new Error(`the row ${name} is missing: run all of bench:kafka`);
     return { title, bars };
   });
   const unit = Math.floor(
@@ -69,6 +94,5 @@ export async function run(): Promise<boolean> {
     `<path d="M${LEFT + unit} ${TOP - 4}V${y - 6}" stroke="#000"/>`,
     '</svg>\n',
   ];
-  writeFileSync(join(ROOT, 'docs/figures.svg'), svg.join('\n'));
-  return true;
+  return svg.join('\n');
 }

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:compaction -- [--mib 1024] [--keys 1000000] [--codec none|zstd|gzip|lz4|snappy] [--json FILE]`
+ * `npm run bench:compaction -- [--mib 1024] [--keys 1000000] [--codec none|zstd|gzip|lz4|snappy] [--quick] [--json FILE]`
  *
  * Compacts one log with this much data and this many keys, as a broker does, while another log in
  * the same process is appended to, synced and read. Without `--codec`, it measures `none` and `zstd`.
@@ -34,8 +34,9 @@ import { nowMs } from '../lib/cluster.ts';
 
 const { values } = parseArgs({
   options: {
-    mib: { type: 'string', default: '1024' },
-    keys: { type: 'string', default: '1000000' },
+    quick: { type: 'boolean', default: false },
+    mib: { type: 'string' },
+    keys: { type: 'string' },
     codec: { type: 'string' },
     /** Only fills a log in this directory: in a process of its own, whose memory does not count. */
     fill: { type: 'string' },
@@ -51,7 +52,7 @@ const SEGMENT_BYTES = 256 * MIB;
 const MAP_BYTES = 32 * MIB;
 /** The load on the other log: a batch of 16 KiB, which is synced, and a read, this often. */
 const LOAD_EVERY_MS = 5;
-const LOAD_ALONE_MS = 3000;
+const LOAD_ALONE_MS = values.quick ? 100 : 3000;
 const SILENT: Logger = {
   ...SILENT_LOGGER,
   error: (event, fields) => console.error(event, fields),
@@ -67,8 +68,9 @@ const collectGarbage = runInNewContext('gc') as () => void;
 const clock = new SystemClock();
 const disk = new NodeDisk();
 const root = values.fill ?? useOwnTmpdir('compaction');
-const totalBytes = Number(values.mib) * MIB;
-const keys = Number(values.keys);
+const mib = Number(values.mib ?? (values.quick ? 2 : 1024));
+const totalBytes = mib * MIB;
+const keys = Number(values.keys ?? (values.quick ? 1000 : 1_000_000));
 
 const open = (name: string): PartitionLog =>
   PartitionLog.open(
@@ -190,7 +192,7 @@ interface Measured {
 }
 
 async function measure(type: CompressionType): Promise<Measured> {
-  const fillArgs = ['--fill', root, '--codec', type, '--mib', values.mib, '--keys', values.keys];
+  const fillArgs = ['--fill', root, '--codec', type, '--mib', `${mib}`, '--keys', `${keys}`];
   execFileSync(process.execPath, [...process.execArgv, RUNNER, 'compaction', ...fillArgs], {
     stdio: 'inherit',
   });
@@ -253,7 +255,7 @@ async function compact(log: PartitionLog): Promise<Extract<PassEnd, { kind: 'don
   }
 }
 
-/** Returns whether all bars are met. */
+/** Returns whether all bars are met. A quick run only has to make the log smaller. */
 function print(type: CompressionType, seen: Measured): boolean {
   const least = RECORD_MB_PER_S_MIN[type];
   const rows: [string, number, Bars[string]?][] = [
@@ -272,7 +274,8 @@ function print(type: CompressionType, seen: Measured): boolean {
   }
   const figures = Object.fromEntries(rows.map(([name, value]) => [name, value]));
   const bars = Object.fromEntries(rows.map(([name, , bar]) => [name, bar]));
-  return printFigures(`${type}: ${values.mib} MiB, ${keys} keys`, figures, bars).length === 0;
+  const missed = printFigures(`${type}: ${mib} MiB, ${keys} keys`, figures, bars);
+  return values.quick ? seen.leftMib > 0 && seen.leftMib < seen.logMib : missed.length === 0;
 }
 
 export async function run(): Promise<boolean> {

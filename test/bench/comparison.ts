@@ -19,16 +19,13 @@ export interface Bar {
   /** The row that has the other figure. Default: the same. */
   readonly otherRow?: string;
   /** The limit for Relevo's figure divided by the other one. Default: the figures are only shown. */
-  readonly ratio?: number;
+  readonly ratio?: number | undefined;
   readonly isMost?: boolean;
 }
 
-interface Judged {
+export interface Row {
   readonly name: string;
   readonly bars: readonly Bar[];
-}
-
-export interface Row extends Judged {
   /** What each system does in a round, by its name. One is "Relevo". */
   readonly runs: Readonly<Record<string, Run>>;
   /** The runs leave nothing for the disk to do, so there is no pause between them. */
@@ -53,6 +50,12 @@ interface Line {
   readonly isMet: boolean;
 }
 
+interface Options {
+  readonly json?: string | undefined;
+  readonly strict: boolean;
+  readonly quick: boolean;
+}
+
 const WARM_UP_SHARE = 0.3;
 /** Kafka deletes the files of deleted topics within this time. */
 const SETTLE_MS = 2000;
@@ -75,11 +78,11 @@ export const shown = (figure: string, against: string): Bar => ({ against, figur
  * and with `strict` all bars are met.
  */
 export async function compared(
-  { json, strict }: { readonly json?: string | undefined; readonly strict: boolean },
+  { json, strict, quick }: Options,
   measure: (comparison: Comparison) => Promise<boolean>,
 ): Promise<boolean> {
   useOwnTmpdir('peers');
-  const comparison = new Comparison();
+  const comparison = new Comparison(quick);
   const isComplete = await measure(comparison).catch((error: unknown) => {
     // The rounds before it are still worth printing.
     console.error(error);
@@ -92,20 +95,27 @@ export async function compared(
 }
 
 export class Comparison {
-  readonly #rounds = new Map<Judged, Round[]>();
+  readonly #rounds = new Map<Row, Round[]>();
+  readonly #isQuick: boolean;
+
+  /** A quick comparison has no warm-ups and no pauses, and may lack the other system of a bar. */
+  constructor(isQuick: boolean) {
+    this.#isQuick = isQuick;
+  }
 
   /** The order changes from round to round, because a run may affect the next one. */
   async measure(
     rows: readonly Row[],
     options: { readonly rounds: number; readonly warmUps: number },
   ): Promise<void> {
-    for (let round = 1 - options.warmUps; round <= options.rounds; round++) {
+    for (let round = this.#isQuick ? 1 : 1 - options.warmUps; round <= options.rounds; round++) {
       const isWarmUp = round < 1;
       for (const row of rows) {
         const seen: Record<string, Figures> = {};
         const runs = Object.entries(row.runs);
         for (const [system, run] of round % 2 === 0 ? runs.toReversed() : runs) {
-          if (row.isReadOnly !== true) await settle(row.keepsTopics === true ? 0 : SETTLE_MS);
+          if (row.isReadOnly !== true && !this.#isQuick)
+            await settle(row.keepsTopics === true ? 0 : SETTLE_MS);
           seen[system] = await run(isWarmUp ? WARM_UP_SHARE : 1);
           const title = isWarmUp ? 'warm-up' : `round ${round} of ${options.rounds}`;
           print(title, row, { [system]: seen[system] });
@@ -115,17 +125,7 @@ export class Comparison {
     }
   }
 
-  /** For systems that cannot be measured one after the other. `run` returns figures by system. */
-  async measureTogether(row: Judged, rounds: number, run: () => Promise<Round>): Promise<void> {
-    for (let round = 1; round <= rounds; round++) {
-      await settle();
-      const seen = await run();
-      print(`round ${round} of ${rounds}`, row, seen);
-      this.#add(row, seen);
-    }
-  }
-
-  #add(row: Judged, seen: Round): void {
+  #add(row: Row, seen: Round): void {
     this.#rounds.set(row, [...(this.#rounds.get(row) ?? []), seen]);
   }
 
@@ -134,25 +134,29 @@ export class Comparison {
     const roundsOf = (row?: string): Round[] | undefined =>
       all.find(([{ name }]) => name === row)?.[1];
     return all.flatMap(([row, rounds]) =>
-      row.bars.map((bar) => lineOf(row, bar, rounds, roundsOf(bar.otherRow))),
+      row.bars
+        .map((bar) =>
+          this.#isQuick && !(bar.against in row.runs) ? { ...bar, ratio: undefined } : bar,
+        )
+        .map((bar) => lineOf(row, bar, rounds, roundsOf(bar.otherRow))),
     );
   }
 }
 
 /** What one system wrote or deleted must not cost the next one time. */
-async function settle(pauseMs = SETTLE_MS): Promise<void> {
+async function settle(pauseMs: number): Promise<void> {
   await pause(pauseMs);
   await output('sync', []);
 }
 
-function print(title: string, row: Judged, seen: Round): void {
+function print(title: string, row: Row, seen: Round): void {
   for (const [system, figures] of Object.entries(seen)) {
     const list = Object.entries(figures).map(([name, value]) => `${name} ${rounded(value)}`);
     console.log(`${title}: ${row.name}, ${system}: ${list.join(', ')}`);
   }
 }
 
-function lineOf(row: Judged, bar: Bar, rounds: readonly Round[], otherRounds = rounds): Line {
+function lineOf(row: Row, bar: Bar, rounds: readonly Round[], otherRounds = rounds): Line {
   const { system: judged, figure, otherFigure = figure, ratio: limit } = bar;
   const name = judged === undefined ? row.name : `${row.name} (${judged})`;
   const relevo = rounds.map((seen) => at(seen[judged ?? 'Relevo'] ?? {}, figure));

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:delays -- [--jobs N] [--seconds N] [--brokers N] [--lead-seconds N] [--strict]`
+ * `npm run bench:delays -- [--jobs N] [--seconds N] [--brokers N] [--lead-seconds N] [--strict] [--quick]`
  *
  * Writes a million delayed jobs to one partition. One is due in each millisecond, and their order in the log is random. When
  * the queue has seen them all, the brokers are killed and started again. Then a worker takes the jobs of the first 30 seconds
@@ -11,7 +11,7 @@ import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { processCost, TestCluster } from '../lib/cluster.ts';
-import { pause, until } from '../lib/wait.ts';
+import { DEADLINE_MS, pause, until } from '../lib/wait.ts';
 
 const NAME = 'delayed';
 const LATE_MS_MAX = 100;
@@ -19,15 +19,21 @@ const RESIDENT_MB_MAX = 200;
 
 const { values } = parseArgs({
   options: {
-    jobs: { type: 'string', default: '1000000' },
-    seconds: { type: 'string', default: '30' },
-    brokers: { type: 'string', default: '3' },
-    'lead-seconds': { type: 'string', default: '40' },
+    quick: { type: 'boolean', default: false },
+    jobs: { type: 'string' },
+    seconds: { type: 'string' },
+    brokers: { type: 'string' },
+    'lead-seconds': { type: 'string' },
     strict: { type: 'boolean', default: false },
   },
 });
-const jobs = Number(values.jobs);
-const measured = Math.min(jobs, 1000 * Number(values.seconds));
+const usual = values.quick
+  ? { jobs: 500, seconds: 1, brokers: 1, leadSeconds: 6 }
+  : { jobs: 1_000_000, seconds: 30, brokers: 3, leadSeconds: 40 };
+const jobs = Number(values.jobs ?? usual.jobs);
+const measured = Math.min(jobs, 1000 * Number(values.seconds ?? usual.seconds));
+/** A job that comes twice would do so within this time after the last one. */
+const AFTER_MS = values.quick ? 200 : 3000;
 
 async function write(relevo: Relevo, firstMs: number): Promise<void> {
   const numbers = Int32Array.from({ length: jobs }, (_, number) => number);
@@ -44,10 +50,14 @@ async function write(relevo: Relevo, firstMs: number): Promise<void> {
   await producer.close();
 }
 
-async function untilAllDelayed(relevo: Relevo): Promise<void> {
+/** On a slow machine, the first jobs may be due already. */
+async function untilAllDelayed(relevo: Relevo, firstMs: number): Promise<void> {
   const delayed = async (): Promise<number | undefined> =>
     (await relevo.admin.queues.describe(NAME)).partitions[0]?.delayed;
-  await until('all jobs to be delayed', async () => (await delayed()) === jobs, { everyMs: 200 });
+  const notDue = (): number => jobs - Math.min(jobs, Math.max(0, Date.now() - firstMs + 1));
+  await until('all jobs to be delayed', async () => ((await delayed()) ?? -1) >= notDue(), {
+    everyMs: 200,
+  });
 }
 
 const residentMb = ({ brokers }: TestCluster): number =>
@@ -56,30 +66,33 @@ const residentMb = ({ brokers }: TestCluster): number =>
 async function measure(cluster: TestCluster, relevo: Relevo): Promise<boolean> {
   await relevo.admin.createTopic({ topic: NAME, partitions: 1 });
   const idleMb = residentMb(cluster);
-  const firstMs = Date.now() + 1000 * Number(values['lead-seconds']);
+  const firstMs = Date.now() + 1000 * Number(values['lead-seconds'] ?? usual.leadSeconds);
   const lateMs = new Float64Array(measured).fill(Infinity);
   let repeated = 0;
+  let killedMs = Infinity;
   const queue = relevo.queue({ group: NAME, topics: [NAME], concurrency: 100 });
   const running = queue.run(({ value }) => {
     const number = Number(Buffer.from(value ?? []).toString());
     if (number >= measured) return;
-    if (lateMs[number] !== Infinity) repeated += 1;
-    lateMs[number] = Date.now() - firstMs - number;
+    // The kill may lose the acknowledgement of a job that was due before it.
+    if (lateMs[number] !== Infinity && firstMs + number > killedMs) repeated += 1;
+    lateMs[number] = Math.min(lateMs[number], Date.now() - firstMs - number);
   });
   await write(relevo, firstMs);
-  await untilAllDelayed(relevo);
+  await untilAllDelayed(relevo, firstMs);
   const writtenMb = residentMb(cluster);
 
   await Promise.all(cluster.brokers.map((broker) => broker.kill()));
-  const killedMs = Date.now();
+  killedMs = Date.now();
   for (const broker of cluster.brokers) broker.start();
-  await untilAllDelayed(relevo);
+  await untilAllDelayed(relevo, firstMs);
   console.log(
     `${jobs} jobs are delayed again ${Date.now() - killedMs} ms after the kill, ${firstMs - Date.now()} ms before the first is due`,
   );
   let peakMb = 0;
-  for (; Date.now() < firstMs + measured + 3000; await pause(200))
-    peakMb = Math.max(peakMb, residentMb(cluster));
+  const endMs = Math.max(Date.now(), firstMs + measured) + AFTER_MS;
+  const isOver = (): boolean => Date.now() >= endMs + (lateMs.includes(Infinity) ? DEADLINE_MS : 0);
+  for (; !isOver(); await pause(200)) peakMb = Math.max(peakMb, residentMb(cluster));
   await Promise.all([queue.close(), running]);
 
   lateMs.sort();
@@ -99,7 +112,7 @@ async function measure(cluster: TestCluster, relevo: Relevo): Promise<boolean> {
 }
 
 export async function run(): Promise<boolean> {
-  const size = Number(values.brokers);
+  const size = Number(values.brokers ?? usual.brokers);
   const cluster = await TestCluster.start({
     brokers: size,
     settings: { 'default.replication.factor': Math.min(3, size) },

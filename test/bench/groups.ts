@@ -21,7 +21,7 @@ import {
 import { createPorts } from '@relevo/runtime/ports';
 import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
 import { chosen, writeJson } from '../lib/command.ts';
-import { nowMs, processCost, TestCluster } from '../lib/cluster.ts';
+import { PATIENT, nowMs, processCost, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections, GroupMember } from '../lib/group-members.ts';
 import { pause, until } from '../lib/wait.ts';
 import { Committers } from './committers.ts';
@@ -33,27 +33,32 @@ const { values } = parseArgs({
     json: { type: 'string' },
     profile: { type: 'string' },
     // More than the bar, so that the latency is that of a loaded cluster.
-    'offsets-per-s': { type: 'string', default: '24000' },
+    'offsets-per-s': { type: 'string' },
     // With fewer, more commits share a sync.
-    'offsets-partitions': { type: 'string', default: '50' },
+    'offsets-partitions': { type: 'string' },
   },
 });
 
-const GROUPS = values.quick ? 100 : 1000;
+const GROUPS = values.quick ? 5 : 1000;
 const MEMBERS_PER_GROUP = 5;
-const CONNECTIONS = 50;
-const PARTITIONS = 200;
+const CONNECTIONS = values.quick ? 3 : 50;
+const PARTITIONS = values.quick ? 20 : 200;
 const BROKERS = 3;
-const MEASURED_MS = values.quick ? 5_000 : 20_000;
+const MEASURED_MS = values.quick ? 300 : 20_000;
+/** The share of the usual pauses and warm-ups. */
+const SETTLING = values.quick ? 0.05 : 1;
 const OFFSETS_PER_REQUEST = 20;
 /** Groups that commit. */
-const COMMITTERS = 100;
-const OFFERED_OFFSETS_PER_S = Number(values['offsets-per-s']);
-const COMMIT_SETTINGS = { 'offsets.topic.num.partitions': Number(values['offsets-partitions']) };
+const COMMITTERS = values.quick ? 5 : 100;
+const OFFERED_OFFSETS_PER_S = Number(values['offsets-per-s'] ?? (values.quick ? 2000 : 24_000));
+const OFFSETS_PARTITIONS = values.quick ? BROKERS : 50;
+const COMMIT_SETTINGS = {
+  'offsets.topic.num.partitions': Number(values['offsets-partitions'] ?? OFFSETS_PARTITIONS),
+};
 /** Requests without an answer. */
 const WAITING_MAX = 2_000;
 /** Each has committed an offset for every partition. */
-const LOADED_GROUPS = values.quick ? 500 : 5000;
+const LOADED_GROUPS = values.quick ? 10 : 5000;
 const WRITERS = 16;
 /** `group.consumer.heartbeat.interval.ms`. */
 const HEARTBEAT_MS = 1000;
@@ -72,7 +77,11 @@ async function onCluster<Result>(
   const profile = values.profile;
   const cluster = await TestCluster.start({
     brokers: BROKERS,
-    settings,
+    settings: {
+      ...(values.quick && PATIENT),
+      'offsets.topic.num.partitions': OFFSETS_PARTITIONS,
+      ...settings,
+    },
     ...(profile !== undefined && {
       nodeArguments: (id) => ['--cpu-prof', `--cpu-prof-dir=${profile}/broker-${id}`],
     }),
@@ -134,10 +143,10 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
   heartbeats: () =>
     onCluster({}, async ({ cluster, connections }) => {
       const idleFrom = cpuMs(cluster);
-      await pause(3000);
-      const idle = (cpuMs(cluster) - idleFrom) / 3000;
+      await pause(3000 * SETTLING);
+      const idle = (cpuMs(cluster) - idleFrom) / (3000 * SETTLING);
       const members = await joined(connections, GROUPS);
-      await pause(2000);
+      await pause(2000 * SETTLING);
       for (const member of members) member.forgetGaps();
       const before = members.reduce((sum, { heartbeats }) => sum + heartbeats, 0);
       const startMs = nowMs();
@@ -192,7 +201,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
       };
       // The coordinators load first.
       for (let group = 0; group < COMMITTERS; group++) await commit(group, nowMs());
-      await offered(2000);
+      await offered(2000 * SETTLING);
       const startCpuMs = cpuMs(cluster);
       const ownCpu = process.cpuUsage();
       const { latencies, tookMs } = await offered(MEASURED_MS);
@@ -203,7 +212,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
       }
       const sorted = latencies.toSorted((one, other) => one - other);
       const quantile = (part: number): number => sorted[Math.floor(sorted.length * part)] ?? NaN;
-      if (failed > 0) console.log(`  ${failed} requests were never answered`);
+      if (failed > 0) throw new Error(`${failed} requests were never answered`);
       return {
         committedOffsetsPerS: ((latencies.length * OFFSETS_PER_REQUEST) / tookMs) * 1000,
         commitP50Ms: quantile(0.5),
@@ -216,7 +225,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
 
   failover: () =>
     onCluster({}, async ({ cluster, connections }) => {
-      const members = await joined(connections, 20);
+      const members = await joined(connections, Math.min(GROUPS, 20));
       const address = await connections.find('group-0');
       const victim = cluster.brokers.find((broker) => broker.address === address);
       const own: GroupMember[] = [];
@@ -250,7 +259,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
     // One partition for each broker, so that others heartbeat where the state is loaded.
     onCluster({ 'offsets.topic.num.partitions': BROKERS }, async ({ cluster, connections }) => {
       const address = await connections.find('any');
-      const names = Array.from({ length: 4 * LOADED_GROUPS }, (_, at) => `loaded-${at}`);
+      const names = Array.from({ length: 4 * LOADED_GROUPS + 100 }, (_, at) => `loaded-${at}`);
       const ofKilled: string[] = [];
       const ofOthers: string[] = [];
       for (const group of names) {
@@ -275,7 +284,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
         .map(
           (group) => new GroupMember(connections, { group, memberId: 'one', topics: ['bench'] }),
         );
-      const isUp = (member: GroupMember): boolean => member.heartbeats > 5;
+      const isUp = (member: GroupMember): boolean => member.heartbeats > 5 * SETTLING;
       await until('the others are members', () => members.every(isUp));
       for (const member of members) member.forgetGaps();
       await cluster.brokers.find((broker) => broker.address === address)?.kill();
@@ -288,7 +297,7 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
               line.event === 'a coordinator has loaded' && Number(line['records']) >= records,
           ),
       );
-      await pause(1500);
+      await pause(1500 * SETTLING);
       const gaps = members.map(({ longestGapMs }) => longestGapMs - HEARTBEAT_MS);
       for (const member of members) member.vanish();
       return {

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:http -- [--only post,search] [--rounds 3] [--mib 1024]`
+ * `npm run bench:http -- [--only post,search] [--rounds 3] [--mib 1024] [--quick]`
  *
  * post: 8 calls at a time with 500 records of about 200 B, over HTTP and with gRPC's `Produce.Send`.
  * search: finds 100 planted records in a topic of that size. A producer runs at full speed, in turns with and without the search.
@@ -15,12 +15,17 @@ import { API, clientOf, searchAll } from '../lib/http.ts';
 
 const { values } = parseArgs({
   options: {
+    quick: { type: 'boolean', default: false },
     only: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
-    mib: { type: 'string', default: '1024' },
+    rounds: { type: 'string' },
+    mib: { type: 'string' },
   },
 });
-const ROUND_MS = 3_000;
+const roundCount = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
+const mib = countOf('mib', values.mib ?? (values.quick ? '1' : '1024'), 100_000);
+const ROUND_MS = values.quick ? 100 : 3_000;
+const SIZE = values.quick ? 0.02 : 1;
+const SEARCH_BUDGET_MS = 3_000;
 const PLANTED = 100;
 const BARS = { postRatio: { least: 0.5 }, producerRatio: { least: 0.8 } };
 
@@ -39,7 +44,7 @@ async function rateOf(
 }
 
 async function post(cluster: TestCluster) {
-  const records = Array.from({ length: 500 }, (_, n) => ({
+  const records = Array.from({ length: 500 * SIZE }, (_, n) => ({
     key: `key-${n}`,
     value: { n, user: `user-${n}`, paid: true, items: [1, 2, 3], note: 'x'.repeat(140) },
   }));
@@ -63,7 +68,7 @@ async function post(cluster: TestCluster) {
       api.ok('POST /v1/topics/load/records', { records }, { 'idempotency-key': String(turn++) }),
   };
   const rounds = [];
-  for (let round = -1; round < countOf('rounds', values.rounds, 100); round++) {
+  for (let round = values.quick ? 0 : -1; round < roundCount; round++) {
     const rates: Record<string, number> = {};
     for (const [name, call] of Object.entries(ways))
       rates[name] = records.length * (await rateOf(call));
@@ -80,7 +85,7 @@ async function search(cluster: TestCluster, relevo: Relevo) {
   const valueOf = (note: string) =>
     Buffer.from(JSON.stringify({ note: note.padStart(1013, 'needless hay ') }));
   const [hay, needle] = [valueOf(''), valueOf('needle!')];
-  const count = 1024 * countOf('mib', values.mib, 100_000);
+  const count = 1024 * mib;
   const step = Math.ceil(count / PLANTED);
   await api.ok('POST /v1/topics', { name: 'haystack', partitions: 6 });
   for (let n = 0; n < PLANTED; n++) {
@@ -105,18 +110,22 @@ async function search(cluster: TestCluster, relevo: Relevo) {
     textS: await seconds({ text: 'needle!' }),
     celS: await seconds({ cel: 'value.note.endsWith("!")' }),
   };
-  const batch = Array.from({ length: 1_000 }, () => ({
+  const batch = Array.from({ length: 1_000 * SIZE }, () => ({
     topic: 'load',
     value: hay.subarray(0, 200),
   }));
   const load = () => producer.send(batch);
   const [found, ratios] = [[], []];
-  await rateOf(load);
+  if (!values.quick) await rateOf(load);
   for (let cursor; ratios.length < 1_000 && (ratios.length === 0 || cursor !== undefined);) {
     const alone = await rateOf(load);
     let isOver = false;
     const searching = api
-      .ok('POST /v1/topics/haystack/search', { text: 'needle!', cursor, budgetMs: ROUND_MS })
+      .ok('POST /v1/topics/haystack/search', {
+        text: 'needle!',
+        cursor,
+        budgetMs: SEARCH_BUDGET_MS,
+      })
       .finally(() => (isOver = true));
     const [rate, part] = await Promise.all([rateOf(load, () => isOver), searching]);
     ratios.push(rate / alone);

@@ -7,6 +7,9 @@ import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 const timeoutMs = 60_000;
 
+/** Three replicas, or as many as a smaller cluster has brokers. */
+export const replicasOn = (bootstrap: string): number => Math.min(3, bootstrap.split(',').length);
+
 export function createTopic(bootstrap: string, topic: Partial<CreatableTopic>): Promise<void> {
   const request = createTopicsRequest({ topics: [creatableTopic(topic)], timeoutMs });
   return change(bootstrap, async (broker) => (await broker.call(CreateTopicsApi, request)).topics);

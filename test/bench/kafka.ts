@@ -2,7 +2,7 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { installed, librariesOf } from '../interop/install.ts';
+import { QUICK_JAVA, installed, librariesOf } from '../interop/install.ts';
 import { atExit } from '../lib/at-exit.ts';
 import { freePorts } from '../lib/ports.ts';
 import { startDaemon, type Daemon } from '../lib/servers/daemon.ts';
@@ -14,8 +14,12 @@ const CLUSTER_ID = Buffer.from('a peer of Relevo').toString('base64url');
 const BROKER_JAVA = [
   ...['java', '-Xms768m', '-Xmx768m', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20'],
   ...['-XX:InitiatingHeapOccupancyPercent=35', '-XX:+ExplicitGCInvokesConcurrent'],
-  `-Dlog4j2.configurationFile=${join(import.meta.dirname, 'java', 'broker-log.properties')}`,
 ];
+const LOGGING = `-Dlog4j2.configurationFile=${join(import.meta.dirname, 'java', 'broker-log.properties')}`;
+/** For a run that only shows that a benchmark works. */
+export const QUICK_JVM: readonly string[] = [...QUICK_JAVA.slice(1), '-Xmx512m'];
+/** The compiler runs for a moment, and has no annotations to process. */
+export const JAVAC_OPTIONS: readonly string[] = ['-J-XX:TieredStopAtLevel=1', '-proc:none'];
 
 /** Kafka's libraries and tools, which are installed on first use. Throws if that is not possible. */
 export function kafkaClassPath(pom: 'kafka' | 'kafka-mirrors' = 'kafka'): string {
@@ -33,12 +37,15 @@ export class KafkaCluster {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'relevo-kafka-'));
   readonly #data = join(this.directory, 'brokers');
   readonly #settings: readonly string[];
+  /** The JVMs start cheaply, and never reach their full speed. */
+  readonly isQuick: boolean;
   #brokers: Daemon[] = [];
   #bootstrap = '';
 
   /** `settings`: lines for the configuration of the brokers, whose listeners are named PLAINTEXT and CONTROLLER. */
-  constructor(settings: readonly string[] = []) {
-    this.#settings = settings;
+  constructor(settings: readonly string[] = [], { isQuick = false } = {}) {
+    this.#settings = isQuick ? ['offsets.topic.num.partitions=1', ...settings] : settings;
+    this.isQuick = isQuick;
     atExit(() => rmSync(this.directory, { recursive: true, force: true, maxRetries: 10 }));
   }
 
@@ -49,7 +56,7 @@ export class KafkaCluster {
   /** Compiles Java programs that use Kafka. Returns the class path to run them. */
   async compile(...sources: readonly string[]): Promise<string> {
     const classes = join(this.directory, 'classes');
-    await output('javac', ['-cp', this.#libraries, '-d', classes, ...sources]);
+    await output('javac', [...JAVAC_OPTIONS, '-cp', this.#libraries, '-d', classes, ...sources]);
     return `${classes}:${this.#libraries}`;
   }
 
@@ -67,7 +74,8 @@ export class KafkaCluster {
       ];
       writeFileSync(file, [...own, ...commonSettings(controllers), ...this.#settings].join('\n'));
       await this.#run('kafka.tools.StorageTool', 'format', '-t', CLUSTER_ID, '-c', file);
-      const java = [...BROKER_JAVA, `-Dbroker.log=${home}.log`, '-cp', this.#libraries];
+      const jvm = this.isQuick ? ['java', ...QUICK_JVM] : BROKER_JAVA;
+      const java = [...jvm, LOGGING, `-Dbroker.log=${home}.log`, '-cp', this.#libraries];
       return startDaemon([...java, 'kafka.Kafka', file], 'Kafka Server started');
     });
     this.#brokers = await Promise.all(starts);
@@ -91,15 +99,19 @@ export class KafkaCluster {
   }
 
   #run(...args: string[]): Promise<string> {
+    const jvm = this.isQuick ? QUICK_JVM : ['-Xmx512m'];
     // Java prints numbers for the user's locale.
-    return output('java', ['-Xmx512m', '-cp', this.#libraries, ...args], { env: { LC_ALL: 'C' } });
+    return output('java', [...jvm, '-cp', this.#libraries, ...args], { env: { LC_ALL: 'C' } });
   }
 }
 
 /** Installs Kafka. If that is not possible, prints why, and returns undefined. */
-export function installKafka(settings: readonly string[] = []): KafkaCluster | undefined {
+export function installKafka(
+  settings: readonly string[] = [],
+  options: { readonly isQuick?: boolean } = {},
+): KafkaCluster | undefined {
   try {
-    return new KafkaCluster(settings);
+    return new KafkaCluster(settings, options);
   } catch (error) {
     const reason = error instanceof Error ? error.message.trim() : String(error);
     console.log(

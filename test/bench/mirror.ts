@@ -8,7 +8,7 @@
  * `memory` compares the peak resident memory of new brokers after one long backlog and after ten that are a tenth as long. Both
  * sides then have copied equally much, and are equally warm.
  *
- * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick only shows that the benchmark works.
+ * Kafka needs Java and Maven. A missed bar is only a failure with --strict. --quick runs one row, without MirrorMaker.
  */
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
@@ -38,6 +38,7 @@ const { values } = parseArgs({
   },
 });
 
+const SIZE = values.quick ? 0.01 : 1;
 const PARTITIONS = 6;
 const MAKER = 'MirrorMaker 2';
 const BYTES = 'org.apache.kafka.connect.converters.ByteArrayConverter';
@@ -60,23 +61,26 @@ const ROWS = {
 type Target = Awaited<ReturnType<typeof startTarget>>;
 
 export function run(): Promise<boolean> {
-  const rows = chosen('row', values.only, ROWS);
+  const rows = chosen('row', values.only ?? (values.quick ? '1k-lz4' : undefined), ROWS);
   const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   return compared(values, async (comparison) => {
-    const kafka = installKafka();
+    const kafka = installKafka([], { isQuick: values.quick });
     if (kafka === undefined) return false;
     const [target] = await Promise.all([startTarget(), kafka.start(1)]);
-    const maker = await startMirrorMaker(kafka, target);
+    const maker = values.quick ? undefined : await startMirrorMaker(kafka, target);
     const [rates, memory]: Row[][] = [[], []];
     for (const [name, size] of rows) {
-      const backlog = { ...size, topic: name, records: size.records / (values.quick ? 4 : 1) };
+      const backlog = { ...size, topic: name, records: size.records * SIZE };
       await fill(kafka, backlog);
-      const runs = { Relevo: () => mirror(kafka, target, backlog), [MAKER]: () => maker(backlog) };
+      const runs = {
+        Relevo: () => mirror(kafka, target, backlog),
+        ...(maker && { [MAKER]: () => maker(backlog) }),
+      };
       const bars = [atLeast(2, 'recordsPerS', MAKER), shown('cpuS', MAKER)];
       if (name === 'memory') memory.push(await memoryRow(kafka, backlog));
       else rates.push({ name, runs, bars });
     }
-    await comparison.measure(rates, { rounds, warmUps: values.quick ? 0 : 1 });
+    await comparison.measure(rates, { rounds, warmUps: 1 });
     await comparison.measure(memory, { rounds, warmUps: 0 });
     await Promise.all([target.end(), kafka.stop()]);
     return true;
@@ -84,7 +88,7 @@ export function run(): Promise<boolean> {
 }
 
 async function memoryRow(kafka: KafkaCluster, short: Backlog): Promise<Row> {
-  const long = { ...short, topic: 'long', records: 10 * short.records };
+  const long = { ...short, topic: 'long', records: (values.quick ? 2 : 10) * short.records };
   await fill(kafka, long);
   const peakAfter = async (backlog: Backlog): Promise<Figures> => {
     const target = await startTarget();
@@ -112,7 +116,7 @@ async function fill(kafka: KafkaCluster, { topic, records, bytes, codec }: Backl
       .join()
       .slice(0, bytes);
   const file = join(kafka.directory, 'payloads');
-  writeFileSync(file, Array.from({ length: 10_000_000 / bytes }, line).join('\n'));
+  writeFileSync(file, Array.from({ length: (10_000_000 * SIZE) / bytes }, line).join('\n'));
   const size = { numPartitions: PARTITIONS, replicationFactor: 1 };
   await createTopic(kafka.bootstrap, { name: topic, ...size });
   await kafka.tool(

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from '../lib/paths.ts';
@@ -11,7 +11,7 @@ import { output } from './programs.ts';
  * gets the `test` folder of this workspace, so that both versions are measured by the same code.
  */
 export async function buildCommit(commit: string): Promise<string> {
-  const root = join(tmpdir(), 'other-commit');
+  const root = mkdtempSync(join(tmpdir(), 'other-commit-'));
   // The second --force is for one that was not complete.
   const remove = ['worktree', 'remove', '--force', '--force', root];
   atExit(() => spawnSync('git', remove, { cwd: ROOT }));

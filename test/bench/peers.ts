@@ -5,7 +5,8 @@
  *
  * Compares Relevo with Apache Kafka, with another commit and with bare Node.js programs in the same
  * run. The systems of a row run at the same time, but only one has work, and the order changes from
- * round to round. test/README.md lists the rows and explains the options.
+ * round to round. test/README.md lists the rows and explains the options. --quick leaves out
+ * node-rdkafka, which compiles for minutes, and starts one broker of Kafka only if --systems names it.
  *
  * Kafka needs Java and Maven. If it cannot be installed, the rows
  * that need it are skipped; with --required or CI=true this is a failure. A missed bar is only a
@@ -52,10 +53,11 @@ export function run(): Promise<boolean> {
   if (isAsked(STORED_ROWS)) assertRoom(1.3 * storedGib + 1);
   return compared(options, async (comparison) => {
     const needsKafka = NEED_KAFKA.some(isAsked);
-    const kafka = needsKafka ? installKafka() : undefined;
+    const kafka = needsKafka ? installKafka([], { isQuick: options.quick }) : undefined;
     const beforeRoot = USE_BEFORE.some(isAsked) ? await workspaceOf(options.before) : undefined;
-    for (const plan of PLANS) {
-      if (kafka === undefined && NEED_KAFKA.includes(plan)) continue;
+    const plans = PLANS.filter((plan) => kafka !== undefined || !NEED_KAFKA.includes(plan));
+    // Starting clusters is most of the work of a quick run, so there all rows share them.
+    for (const plan of options.quick ? [Object.assign({}, ...plans)] : plans) {
       const stage = new Stage(kafka, beforeRoot);
       try {
         await measure(plan, stage, comparison);

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:scale -- [--partitions 1000,5000,10000] [--json FILE]`
+ * `npm run bench:scale -- [--partitions 1000,5000,10000] [--quick] [--json FILE]`
  *
  * Measures the cost of many partitions. Three broker processes run on this machine, and one call
  * creates a topic with replication factor 3. The figures: the time from that call to an
@@ -17,11 +17,15 @@ import { leaderTable } from '../lib/workload.ts';
 
 const { values } = parseArgs({
   options: {
-    partitions: { type: 'string', default: '1000,5000,10000' },
+    quick: { type: 'boolean', default: false },
+    partitions: { type: 'string' },
     json: { type: 'string' },
-    'idle-seconds': { type: 'string', default: '10' },
+    'idle-seconds': { type: 'string' },
   },
 });
+
+const sizes = values.partitions ?? (values.quick ? '30' : '1000,5000,10000');
+const idleSeconds = Number(values['idle-seconds'] ?? (values.quick ? 0.2 : 10));
 
 const MB = 1_000_000;
 /** Longer than any bar, so that a late send is measured and only a lost one counts as a failure. */
@@ -51,7 +55,7 @@ async function measure(partitions: number): Promise<Figures> {
     const lines = cluster.brokers.flatMap((broker) => broker.logLines());
     const countOf = (event: string): number =>
       lines.filter((line) => line['event'] === event).length;
-    await pause(3000);
+    if (!values.quick) await pause(3000);
     const pids = cluster.brokers.flatMap(({ pid }) => (pid === undefined ? [] : [pid]));
     const idleCpuPercentOfACore = await idleCpu(pids);
     const rssMbPerBrokerMax = Math.max(...pids.map((pid) => processCost(pid).rssBytes / MB));
@@ -103,7 +107,7 @@ async function produceToAll(
 async function idleCpu(pids: readonly number[]): Promise<number> {
   const fromMs = nowMs();
   const before = pids.map((pid) => processCost(pid).cpuMs);
-  await pause(Number(values['idle-seconds']) * 1000);
+  await pause(idleSeconds * 1000);
   const cpuMs = pids.reduce((sum, pid, i) => sum + processCost(pid).cpuMs - (before[i] ?? 0), 0);
   return (cpuMs / (nowMs() - fromMs)) * 100;
 }
@@ -134,9 +138,10 @@ async function killOne(cluster: TestCluster, topic: string): Promise<number> {
 export async function run(): Promise<boolean> {
   const figures: Figures = {};
   let missed = 0;
-  for (const partitions of values.partitions.split(',').map(Number)) {
+  for (const partitions of sizes.split(',').map(Number)) {
     const cost = await measure(partitions);
-    missed += printFigures(`${partitions} partitions`, cost, barsFor(partitions)).length;
+    const bars = values.quick ? { unacknowledged: 0 } : barsFor(partitions);
+    missed += printFigures(`${partitions} partitions`, cost, bars).length;
     for (const [name, value] of Object.entries(cost)) figures[`${name}With${partitions}`] = value;
   }
   writeJson(values.json, figures);

@@ -33,7 +33,7 @@ const { values } = parseArgs({
     json: { type: 'string' },
   },
 });
-const sized = (amount: number) => Math.ceil(amount * (values.quick ? 0.02 : 1));
+const sized = (amount: number) => Math.ceil(amount * (values.quick ? 0.005 : 1));
 const upTo = (length: number) => Array.from({ length }, (_, at) => at);
 
 const RATE = 'recordsPerS';
@@ -127,7 +127,7 @@ async function write(
   const producer = relevo.producer({ compression: 'none' });
   const records = orders.map((value) => ({ topic, value }));
   await producer.send(records);
-  const [lanes, sends] = [16, sized(30)];
+  const [lanes, sends] = [sized(16), sized(30)];
   const figures = await withCpu(
     cluster.brokers.flatMap(({ pid }) => pid ?? []),
     async () => {
@@ -200,7 +200,7 @@ async function killControllers({ cluster, relevo, admin }: System, share: number
         ({ leader, replicas, isr }) => leader === replicas[0] && isr.length === 3,
       );
     });
-    await pause(1500);
+    await pause(sized(1500));
     await toAll();
     const controller = cluster.broker((await admin.describeCluster()).controllerId);
     const killedMs = performance.now();
@@ -217,7 +217,8 @@ async function killControllers({ cluster, relevo, admin }: System, share: number
 }
 
 async function failover(): Promise<Row[]> {
-  const [full, empty] = [await start(), await start()];
+  const full = await start();
+  const empty = values.quick ? undefined : await start();
   await Promise.all(
     upTo(100).map(async (lane) => {
       for (const at of upTo(sized(200))) {
@@ -229,11 +230,11 @@ async function failover(): Promise<Row[]> {
       }
     }),
   );
-  for (const { admin } of [full, empty])
+  for (const { admin } of empty ? [full, empty] : [full])
     await admin.createTopic({ topic: 't', partitions: PARTITIONS });
   const runs = {
     Relevo: (share) => killControllers(full, share),
-    empty: (share) => killControllers(empty, share),
+    ...(empty && { empty: (share) => killControllers(empty, share) }),
   };
   return [
     {

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:streams-merge -- [--records N] [--rounds N] [--before DIR] [--strict] [--json FILE]`
+ * `npm run bench:streams-merge -- [--records N] [--rounds N] [--before DIR] [--quick] [--strict] [--json FILE]`
  *
  * Orders in three partitions get a new key, and are joined with a table.
  *
@@ -17,22 +17,27 @@ import type { Figures } from '../lib/figures.ts';
 import { readResults, startInstance, writeOrders } from '../lib/stream-orders.ts';
 import { atMost, compared, shown } from './comparison.ts';
 
-const LIVE_RECORDS = 1_000;
 const ordersAmong = (records: number): number => Math.floor(records / 10) * 7;
 
 const { values } = parseArgs({
   options: {
-    records: { type: 'string', default: '300000' },
-    rounds: { type: 'string', default: '3' },
+    quick: { type: 'boolean', default: false },
+    records: { type: 'string' },
+    rounds: { type: 'string' },
     before: { type: 'string' },
     strict: { type: 'boolean', default: false },
     json: { type: 'string' },
   },
 });
 
+const LIVE_RECORDS = values.quick ? 50 : 1_000;
+
 export function run(): Promise<boolean> {
-  const records = Math.max(10, countOf('records', values.records, 500_000));
-  const rounds = countOf('rounds', values.rounds, 100);
+  const records = Math.max(
+    10,
+    countOf('records', values.records ?? (values.quick ? '100' : '300000'), 500_000),
+  );
+  const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   const { before } = values;
   return compared(values, async (comparison) => {
     const settings = { ...PATIENT, 'default.replication.factor': 1 };

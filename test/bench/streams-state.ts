@@ -1,5 +1,5 @@
 /**
- * `npm run bench:streams-state -- [--keys N] [--kills N] [--strict] [--json FILE]`
+ * `npm run bench:streams-state -- [--keys N] [--kills N] [--quick] [--strict] [--json FILE]`
  *
  * One instance of a stream application, with a heap of 256 MiB, keeps a sum for each of ten million keys, which come in no
  * order. At a tenth of the keys and at all of them, it is killed five times while it changes old keys. A restart lasts from
@@ -25,19 +25,20 @@ const NAME = 'amounts';
 /** V8's young generation is three semi-spaces, so the whole heap has 256 MiB. */
 const HEAP = ['--max-old-space-size=208', '--max-semi-space-size=16'];
 const PROGRAM = join(import.meta.dirname, 'streams', 'state-app.mjs');
-const CHANGES_PER_KILL = 50_000;
 const MIB = 1024 * 1024;
 
 const { values } = parseArgs({
   options: {
-    keys: { type: 'string', default: '10000000' },
-    kills: { type: 'string', default: '5' },
+    quick: { type: 'boolean', default: false },
+    keys: { type: 'string' },
+    kills: { type: 'string' },
     strict: { type: 'boolean', default: false },
     json: { type: 'string' },
   },
 });
-const keys = countOf('keys', values.keys, 1_000_000_000);
-const kills = countOf('kills', values.kills, 100);
+const keys = countOf('keys', values.keys ?? (values.quick ? '1000' : '10000000'), 1_000_000_000);
+const kills = countOf('kills', values.kills ?? (values.quick ? '1' : '5'), 100);
+const CHANGES_PER_KILL = values.quick ? 500 : 50_000;
 
 export async function run(): Promise<boolean> {
   const settings = { 'default.replication.factor': 1 };

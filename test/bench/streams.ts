@@ -1,6 +1,6 @@
 /**
  * `npm run bench:streams -- [--only q2,q3,q5,q11] [--state disk|memory] [--heap MIB] [--rounds N] [--warm-ups N] [--seed N]
- * [--strict] [--json FILE] [--before DIR]`
+ * [--quick] [--strict] [--json FILE] [--before DIR]`
  *
  * Nexmark queries with `@relevo/streams` on Relevo and with Kafka Streams on Kafka, both exactly once. Each query has one
  * process on each side, and each round is a new application in it. A round lasts from the first record to the last committed
@@ -9,7 +9,7 @@
  *
  * Topics have one partition. With more, a repartition topic mixes the times of a backlog, and Kafka Streams may drop records as late.
  *
- * With `--before`, the library of another built checkout takes the place of Kafka Streams, on the same broker.
+ * With `--before`, the library of another built checkout takes the place of Kafka Streams, on the same broker. `--quick` runs only Relevo, with a join and with windows.
  *
  * Kafka needs Java and Maven. A missed bar is only a failure with --strict.
  */
@@ -25,7 +25,7 @@ import { LineProcess } from '../lib/line-process.ts';
 import { ROOT } from '../lib/paths.ts';
 import { atLeast, atMost, compared, shown } from './comparison.ts';
 import { createTopic } from './kafka-admin.ts';
-import { installKafka } from './kafka.ts';
+import { JAVAC_OPTIONS, QUICK_JVM, installKafka } from './kafka.ts';
 import { withCpu } from './peers/cost.ts';
 import { at, output } from './programs.ts';
 
@@ -49,10 +49,11 @@ const JVM = ['-XX:+UseSerialGC', '-XX:-UseDynamicNumberOfCompilerThreads'];
 
 const { values } = parseArgs({
   options: {
+    quick: { type: 'boolean', default: false },
     only: { type: 'string' },
     state: { type: 'string', default: 'disk' },
     heap: { type: 'string', default: '256' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
     'warm-ups': { type: 'string', default: '2' },
     seed: { type: 'string', default: '1' },
     strict: { type: 'boolean', default: false },
@@ -62,23 +63,25 @@ const { values } = parseArgs({
 });
 
 export function run(): Promise<boolean> {
-  const queries = chosen('query', values.only, QUERIES);
+  const queries = chosen('query', values.only ?? (values.quick ? 'q3,q5' : undefined), QUERIES);
   const heap = countOf('heap', values.heap, 65_536);
   const seed = countOf('seed', values.seed, 2 ** 32);
-  const rounds = countOf('rounds', values.rounds, 100);
+  const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   const warmUps = countOf('warm-ups', values['warm-ups'], 100);
   if (!STATES.includes(values.state)) refuseUnknown('state', values.state, STATES);
   return compared(values, async (comparison) => {
     const { before } = values;
-    const kafka = before !== undefined ? undefined : installKafka();
-    if (kafka === undefined && before === undefined) return false;
-    const java = [...JVM, '-cp', await compile()];
+    const needsKafka = before === undefined && !values.quick;
+    const kafka = needsKafka ? installKafka() : undefined;
+    if (needsKafka && kafka === undefined) return false;
+    const java = [...(values.quick ? QUICK_JVM : JVM), '-cp', await compile()];
     await kafka?.start(1);
     const settings = { ...PATIENT, 'default.replication.factor': 1 };
     const cluster = await TestCluster.start({ brokers: 1, ownSessions: true, settings });
     const theirBrokers = kafka?.bootstrap ?? cluster.kafka;
     try {
-      for (const [name, { records, kinds }] of queries) {
+      for (const [name, { records: all, kinds }] of queries) {
+        const records = values.quick ? all / 200 : all;
         const data = new LineProcess('java', [
           ...java,
           'NexmarkData',
@@ -105,13 +108,16 @@ export function run(): Promise<boolean> {
         const theirs =
           before !== undefined
             ? appOf(before)
-            : new LineProcess('java', [`-Xmx${heap}m`, ...java, 'NexmarkApp', ...on(theirBrokers)]);
+            : kafka &&
+              new LineProcess('java', [`-Xmx${heap}m`, ...java, 'NexmarkApp', ...on(theirBrokers)]);
         const runs = {
           Relevo: () => round({ app: ours, data, brokers: cluster.kafka, records }),
-          [kafka ? PEER : 'before']: () =>
-            round({ app: theirs, data, brokers: theirBrokers, records }),
+          ...(theirs && {
+            [kafka ? PEER : 'before']: () =>
+              round({ app: theirs, data, brokers: theirBrokers, records }),
+          }),
         };
-        await output('sync', []);
+        if (!values.quick) await output('sync', []);
         await comparison.measure(
           [{ name, runs, bars: kafka ? BARS : BEFORE_BARS, isReadOnly: true }],
           {
@@ -119,7 +125,7 @@ export function run(): Promise<boolean> {
             warmUps,
           },
         );
-        for (const program of [data, ours, theirs]) program.signal('SIGKILL');
+        for (const program of [data, ours, theirs]) program?.signal('SIGKILL');
       }
       return true;
     } finally {
@@ -173,6 +179,6 @@ async function compile(): Promise<string> {
   const sources = ['App', 'Data'].map((name) =>
     join(import.meta.dirname, 'java', `Nexmark${name}.java`),
   );
-  await output('javac', ['-cp', classPath, '-d', classes, ...sources]);
+  await output('javac', [...JAVAC_OPTIONS, '-cp', classPath, '-d', classes, ...sources]);
   return classPath;
 }

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:testing -- [--rounds N] [--brokers N] [--json FILE]`
+ * `npm run bench:testing -- [--rounds N] [--brokers N] [--quick] [--json FILE]`
  *
  * Measures how long `startCluster` of `@relevo/testing` takes until all brokers serve, until a new
  * topic has its first record, and how long `stop` takes. The first cluster of a process is slower,
@@ -15,16 +15,18 @@ import { nowMs } from '../lib/cluster.ts';
 
 const { values } = parseArgs({
   options: {
-    rounds: { type: 'string', default: '10' },
-    brokers: { type: 'string', default: '3' },
+    quick: { type: 'boolean', default: false },
+    rounds: { type: 'string' },
+    brokers: { type: 'string' },
     json: { type: 'string' },
   },
 });
+const roundCount = Number(values.rounds ?? (values.quick ? 1 : 10));
 const READY_MS_MAX = 1000;
 
 async function round(): Promise<Readonly<Record<'readyMs' | 'writtenMs' | 'stopMs', number>>> {
   const beganMs = nowMs();
-  const cluster = await startCluster({ brokers: Number(values.brokers) });
+  const cluster = await startCluster({ brokers: Number(values.brokers ?? (values.quick ? 1 : 3)) });
   const readyMs = nowMs() - beganMs;
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: 'orders', partitions: 3 });
@@ -39,7 +41,7 @@ async function round(): Promise<Readonly<Record<'readyMs' | 'writtenMs' | 'stopM
 export async function run(): Promise<boolean> {
   const first = await round();
   const rounds = [];
-  for (let count = 0; count < Number(values.rounds); count++) rounds.push(await round());
+  for (let count = 0; count < roundCount; count++) rounds.push(await round());
 
   const table = new Table({ head: ['ms', 'first', 'median', 'least', 'most'] });
   const figures: Figures = { firstReadyMs: first.readyMs };
@@ -51,5 +53,5 @@ export async function run(): Promise<boolean> {
   }
   console.log(table.toString());
   writeJson(values.json, figures);
-  return median(rounds.map(({ readyMs }) => readyMs)) <= READY_MS_MAX;
+  return values.quick || median(rounds.map(({ readyMs }) => readyMs)) <= READY_MS_MAX;
 }

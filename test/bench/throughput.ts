@@ -24,9 +24,9 @@ const { values } = parseArgs({
 });
 
 const rounds = Number(values.rounds ?? (values.quick ? 1 : 3));
-const seconds = values.quick ? 1 : 3;
+const seconds = values.quick ? 0.1 : 3;
 /** MB written per produce run. Enough for a stable rate. */
-const produceMb = values.quick ? 150 : 1000;
+const produceMb = values.quick ? 2 : 1000;
 const KIB = 1024;
 const SMALL_RECORDS = fileURLToPath(new URL('./small-records.ts', import.meta.url));
 
@@ -44,10 +44,12 @@ async function throughput(
     const count = String(Math.round((produceMb * 1e6) / KIB));
     const load = ['--topic', topic, '--record-bytes', String(KIB)];
     // The first run warms up the brokers' code.
-    await cliBench(cluster, 'produce', ...load, '--records', '50000');
+    if (!values.quick) await cliBench(cluster, 'produce', ...load, '--records', '50000');
     const produced = await cliBench(cluster, 'produce', ...load, '--records', count);
     if (!read) return { produce: at(produced, 'mbPerS'), consume: NaN };
     const consumed = await cliBench(cluster, 'consume', '--topic', topic, '--records', count);
+    if (at(consumed, 'records') < Number(count))
+      throw new Error(`only ${at(consumed, 'records')} of ${count} records were read`);
     return { produce: at(produced, 'mbPerS'), consume: at(consumed, 'mbPerS') };
   } finally {
     await cluster.destroy();
@@ -100,11 +102,11 @@ const PARTS: Readonly<Record<string, () => Promise<Figures>>> = {
   async latency() {
     const cluster = await TestCluster.start({ brokers: 3 });
     try {
-      const duration = values.quick ? '5' : '15';
+      const [duration, warmUp] = values.quick ? ['1', '0'] : ['15', '3'];
       const figures = await cliBench(
         cluster,
         ...['end-to-end', '--rate', '1000', '--record-bytes', '100', '--linger', '0'],
-        ...['--duration', duration, '--warm-up', '3', '--replication-factor', '3'],
+        ...['--duration', duration, '--warm-up', warmUp, '--replication-factor', '3'],
       );
       return {
         endToEndP50Ms: at(figures, 'p50Ms'),

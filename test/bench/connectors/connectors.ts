@@ -1,10 +1,11 @@
 /**
- * `npm run bench:connectors -- [--only files-in,files-out,postgres-in] [--rounds N] [--scale N] [--alone] [--before DIR] [--strict] [--json FILE]`
+ * `npm run bench:connectors -- [--only files-in,files-out,postgres-in] [--rounds N] [--scale N] [--alone] [--before DIR] [--quick] [--strict] [--json FILE]`
  *
  * The file source and sink beside Kafka Connect's, and PostgreSQL changes beside Debezium. All use one Relevo broker and one
  * partition. Each run is a new process that works off a backlog. Rates leave out the first third, so that a JVM is warm.
  * Relevo also runs with a tenth of the records, to show whether its memory grows. `--alone` runs only the whole load on Relevo.
  * With `--before`, the worker of another built checkout takes the peer's place. `--scale` multiplies the records.
+ * `--quick` is `--alone` with few records.
  */
 import { appendFileSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,7 +18,7 @@ import type { Figures } from '../../lib/figures.ts';
 import type { LineProcess } from '../../lib/line-process.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { startPostgres } from '../../lib/servers/postgres.ts';
-import { until } from '../../lib/wait.ts';
+import { DEADLINE_MS, until } from '../../lib/wait.ts';
 import { atLeast, atMost, compared, shown } from '../comparison.ts';
 import { cpuS } from '../peers/cost.ts';
 import { connectWorker, relevoWorker } from './workers.ts';
@@ -38,12 +39,12 @@ const CASES = {
 };
 const TENTH = 'a tenth';
 const CHUNK = 10_000;
-const WAIT = { deadlineMs: 600_000, everyMs: 50 };
 
 const { values } = parseArgs({
   options: {
+    quick: { type: 'boolean', default: false },
     only: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
     scale: { type: 'string', default: '1' },
     alone: { type: 'boolean', default: false },
     before: { type: 'string' },
@@ -52,9 +53,11 @@ const { values } = parseArgs({
   },
 });
 
+const WAIT = { deadlineMs: values.quick ? DEADLINE_MS : 600_000, everyMs: 50 };
+
 export function run(): Promise<boolean> {
   const cases = chosen('case', values.only, CASES);
-  const rounds = countOf('rounds', values.rounds, 100);
+  const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   return compared(values, async (comparison) => {
     const settings = {
       ...PATIENT,
@@ -65,7 +68,7 @@ export function run(): Promise<boolean> {
     const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
     let runs = 0;
     const rows = cases.map(([title, { peer, records: unscaled, measure }]) => {
-      const all = unscaled * countOf('scale', values.scale, 100);
+      const all = (values.quick ? CHUNK : unscaled) * countOf('scale', values.scale, 100);
       const once =
         (records: number, isPeer: boolean, checkout = ROOT) =>
         async (): Promise<Figures> => {
@@ -78,7 +81,8 @@ export function run(): Promise<boolean> {
           rmSync(join(tmpdir(), name), { recursive: true, force: true });
           return figures;
         };
-      if (values.alone) return { name: title, runs: { Relevo: once(all, false) }, bars: [] };
+      if (values.alone || values.quick)
+        return { name: title, runs: { Relevo: once(all, false) }, bars: [] };
       if (values.before !== undefined)
         return {
           name: title,

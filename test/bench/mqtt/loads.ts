@@ -1,6 +1,6 @@
 /** What is measured. Clients are spread evenly over the servers of a system. */
 import { percentile, type Figures } from '../../lib/figures.ts';
-import { pause, until } from '../../lib/wait.ts';
+import { DEADLINE_MS, pause, until } from '../../lib/wait.ts';
 import { cpuS, rssMib, untilQuiet } from '../peers/cost.ts';
 import { LightClient } from './light-client.ts';
 import type { Servers } from './servers.ts';
@@ -8,8 +8,6 @@ import type { Servers } from './servers.ts';
 const CONNECTING_MAX = 50;
 /** How far the publisher is ahead of the slowest subscriber. */
 const AHEAD_MAX = 20;
-/** What has not come after this time without a message is lost. */
-const SILENCE_MS = 10_000;
 
 /** Connects the clients, and returns a function that measures one round. */
 export type Load = (servers: Servers, clients: number) => Promise<(ms: number) => Promise<Figures>>;
@@ -77,32 +75,38 @@ export const deliver =
       });
   };
 
-/** All servers are killed under load. Then an offline subscriber comes for its messages. */
-export const kill: Load = async (servers, count) => {
-  await subscribeOffline(servers);
-  const publishers = await openAll(servers.ports, count);
-  return async (ms) => {
-    const missing = new Set<number>();
-    let sent = 0;
-    for (const publisher of publishers) {
-      publisher.onAcknowledged = (number) => (missing.add(number), publisher.publish(sent++));
-      publisher.publish(sent++);
-    }
-    await until('the first PUBACK', () => missing.size > 0);
-    await pause(ms);
-    await servers.kill();
-    await until('closed connections', () => publishers.every(({ isClosed }) => isClosed));
-    const acknowledged = missing.size;
-    await servers.restart();
-    let heardMs = 0;
-    await LightClient.open(servers.ports[0], 'archive', (number) => {
-      if (missing.delete(number)) heardMs = performance.now();
-    });
-    heardMs = performance.now();
-    while (missing.size > 0 && performance.now() - heardMs < SILENCE_MS) await pause(50);
-    return { acknowledged, lost: missing.size };
+/**
+ * All servers are killed under load. Then an offline subscriber comes for its messages. What has not come after `silenceMs`
+ * without a message is lost. Durable servers get longer, so that a busy machine does not look like a loss.
+ */
+export const kill =
+  (silenceMs: number): Load =>
+  async (servers, count) => {
+    await subscribeOffline(servers);
+    const publishers = await openAll(servers.ports, count);
+    return async (ms) => {
+      const missing = new Set<number>();
+      let sent = 0;
+      for (const publisher of publishers) {
+        publisher.onAcknowledged = (number) => (missing.add(number), publisher.publish(sent++));
+        publisher.publish(sent++);
+      }
+      await until('the first PUBACK', () => missing.size > 0);
+      await pause(ms);
+      await servers.kill();
+      await until('closed connections', () => publishers.every(({ isClosed }) => isClosed));
+      const acknowledged = missing.size;
+      await servers.restart();
+      let heardMs = 0;
+      await LightClient.open(servers.ports[0], 'archive', (number) => {
+        if (missing.delete(number)) heardMs = performance.now();
+      });
+      heardMs = performance.now();
+      const waitMs = servers.isDurable ? DEADLINE_MS : silenceMs;
+      while (missing.size > 0 && performance.now() - heardMs < waitMs) await pause(50);
+      return { acknowledged, lost: missing.size };
+    };
   };
-};
 
 /** Ten times as many clients, all on one server. The memory is that of all servers. */
 export const idle: Load = async (servers, count) => {

@@ -3,7 +3,7 @@
  * [--profile DIR] [--json FILE]`
  *
  * Compares MQTT with Mosquitto and NATS. Each row has new servers. `--quick`
- * uses a tenth of the clients, and one short round. `--profile` keeps CPU profiles of Relevo's brokers.
+ * leaves out NATS, which takes minutes to build. `--profile` keeps CPU profiles of Relevo's brokers.
  * Needs micromamba and Go for the other systems. Fails if Relevo loses a message.
  *
  * Three Relevo brokers sync before each PUBACK, three NATS servers replicate without a sync, and one Mosquitto saves every
@@ -33,21 +33,31 @@ const { values } = parseArgs({
     json: { type: 'string' },
   },
 });
-const clients = values.quick ? 100 : 1000;
+const clients = values.quick ? 10 : 1000;
 const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
-const roundMs = 1000 * countOf('seconds', values.seconds ?? (values.quick ? '1' : '4'), 30);
-const systems = chosen('system', values.systems, {
-  relevo: (row: string) => startRelevo(values.profile && resolve(values.profile, row)),
-  mosquitto: startPersistentMosquitto,
-  nats: startNats,
-});
-const rows = chosen<{ load: Load; turns: number; isAlone: boolean }>('row', values.only, {
-  publish: { load: publish(1), turns: rounds + 1, isAlone: false },
-  pipelined: { load: publish(10), turns: rounds + 1, isAlone: false },
+const roundMs =
+  values.quick && values.seconds === undefined
+    ? 200
+    : 1000 * countOf('seconds', values.seconds ?? '4', 30);
+/** The rows that `--quick` leaves out differ from these only in a number. */
+const only = values.only ?? (values.quick ? 'publish,deliver,kill,idle' : undefined);
+const warmUps = values.quick ? 0 : 1;
+const systems = chosen(
+  'system',
+  values.systems ?? (values.quick ? 'relevo,mosquitto' : undefined),
+  {
+    relevo: (row: string) => startRelevo(values.profile && resolve(values.profile, row)),
+    mosquitto: startPersistentMosquitto,
+    nats: startNats,
+  },
+);
+const rows = chosen<{ load: Load; turns: number; isAlone: boolean }>('row', only, {
+  publish: { load: publish(1), turns: rounds + warmUps, isAlone: false },
+  pipelined: { load: publish(10), turns: rounds + warmUps, isAlone: false },
   // NATS has a Raft group for each subscriber. They would take CPU time from the other systems.
-  deliver: { load: deliver(1), turns: rounds + 1, isAlone: true },
-  'deliver-qos0': { load: deliver(0), turns: rounds + 1, isAlone: true },
-  kill: { load: kill, turns: 1, isAlone: true },
+  deliver: { load: deliver(1), turns: rounds + warmUps, isAlone: true },
+  'deliver-qos0': { load: deliver(0), turns: rounds + warmUps, isAlone: true },
+  kill: { load: kill(values.quick ? 1000 : 10_000), turns: 1, isAlone: true },
   idle: { load: idle, turns: 1, isAlone: true },
 });
 
@@ -77,7 +87,7 @@ export async function run(): Promise<boolean> {
   return isComplete && (results['kill lost']?.['relevo']?.[0] ?? 0) === 0;
 }
 
-/** The first of several turns is a warm-up. */
+/** The first of several turns is a warm-up, unless the run is quick. */
 async function measureInTurns([row, { load, turns }]: (typeof rows)[0], group: typeof systems) {
   const started = [];
   const runs: [string, (ms: number) => Promise<Figures>][] = [];
@@ -88,7 +98,7 @@ async function measureInTurns([row, { load, turns }]: (typeof rows)[0], group: t
       runs.push([system, await load(servers, clients)]);
     }
     for (let turn = 0; turn < turns; turn++) {
-      const isWarmUp = turn === 0 && turns > 1;
+      const isWarmUp = turn < warmUps && turns > 1;
       for (const [system, measure] of turn % 2 === 0 ? runs : runs.toReversed()) {
         const figures = Object.entries(await measure(roundMs));
         const text = figures.map(([name, value]) => `${name} ${rounded(value)}`).join(', ');

@@ -8,6 +8,8 @@ import { startNatsCluster } from '../../lib/servers/nats.ts';
 
 export interface Servers {
   readonly ports: readonly number[];
+  /** They must keep each acknowledged message. */
+  readonly isDurable: boolean;
   pids(): number[];
   /** SIGKILL for all at once. */
   kill(): Promise<unknown>;
@@ -29,6 +31,7 @@ export async function startRelevo(profiles?: string): Promise<Servers> {
   const { brokers } = cluster;
   return {
     ports: mqttPorts(cluster),
+    isDurable: true,
     pids: () => brokers.flatMap(({ pid }) => pid ?? []),
     kill: () => Promise.all(brokers.map((broker) => broker.kill())),
     restart() {
@@ -62,6 +65,7 @@ function serversOf(ports: number[], daemons: Daemon[]): Servers {
   const kill = () => Promise.all(daemons.map((daemon) => daemon.kill()));
   return {
     ports,
+    isDurable: false,
     pids: () => daemons.flatMap((daemon) => daemon.pid() ?? []),
     kill,
     restart: () => Promise.all(daemons.map((daemon) => daemon.start())),

@@ -5,11 +5,18 @@
 import { randomUUID } from 'node:crypto';
 import type { Figures } from '../../lib/figures.ts';
 import { atLeast, atMost, shown, type Bar, type Run } from '../comparison.ts';
-import { createTopic, deleteTopic } from '../kafka-admin.ts';
+import { createTopic, deleteTopic, replicasOn } from '../kafka-admin.ts';
 import { KIB, LATENCY_RECORD_BYTES, PARTITIONS } from '../systems.ts';
 import { rssMib, untilQuiet, withCpu } from './cost.ts';
-import { FSYNC, JAVA, NO_FSYNC, sized, systems } from './options.ts';
-import { shared, versions, type Plan, type PreparedRow, type Stage } from './stage.ts';
+import { FSYNC, JAVA, NO_FSYNC, options, sized, systems } from './options.ts';
+import {
+  kafkaBrokers,
+  shared,
+  versions,
+  type Plan,
+  type PreparedRow,
+  type Stage,
+} from './stage.ts';
 
 const RATE = 'recordsPerS';
 const BEFORE_NO_FSYNC = 'before without fsync';
@@ -17,9 +24,9 @@ const UNLIMITED = 10 ** 9;
 const DEFAULT_BATCH_BYTES = 16 * KIB;
 const READ_RECORDS = sized(600_000);
 /** Records of 1 KiB before the first row. Kafka's compilers are busy for about 2 GB. */
-const WARM_UP_RECORDS = { kafka: sized(2_000_000), relevo: sized(700_000) };
+const WARM_UP_RECORDS = { kafka: 2_000_000, relevo: 700_000 };
 const JIT_SHARE_MAX = 0.2;
-const COLD_RUNS_MAX = 3;
+const COLD_RUNS_MAX = options.quick ? 0 : 3;
 
 const timed = (load: string, bytes: number, batchBytes: number): string =>
   `${load} ${sized(2000)} ${UNLIMITED} ${bytes} ${batchBytes}`;
@@ -92,7 +99,12 @@ async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIO
   const { kafka, pids } = brokers;
   const [java, topic] = [await rateLoad(stage), randomUUID()];
   const configs = Object.entries<string>(settings).map(([name, value]) => ({ name, value }));
-  await createTopic(kafka, { name: topic, numPartitions, replicationFactor: 3, configs });
+  await createTopic(kafka, {
+    name: topic,
+    numPartitions,
+    replicationFactor: replicasOn(kafka),
+    configs,
+  });
   await untilQuiet(pids);
   return {
     async run(load: string): Promise<Figures> {
@@ -106,6 +118,7 @@ async function newTopic(stage: Stage, brokers: Brokers, numPartitions = PARTITIO
 }
 
 async function warmUp(stage: Stage, brokers: Brokers, records: number): Promise<void> {
+  if (options.quick) return;
   // In parts, because a JVM compiles again after the first deletion of a topic.
   for (const load of ['follow', 'produce', 'follow', 'produce']) {
     const topic = await newTopic(stage, brokers);
@@ -121,14 +134,14 @@ export const warmVersions = shared(async (stage) => {
 });
 
 export const warmKafka = shared(async (stage) => {
-  const brokers = { pids: await stage.startKafka(), kafka: stage.kafka.bootstrap };
+  const brokers = await kafkaBrokers(stage);
   await warmUp(stage, brokers, WARM_UP_RECORDS.kafka);
   return brokers;
 });
 
 /** A JVM compiles again when its load changes. Such a run would flatter Relevo, so it is repeated. */
 async function whenWarm(run: () => Promise<Figures>): Promise<Figures> {
-  for (let left = sized(COLD_RUNS_MAX); ; left--) {
+  for (let left = COLD_RUNS_MAX; ; left--) {
     const figures = await run();
     if (left === 0 || !(figures.jitS > JIT_SHARE_MAX * figures.cpuS)) return figures;
   }

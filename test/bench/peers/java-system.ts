@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { runTool } from '../../interop/kafka-tools.ts';
 import type { Figures } from '../../lib/figures.ts';
-import { createTopic, deleteTopic } from '../kafka-admin.ts';
+import { createTopic, deleteTopic, replicasOn } from '../kafka-admin.ts';
 import { KIB, LATENCY_RECORD_BYTES, PARTITIONS } from '../systems.ts';
 import type { Load, System } from '../systems.ts';
 import { untilQuiet, withCpu } from './cost.ts';
@@ -120,7 +120,8 @@ export class JavaSystem implements System {
   }
 
   async #create(topic: string, { replicas, partitions = PARTITIONS }: Layout): Promise<void> {
-    const layout = { numPartitions: partitions, replicationFactor: replicas };
+    const replicationFactor = Math.min(replicas, replicasOn(this.#brokers.kafka));
+    const layout = { numPartitions: partitions, replicationFactor };
     const configs = Object.entries(this.#settings).map(([name, value]) => ({ name, value }));
     await createTopic(this.#brokers.kafka, { name: topic, ...layout, configs });
     this.#created.add(topic);

@@ -8,8 +8,25 @@ import { sourceMbPerS } from '../baseline.ts';
 import { atLeast, atMost, shown, type Bar } from '../comparison.ts';
 import { KIB, type Load, type System } from '../systems.ts';
 import { JavaSystem, type JavaLoad } from './java-system.ts';
-import { FSYNC, JAVA, NO_FSYNC, commitsPerS, sized, systems, warmUps } from './options.ts';
-import { eachOf, shared, type Plan, type PreparedRow, type Stage } from './stage.ts';
+import {
+  FSYNC,
+  JAVA,
+  NO_FSYNC,
+  commitsPerS,
+  sized,
+  sizedSeconds,
+  systems,
+  warmUps,
+} from './options.ts';
+import {
+  eachOf,
+  kafkaBrokers,
+  ownVersion,
+  shared,
+  type Plan,
+  type PreparedRow,
+  type Stage,
+} from './stage.ts';
 
 const STREAM = 'gRPC stream';
 const ROUND_ROBIN = 'partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner';
@@ -58,7 +75,7 @@ export const KAFKA_ROWS: Plan = {
       runs: {
         ...eachOf<System>({ ...sdk, ...java }, (system) => system.consume(sized(2_000_000))),
         ...(systems.has('Relevo') && {
-          [STREAM]: async () => ({ mbPerS: await sourceMbPerS(KIB * KIB, sized(3)) }),
+          [STREAM]: async () => ({ mbPerS: await sourceMbPerS(KIB * KIB, sizedSeconds(3)) }),
         }),
       },
       bars: [
@@ -91,7 +108,10 @@ export const KAFKA_ROWS: Plan = {
       await system.commit({ requests: sized(15_000), perS: 1_000_000 });
     return {
       runs: eachOf(java, (system, share) =>
-        system.commit({ requests: sized(5 * share) * commitsPerS, perS: commitsPerS }),
+        system.commit({
+          requests: Math.ceil(sizedSeconds(5 * share) * commitsPerS),
+          perS: commitsPerS,
+        }),
       ),
       bars: withJava(shown('p50Ms', 'Kafka'), atMost(1, 'p99Ms', 'Kafka'), CPU),
     };
@@ -113,13 +133,13 @@ const produceWithJava = async (stage: Stage, load: JavaLoad): Promise<PreparedRo
 });
 
 const relevoBrokers = shared(async (stage) => {
-  const brokers = await stage.startRelevo();
+  const brokers = await ownVersion(stage);
   await warmUp(new JavaSystem(stage, brokers), WARM_UP_MS.relevo);
   return brokers;
 });
 
-const kafkaBrokers = shared(async (stage) => {
-  const brokers = { pids: await stage.startKafka(), kafka: stage.kafka.bootstrap };
+const warmKafka = shared(async (stage) => {
+  const brokers = await kafkaBrokers(stage);
   await warmUp(new JavaSystem(stage, brokers), WARM_UP_MS.kafka);
   return brokers;
 });
@@ -135,12 +155,12 @@ const started = shared(async (stage) => {
   const sdk = systems.has('Relevo') ? { Relevo: await relevoBrokers(stage) } : {};
   const java = {
     ...(await ifAsked(JAVA, relevoBrokers)),
-    ...(await ifAsked('Kafka', kafkaBrokers)),
+    ...(await ifAsked('Kafka', warmKafka)),
   };
   const allJava = {
     ...java,
     ...(await ifAsked(NO_FSYNC, relevoBrokers, { 'flush.mode': 'os' })),
-    ...(await ifAsked(FSYNC, kafkaBrokers, { 'flush.messages': '1' })),
+    ...(await ifAsked(FSYNC, warmKafka, { 'flush.messages': '1' })),
   };
   return { sdk, java, allJava, all: { ...sdk, ...allJava } };
 });

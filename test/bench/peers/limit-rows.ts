@@ -10,8 +10,8 @@ import { KIB } from '../systems.ts';
 import { replicate } from './bare-stream.ts';
 import { withCpu } from './cost.ts';
 import { JavaSystem } from './java-system.ts';
-import { sized } from './options.ts';
-import type { Plan } from './stage.ts';
+import { sized, sizedSeconds } from './options.ts';
+import { ownVersion, type Plan } from './stage.ts';
 
 const SERVER = fileURLToPath(new URL('./bare-server.ts', import.meta.url));
 const FILE = 'TCP to a file';
@@ -31,7 +31,7 @@ export const ONE_BROKER_ROWS: Plan = {
           const figures = await relevo.produce(load);
           return { ...figures, mbPerS: (at(figures, 'recordsPerS') * KIB) / 1e6 };
         },
-        [FILE]: async () => ({ mbPerS: await fileMbPerS(sized(4)) }),
+        [FILE]: async () => ({ mbPerS: await fileMbPerS(sizedSeconds(4)) }),
       },
       bars: [atLeast(0.5, 'mbPerS', FILE), shown('cpuS', FILE)],
     };
@@ -40,7 +40,7 @@ export const ONE_BROKER_ROWS: Plan = {
 
 export const LIMIT_ROWS: Plan = {
   limit: async (stage) => {
-    const relevo = await stage.startRelevo();
+    const relevo = await ownVersion(stage);
     const answers = await Promise.all([1, 2, 3].map(() => stage.startNode(SERVER).ask('')));
     const servers = answers.map((line) => JSON.parse(line) as { pid: number; port: number });
     const [pids, ports] = [servers.map(({ pid }) => pid), servers.map(({ port }) => port)];

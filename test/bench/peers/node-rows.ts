@@ -5,15 +5,19 @@ import { fromNpm, installed } from '../../interop/install.ts';
 import type { Figures } from '../../lib/figures.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { shown } from '../comparison.ts';
-import { createTopic, deleteTopic } from '../kafka-admin.ts';
+import { createTopic, deleteTopic, replicasOn } from '../kafka-admin.ts';
 import { PARTITIONS } from '../systems.ts';
 import { warmKafka, warmVersions } from './java-rows.ts';
-import { sized } from './options.ts';
+import { options, sized, systems } from './options.ts';
 import { eachOf, shared, type Plan, type PreparedRow, type Stage } from './stage.ts';
 
 const PROGRAM = join(import.meta.dirname, 'node-clients.mjs');
 /** node-rdkafka compiles librdkafka when it is installed. */
-const VERSIONS = { kafkajs: '2.2.4', '@platformatic/kafka': '1.35.0', 'node-rdkafka': '3.6.1' };
+const VERSIONS = {
+  kafkajs: '2.2.4',
+  '@platformatic/kafka': '1.35.0',
+  ...(!options.quick && { 'node-rdkafka': '3.6.1' }),
+};
 const ARRAYS = { action: 'send', callers: 4, perCall: 500 };
 const SEND_MS = 2000;
 const READ_RECORDS = 200_000;
@@ -31,12 +35,12 @@ type Client = (request: object) => Promise<Figures>;
 async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promise<PreparedRow> {
   const all = await clients(stage);
   const topic = randomUUID();
-  const clusters = [(await warmVersions(stage)).Relevo, await warmKafka(stage)];
+  const clusters = [...new Set([(await warmVersions(stage)).Relevo, await theirBrokers(stage)])];
   for (const { kafka } of clusters)
     await createTopic(kafka, {
       name: topic,
       numPartitions: PARTITIONS,
-      replicationFactor: 3,
+      replicationFactor: replicasOn(kafka),
       configs: [],
     });
   const isReadOnly = load.action === 'read';
@@ -51,9 +55,13 @@ async function row(stage: Stage, load: Readonly<Record<string, unknown>>): Promi
   };
 }
 
+/** Relevo can stand in for Kafka to show that the other clients work. */
+const theirBrokers = async (stage: Stage) =>
+  options.quick && !systems.has('Kafka') ? (await warmVersions(stage)).Relevo : warmKafka(stage);
+
 const clients = shared(async (stage) => {
   const { cluster } = (await warmVersions(stage)).Relevo;
-  const { kafka } = await warmKafka(stage);
+  const { kafka } = await theirBrokers(stage);
   const all: Record<string, Client> = {
     Relevo: start(stage, ROOT, '@relevo/client', String(cluster.bootstrap)),
   };

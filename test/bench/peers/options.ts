@@ -14,10 +14,17 @@ const HEADLINE = [
     'node-arrays,node-200-callers,node-consume',
 ];
 
+/** What `--quick` starts with: at least one row of each plan, and no broker of Kafka. */
+const QUICK = [
+  ...['--warm-tools', '--systems', 'sdk,java', '--only'],
+  'java-end-to-end,java-followed,node-consume,produce-1k-rf3,commits,one-broker,limit,steady-3',
+];
+const given = process.argv.slice(2);
+
 export const { values: options } = parseArgs({
-  args: process.argv
-    .slice(2)
-    .flatMap((argument) => (argument === '--headline' ? HEADLINE : argument)),
+  args: [...(given.includes('--quick') ? QUICK : []), ...given].flatMap((argument) =>
+    argument === '--headline' ? HEADLINE : argument,
+  ),
   options: {
     quick: { type: 'boolean', default: false },
     rounds: { type: 'string' },
@@ -35,8 +42,9 @@ export const { values: options } = parseArgs({
 });
 
 /** A quick run shows that everything works. It is too short for good figures. */
-const size = options.quick ? 0.02 : 1;
+const size = options.quick ? 0.005 : 1;
 export const sized = (amount: number): number => Math.ceil(amount * size);
+export const sizedSeconds = (seconds: number): number => (options.quick ? 0.1 : Math.ceil(seconds));
 
 export const rounds: number = Number(options.rounds ?? (options.quick ? 1 : 4));
 export const warmUps: number = Number(options['warm-ups'] ?? (options.quick ? 0 : 2));

@@ -5,7 +5,7 @@ import type { Figures } from '../../lib/figures.ts';
 import { LineProcess } from '../../lib/line-process.ts';
 import { ROOT } from '../../lib/paths.ts';
 import type { Row, Run } from '../comparison.ts';
-import type { KafkaCluster } from '../kafka.ts';
+import { QUICK_JVM, type KafkaCluster } from '../kafka.ts';
 import { RelevoSystem } from './relevo-system.ts';
 
 const JAVA_SOURCES = [
@@ -44,8 +44,9 @@ export class Stage {
   /** Returns the process ids. */
   async startKafka(): Promise<number[]> {
     this.#ends.push(() => this.kafka.stop());
-    await this.kafka.start(3);
-    return [1, 2, 3].flatMap((id) => this.kafka.broker(id).pid() ?? []);
+    const ids = this.kafka.isQuick ? [1] : [1, 2, 3];
+    await this.kafka.start(ids.length);
+    return ids.flatMap((id) => this.kafka.broker(id).pid() ?? []);
   }
 
   async startRelevo(root = ROOT, brokers = 3): Promise<RelevoSystem> {
@@ -56,7 +57,8 @@ export class Stage {
 
   async startJava(main: string, ...args: string[]): Promise<LineProcess> {
     this.#classPath ??= await this.kafka.compile(...JAVA_SOURCES.map((file) => join(ROOT, file)));
-    return this.#start('java', [...JAVA_OPTIONS, '-cp', this.#classPath, main, ...args]);
+    const jvm = [...JAVA_OPTIONS, ...(this.kafka.isQuick ? QUICK_JVM : [])];
+    return this.#start('java', [...jvm, '-cp', this.#classPath, main, ...args]);
   }
 
   /** The program uses the built packages, as an application does. */
@@ -89,9 +91,16 @@ export function shared<Value>(start: (stage: Stage) => Promise<Value>): typeof s
   };
 }
 
+export const ownVersion = shared((stage) => stage.startRelevo());
+
+export const kafkaBrokers = shared(async (stage) => ({
+  pids: await stage.startKafka(),
+  kafka: stage.kafka.bootstrap,
+}));
+
 /** This version, and with `--before` the other one. */
 export const versions = shared<Record<string, RelevoSystem>>(async (stage) => ({
-  Relevo: await stage.startRelevo(),
+  Relevo: await ownVersion(stage),
   ...(stage.beforeRoot !== undefined && { before: await stage.startRelevo(stage.beforeRoot) }),
 }));
 

@@ -23,8 +23,6 @@ export interface SteadyOrder {
 
 const RECORDS_PER_S = 3000;
 const VALUE = randomBytes(200);
-/** These records come first and are not measured, so that queues have their usual length. */
-const LEAD_IN = RECORDS_PER_S;
 /** So large that each log gets its own files at once, like those of a topic in use. */
 const FIRST_VALUE = randomBytes(65 * 1024);
 
@@ -66,11 +64,13 @@ async function measure(producer: Producer, order: SteadyOrder): Promise<Figures>
       }
     }
   };
-  await sendUpTo(LEAD_IN);
+  // These records come first and are not measured, so that queues have their usual length.
+  const leadIn = Math.ceil(Math.min(1, seconds) * RECORDS_PER_S);
+  await sendUpTo(leadIn);
   const [startS, startMs] = [cpuS(pids), performance.now()];
-  await sendUpTo(LEAD_IN + seconds * RECORDS_PER_S);
+  await sendUpTo(leadIn + seconds * RECORDS_PER_S);
   const [usedS, tookMs] = [cpuS(pids) - startS, performance.now() - startMs];
-  const latencies = (await Promise.all(sent)).slice(LEAD_IN);
+  const latencies = (await Promise.all(sent)).slice(leadIn);
   return {
     p50Ms: percentile(latencies, 0.5),
     p99Ms: percentile(latencies, 0.99),

@@ -4,7 +4,7 @@ import type { Figures } from '../../lib/figures.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { atMost, shown, type Bar } from '../comparison.ts';
 import { untilQuiet } from './cost.ts';
-import { sized } from './options.ts';
+import { sizedSeconds } from './options.ts';
 import type { RelevoSystem } from './relevo-system.ts';
 import { eachOf, shared, versions, type Plan, type PreparedRow, type Stage } from './stage.ts';
 import type { SteadyOrder } from './steady-producer.ts';
@@ -40,11 +40,11 @@ async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise
   for (const system of Object.values(systems)) {
     await system.createTopic(topic, { partitions, replicas: 3 });
     // The first row has new brokers, whose code is not optimised yet.
-    await send(system, topic === FEW_PARTITIONS ? sized(10) : 1);
+    await send(system, sizedSeconds(topic === FEW_PARTITIONS ? 10 : 1));
     await untilQuiet(system.pids);
   }
   return {
-    runs: eachOf(systems, (system, share) => send(system, sized(SECONDS * share))),
+    runs: eachOf(systems, (system, share) => send(system, sizedSeconds(SECONDS * share))),
     bars: [
       ...bars,
       ...['p50Ms', 'p99Ms', 'cores'].map((figure) => shown(figure, 'before')),

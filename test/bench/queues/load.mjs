@@ -8,16 +8,14 @@ import { serve } from '../../interop/programs/lines.mjs';
 const JOB_BYTES = 100;
 const ADDING = 200;
 const CONCURRENCY = 100;
-/** A queue that has been silent for so long is empty. */
-const SILENCE_MS = 10_000;
 
 const textOf = (number) => String(number).padEnd(JOB_BYTES);
 
 export function serveLoad(driver) {
   const confirmed = [];
   async function add({ queue, jobs }) {
-    await driver.create(queue);
     confirmed.length = 0;
+    await driver.create(queue);
     let next = 0;
     const startMs = performance.now();
     const addAgain = async () => {
@@ -29,7 +27,8 @@ export function serveLoad(driver) {
     await Promise.all(Array.from({ length: ADDING }, addAgain));
     return (1000 * jobs) / (performance.now() - startMs);
   }
-  async function work({ queue, numbers = confirmed }) {
+  /** A queue that has been silent for `silenceMs` is empty. */
+  async function work({ queue, silenceMs, numbers = confirmed }) {
     const missing = new Set(numbers);
     const startMs = performance.now();
     let lastMs = startMs;
@@ -37,7 +36,7 @@ export function serveLoad(driver) {
       missing.delete(Number(text));
       lastMs = performance.now();
     });
-    while (missing.size > 0 && performance.now() - lastMs < SILENCE_MS) {
+    while (missing.size > 0 && performance.now() - lastMs < silenceMs) {
       await new Promise((resume) => setTimeout(resume, 20));
     }
     await stop();

@@ -1,14 +1,11 @@
 /** The servers that queue-peers.ts compares, each with the program that makes its load. */
-import { spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { fromNpm, installed } from '../../interop/install.ts';
+import { fromConda, fromNpm, installed } from '../../interop/install.ts';
 import { TestCluster } from '../../lib/cluster.ts';
-import { LineProcess } from '../../lib/line-process.ts';
 import { freePorts } from '../../lib/ports.ts';
+import { startDaemon } from '../../lib/servers/daemon.ts';
 import { startNatsCluster } from '../../lib/servers/nats.ts';
-import { until } from '../../lib/wait.ts';
-import { output } from '../programs.ts';
 
 export interface QueueServers {
   /** Arguments of node for the load. */
@@ -42,27 +39,16 @@ export async function startRelevo(brokers: number): Promise<QueueServers> {
 
 /** Without `settings`, Redis only writes snapshots, as with Debian's configuration. */
 export async function startRedis(directory: string, ...settings: string[]): Promise<QueueServers> {
-  if (spawnSync('which', ['redis-server']).status !== 0) {
-    throw new Error('redis-server is missing (Debian: apt-get install redis-server)');
-  }
+  const redis = installed('redis', fromConda('redis-server=7.2', 'bin/redis-server'));
+  if ('missing' in redis) throw new Error(`Redis is missing: ${redis.missing}`);
   mkdirSync(directory);
   const port = String((await freePorts(1))[0]);
-  const options = ['--bind', '127.0.0.1', '--port', port, '--dir', directory, '--logfile', 'log'];
-  const start = async (): Promise<LineProcess> => {
-    const started = new LineProcess('redis-server', [...options, ...settings]);
-    await until('Redis', async () =>
-      (await output('redis-cli', ['-p', port, 'ping'])).includes('PONG'),
-    );
-    return started;
-  };
-  let server = await start();
+  const options = ['--bind', '127.0.0.1', '--port', port, '--dir', directory];
+  const server = await startDaemon([...redis.command, ...options, ...settings], 'Ready to accept');
   return {
     load: [...installedLoad('bullmq', 'bullmq@6', 'ioredis@5'), port],
-    kill: () => {
-      server.signal('SIGKILL');
-      return server.ended();
-    },
-    restart: async () => (server = await start()),
+    kill: () => server.kill(),
+    restart: () => server.start(),
   };
 }
 

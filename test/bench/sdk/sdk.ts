@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- sdk [--before DIR] [--only produce,consume] [--rounds N] [--json FILE] [--strict]`
+ * `npm run bench -- sdk [--before DIR] [--only produce,consume] [--rounds N] [--json FILE] [--strict] [--quick]`
  *
  * The SDK with its defaults: keyed records of 1 KiB, six partitions, three brokers. Callers that await each send, and one that
  * enqueues in bulk, are compared with `lingerMs: 0`. A new group reads record by record. DIR is a built clone of another
@@ -19,9 +19,10 @@ import { measured, output } from '../programs.ts';
 
 const { values } = parseArgs({
   options: {
+    quick: { type: 'boolean', default: false },
     before: { type: 'string' },
     only: { type: 'string' },
-    rounds: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
     json: { type: 'string' },
     strict: { type: 'boolean', default: false },
   },
@@ -29,7 +30,9 @@ const { values } = parseArgs({
 const before = values.before === undefined ? undefined : resolve(values.before);
 
 const RATE = 'recordsPerS';
-const READ_RECORDS = 400_000;
+const SIZE = values.quick ? 0.01 : 1;
+const READ_RECORDS = 400_000 * SIZE;
+const WARM_UP_SHARE = values.quick ? 0 : 0.5;
 const WRITES = {
   '1 caller': { load: 'send', callers: 1, records: 500 },
   '20 callers': { load: 'send', callers: 20, records: 3_000 },
@@ -70,17 +73,17 @@ async function produceRows(cluster: TestCluster): Promise<Row[]> {
     const writing =
       (variant: object): Run =>
       async (share) => {
-        const [topic, records] = [randomUUID(), Math.ceil(load.records * share)];
+        const [topic, records] = [randomUUID(), Math.ceil(load.records * share * SIZE)];
         await admin.createTopic({ topic, partitions: 6 });
         const figures = await measure(cluster, {
           ...load,
           ...variant,
           topic,
           records,
-          warmUp: records / 2,
+          warmUp: records * WARM_UP_SHARE,
         });
         await admin.deleteTopic(topic, { purge: true });
-        await output('sync', []);
+        if (!values.quick) await output('sync', []);
         return figures;
       };
     const others = {
@@ -102,7 +105,7 @@ async function filled(cluster: TestCluster): Promise<(root: string) => Run> {
   await relevo.close();
   await measure(cluster, { ...load, load: 'enqueue', warmUp: 0 });
   return (root) => () =>
-    measure(cluster, { ...load, load: 'consume', root, warmUp: READ_RECORDS / 2 });
+    measure(cluster, { ...load, load: 'consume', root, warmUp: READ_RECORDS * WARM_UP_SHARE });
 }
 
 async function consumeRows(cluster: TestCluster): Promise<Row[]> {
@@ -122,7 +125,7 @@ async function consumeRows(cluster: TestCluster): Promise<Row[]> {
 
 export function run(): Promise<boolean> {
   const parts = chosen('part', values.only, { produce: produceRows, consume: consumeRows });
-  const rounds = countOf('rounds', values.rounds, 100);
+  const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   return compared(values, async (comparison) => {
     try {
       const cluster = await start();
