@@ -8,8 +8,6 @@ import { atExit } from './at-exit.ts';
 export const ADMIN = { username: 'admin', password: 'the password of the admin' };
 export const BROKER = { subject: 'CN=broker', hosts: ['127.0.0.1', 'localhost'] };
 
-export type SecureFiles = Awaited<ReturnType<typeof secureFiles>>;
-
 export async function secureFiles() {
   const directory = mkdtempSync(join(tmpdir(), 'relevo-secure-'));
   atExit(() => rmSync(directory, { recursive: true, force: true }));
