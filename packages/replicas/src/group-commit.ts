@@ -25,9 +25,9 @@ export interface GroupCommitDeps {
 interface Owner {
   readonly isOpen: boolean;
   readonly log: PartitionLog;
-  readonly leader: { hasFullDisk: boolean } | undefined;
   readonly follower: { readonly replica: FollowerReplica } | undefined;
   synced(end: Offset): void;
+  syncRefused(error: LogError): void;
   fail(reason: string): void;
 }
 
@@ -36,7 +36,7 @@ export class GroupCommit {
   readonly #deps: GroupCommitDeps;
   /** When the running sync began. */
   #startedMs: number | undefined;
-  /** The records are synced, but the disk had no room for the note that the log holds records. */
+  /** The last sync found no room: for records that are only in memory, or for a note about the log. */
   #lacksRoom = false;
 
   constructor(partition: Owner, deps: GroupCommitDeps) {
@@ -93,7 +93,7 @@ export class GroupCommit {
           return;
         }
         this.#lacksRoom = true;
-        if (partition.leader !== undefined) partition.leader.hasFullDisk = true;
+        partition.syncRefused(error);
       },
     );
   };

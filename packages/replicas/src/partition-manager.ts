@@ -528,6 +528,7 @@ export class PartitionManager implements PartitionIo {
       committed: (partition, bytes) => this.#watchers.committed(partition, bytes),
       reviewIsr: (partition) => this.#reviewIsr(partition),
       followerSynced: (partition) => this.#client.synced(partition),
+      followerSyncRefused: (partition, error) => this.#client.syncRefused(partition, error),
       followerMoved: (partition) => this.#followerReads?.changed(partition),
       roleChanged: (partition) => {
         this.#followerReads?.changed(partition);

@@ -54,6 +54,8 @@ export interface PartitionEvents {
   reviewIsr(partition: Partition): void;
   /** As follower: more of the log is durable. */
   followerSynced(partition: Partition): void;
+  /** As follower: the disk has no room to make the log durable. */
+  followerSyncRefused(partition: Partition, error: LogError): void;
   /** As follower: the phase or the high watermark may have changed. */
   followerMoved(partition: Partition): void;
   /** The role has changed: fetches and waiting subscriptions must check again. */
@@ -472,6 +474,12 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
       this.followerMoved(this.#follower);
       this.#deps.events.followerSynced(this);
     }
+  }
+
+  /** A sync found no room on the disk. It will be repeated, but nobody should wait for that. */
+  syncRefused(error: LogError): void {
+    if (this.#leader !== undefined) this.#leader.hasFullDisk = true;
+    else if (this.#follower !== undefined) this.#deps.events.followerSyncRefused(this, error);
   }
 
   #watermarkMoved(role: LeaderRole): void {

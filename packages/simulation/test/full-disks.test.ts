@@ -170,3 +170,25 @@ test("a producer that has filled the followers' disks goes on after the topic is
     await relevo.admin.deleteRecords({ topic, before: 'latest' });
     await send(relevo);
   }, 100_000));
+
+test('a follower without room to sync what it has appended leaves the in-sync set at once', () =>
+  staged(async ({ world, relevo, cluster }) => {
+    const inSync = async (): Promise<readonly number[] | undefined> =>
+      (await relevo.admin.describeTopic(topic)).partitions[0]?.isr.toSorted();
+    // Once the log has its files, small appends stay in memory, so only their sync needs room.
+    await world.sleep(6000);
+    const producer = relevo.producer();
+    await producer.send({ topic, value: 'more' });
+    const { disk } = cluster.process(1);
+    const { capacityBytes } = disk;
+    disk.capacityBytes = disk.usedBytes;
+    const startedMs = world.nowMs;
+    await producer.send({ topic, value: 'more' });
+    // Half of the lag time leaves room for a new controller, if this broker was the active one.
+    expect(world.nowMs - startedMs).toBeLessThan(2500);
+    await world.sleep(12_000);
+    expect(await inSync()).toEqual([0, 2]);
+    disk.capacityBytes = capacityBytes;
+    await world.sleep(12_000);
+    expect(await inSync()).toEqual([0, 1, 2]);
+  }));

@@ -94,7 +94,7 @@ interface Followed {
   handle: number;
   /** The log start of the leader. */
   leaderStart: Offset;
-  /** The last append failed because the disk is full, and this was logged. */
+  /** The last append or sync failed because the disk is full, and this was logged. */
   isDiskFull: boolean;
   /** The last batches were damaged, and this was logged. */
   gotDamage: boolean;
@@ -211,6 +211,18 @@ export class LeaderLink {
       const position = { lastEpoch: partition.lastEpoch, endOffset: partition.logEndOffset };
       this.#perform(followed, replica.prepared(position, this.#deps.clock.monotonicMs()));
     }
+  }
+
+  /**
+   * The disk has no room to make the appended batches durable. No further append may come to be
+   * refused, because the producers wait for these batches.
+   */
+  syncRefused(partition: Partition, error: LogError): void {
+    const followed = this.#followed.get(partition);
+    if (followed?.role.replica.phase !== 'following') return;
+    this.#dropHeld(followed);
+    this.#refused(followed, error, 'cannot sync what the leader sent');
+    this.#retryAt(followed.role.replica.deadlineMs);
   }
 
   #acknowledge(followed: Followed): void {
@@ -475,7 +487,7 @@ export class LeaderLink {
     this.#deps.turn.atEnd(this.#flush);
   }
 
-  /** The log could not append or truncate. Tries again, after a delay if the disk is full. */
+  /** The log could not append, sync or truncate. Tries again, after a delay if the disk is full. */
   #refused(followed: Followed, error: LogError, what: string): void {
     const { partition, role } = followed;
     const isFull = error.kind === 'diskFull';

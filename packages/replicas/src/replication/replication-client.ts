@@ -3,6 +3,7 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { LogError } from '@relevo/log/files/log-error';
 import { LeaderLink } from './leader-link.ts';
 import type { LeaderLinkDeps } from './leader-link.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
@@ -45,6 +46,12 @@ export class ReplicationClient {
   synced(partition: Partition): void {
     const role = this.#followed.get(partition);
     if (role !== undefined) this.#links.get(role.leaderId)?.synced(partition);
+  }
+
+  /** The disk has no room to make the partition's log durable. */
+  syncRefused(partition: Partition, error: LogError): void {
+    const role = this.#followed.get(partition);
+    if (role !== undefined) this.#links.get(role.leaderId)?.syncRefused(partition, error);
   }
 
   /**
