@@ -12,7 +12,7 @@ import { until } from '../lib/wait.ts';
 
 const PARTITIONS = 6;
 const PROGRAM = fileURLToPath(
-  new URL('../../packages/examples/src/log-counts.ts', import.meta.url),
+  new URL('../../packages/examples/dist/log-counts.js', import.meta.url),
 );
 /** Later than every line, so the last minutes are complete. */
 const END = '9999-12-31 23:59 the end';
@@ -43,7 +43,7 @@ afterAll(async () => {
 });
 
 function start(): ChildProcess {
-  const args = ['--import', 'tsx', '--conditions=@relevo/source', PROGRAM];
+  const args = [PROGRAM];
   const env = { PATH: process.env['PATH'], RELEVO_BOOTSTRAP: cluster.bootstrap.join(',') };
   const child = spawn(process.execPath, args, { env, stdio: ['ignore', 'ignore', 'pipe'] });
   child.stderr.on('data', (chunk: Buffer) => (errors += chunk.toString()));

@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, readdirSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { cachedFolder } from '../lib/cached-folder.ts';
+import { environmentForDownloads } from '../lib/extra-authorities.ts';
 
 const PROGRAMS = join(import.meta.dirname, 'programs');
 const INSTALL_MS_MAX = 300_000;
@@ -44,7 +45,12 @@ export function installed(name: string, { needs, version, ...how }: Installation
 }
 
 function run(folder: string, program: string, ...args: string[]): void {
-  const options = { cwd: folder, encoding: 'utf8', timeout: INSTALL_MS_MAX } as const;
+  const options = {
+    cwd: folder,
+    env: environmentForDownloads(),
+    encoding: 'utf8',
+    timeout: INSTALL_MS_MAX,
+  } as const;
   const { status, stderr, stdout, error } = spawnSync(program, args, options);
   if (status === 0) return;
   const why = error?.message ?? (stderr || stdout);

@@ -17,8 +17,11 @@ import { performance } from 'node:perf_hooks';
 import { fileURLToPath } from 'node:url';
 import { CLI } from './paths.ts';
 import { atExit } from './at-exit.ts';
+import { dropExtraAuthorities } from './extra-authorities.ts';
 import { freePorts } from './ports.ts';
 import { DEADLINE_MS, until } from './wait.ts';
+
+dropExtraAuthorities();
 
 /** The benchmarks also run these files with earlier versions, which do not have the setting. */
 const KNOWS_KAFKA = existsSync(
@@ -120,8 +123,7 @@ export class BrokerProcess {
       [...this.#nodeArguments, ...program, 'broker', '--config', this.configFile],
       {
         stdio: ['ignore', 'pipe', 'pipe'],
-        // These brokers reach only loopback, and Node.js takes a tenth of a second to load extra authorities.
-        env: { ...withoutSettings(process.env), NODE_EXTRA_CA_CERTS: undefined },
+        env: withoutSettings(process.env),
         detached: this.#detached,
       },
     );

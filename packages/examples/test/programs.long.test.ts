@@ -51,15 +51,11 @@ interface Program {
 }
 
 function start(name: string, ...args: string[]): Program {
-  const file = new URL(`../src/${name}.ts`, import.meta.url);
-  const child = spawn(
-    process.execPath,
-    ['--import', 'tsx', '--conditions=@relevo/source', fileURLToPath(file), ...args],
-    {
-      env: { PATH: process.env['PATH'], RELEVO_BOOTSTRAP: cluster.bootstrap.join(',') },
-      stdio: ['ignore', 'ignore', 'pipe'],
-    },
-  );
+  const file = new URL(`../dist/${name}.js`, import.meta.url);
+  const child = spawn(process.execPath, [fileURLToPath(file), ...args], {
+    env: { PATH: process.env['PATH'], RELEVO_BOOTSTRAP: cluster.bootstrap.join(',') },
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
   children.add(child);
   let errors = '';
   child.stderr.on('data', (chunk: Buffer) => (errors += chunk.toString()));

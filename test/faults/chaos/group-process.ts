@@ -1,6 +1,7 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { LineProcess } from '../../lib/line-process.ts';
+import { compiledProgram } from '../../lib/compiled-program.ts';
 import { until } from '../../lib/wait.ts';
 import { eventsOf, type GroupEvent } from './group-events.ts';
 
@@ -86,7 +87,6 @@ export function relevoInstance(
   file: string,
   facts: { readonly brokers: readonly string[]; readonly topic: string; readonly group: string },
 ): GroupProcess {
-  const options = ['--import', 'tsx', '--conditions=@relevo/source'];
   const args = [file, facts.brokers.join(','), facts.topic, facts.group];
-  return new GroupProcess(name, file, [process.execPath, ...options, PROGRAM, ...args]);
+  return new GroupProcess(name, file, [process.execPath, compiledProgram(PROGRAM), ...args]);
 }

@@ -4,15 +4,13 @@ import { kafkaClassPath } from '../../bench/kafka.ts';
 import { CONFLUENT_KAFKA_PACKAGE } from '../../interop/clients.ts';
 import { QUICK_JAVA, fromMaven, fromPypi, installed } from '../../interop/install.ts';
 import type { Command, Installation } from '../../interop/install.ts';
+import { compiledProgram } from '../../lib/compiled-program.ts';
 
 const pathOf = (program: string): string => join(import.meta.dirname, 'programs', program);
 
 export const withSdk = (program: string): Command => [
   process.execPath,
-  '--import',
-  'tsx',
-  '--conditions=@relevo/source',
-  pathOf(program),
+  compiledProgram(pathOf(program)),
 ];
 
 export const withJava = (program: string): Command =>
