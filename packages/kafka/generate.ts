@@ -5,7 +5,15 @@
  *
  *     npm run generate
  */
-import { mkdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { format } from 'prettier';
@@ -567,9 +575,14 @@ export const kebabCase = (text: string): string =>
 
 async function main(): Promise<void> {
   const files = await generate();
-  rmSync(OUTPUT, { recursive: true, force: true });
   mkdirSync(OUTPUT, { recursive: true });
-  for (const [path, source] of files) writeFileSync(join(OUTPUT, path), source);
+  for (const path of readdirSync(OUTPUT)) if (!files.has(path)) rmSync(join(OUTPUT, path));
+  for (const [path, source] of files) {
+    const target = join(OUTPUT, path);
+    // A new time of change would start a build, perhaps under running tests.
+    if (!existsSync(target) || readFileSync(target, 'utf8') !== source)
+      writeFileSync(target, source);
+  }
   process.stdout.write(`wrote ${files.size} files to packages/kafka/src/gen\n`);
 }
 

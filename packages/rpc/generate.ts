@@ -5,7 +5,15 @@
  *
  *     npm run generate
  */
-import { mkdirSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Audience } from '@relevo/base/ports';
@@ -546,8 +554,11 @@ async function main(): Promise<void> {
     if (path.endsWith('.ts') && !files.has(path)) rmSync(join(OUTPUT, path));
   }
   for (const [path, source] of files) {
-    mkdirSync(dirname(join(OUTPUT, path)), { recursive: true });
-    writeFileSync(join(OUTPUT, path), source);
+    const target = join(OUTPUT, path);
+    // A new time of change would start a build, perhaps under running tests.
+    if (existsSync(target) && readFileSync(target, 'utf8') === source) continue;
+    mkdirSync(dirname(target), { recursive: true });
+    writeFileSync(target, source);
   }
   process.stdout.write(`wrote ${files.size} files to packages/rpc/src/gen\n`);
 }
