@@ -44,6 +44,13 @@ export function installed(name: string, { needs, version, ...how }: Installation
   }
 }
 
+/** For a test that cannot do without it. */
+export function required(name: string, installation: Installation): Command {
+  const found = installed(name, installation);
+  if ('missing' in found) throw new Error(`${name} is missing: ${found.missing}`);
+  return found.command;
+}
+
 function run(folder: string, program: string, ...args: string[]): void {
   const options = {
     cwd: folder,
@@ -84,12 +91,14 @@ export const fromPypi = (program: string, ...packages: string[]): Installation =
   command: (folder) => [join(folder, 'python', 'bin', 'python'), resolve(PROGRAMS, program)],
 });
 
-/** Unpacks the packages instead of installing them, so that the system stays as it is. */
-export const fromDebian = (
-  program: string,
-  binary: string,
-  ...packages: string[]
-): Installation => ({
+/** `binary`: a program that one of the packages brings. */
+export const programFromPypi = (binary: string, ...packages: string[]): Installation => ({
+  ...fromPypi('', ...packages),
+  command: (folder) => [join(folder, 'python', 'bin', binary)],
+});
+
+/** Unpacks the packages instead of installing them, so that the system stays as it is. The command is `path` in them. */
+export const unpackedDebian = (path: string, ...packages: string[]): Installation => ({
   needs: 'apt-get',
   version: packages.join(' '),
   install: (folder) => {
@@ -102,6 +111,15 @@ export const fromDebian = (
     const files = readdirSync(folder).filter((name) => name.endsWith('.deb'));
     for (const file of files) run(folder, 'dpkg-deb', '-x', file, folder);
   },
+  command: (folder) => [join(folder, path)],
+});
+
+export const fromDebian = (
+  program: string,
+  binary: string,
+  ...packages: string[]
+): Installation => ({
+  ...unpackedDebian(binary, ...packages),
   command: (folder) => {
     const libraries = readdirSync(join(folder, 'usr', 'lib')).map((name) =>
       join(folder, 'usr', 'lib', name),

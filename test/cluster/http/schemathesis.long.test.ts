@@ -1,13 +1,13 @@
 /** Schemathesis makes valid and invalid requests from the OpenAPI document. It needs Python, and is installed on first use. */
 import { execFile } from 'node:child_process';
-import { existsSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
+import { programFromPypi, required } from '../../interop/install.ts';
 import { PATIENT, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf } from '../../lib/http.ts';
 
-const HOME = resolve('node_modules/.cache/schemathesis');
 const run = promisify(execFile);
 const CHECKS = 'not_a_server_error,content_type_conformance,response_schema_conformance';
 
@@ -27,10 +27,7 @@ def before_call(context, case, kwargs):
 `;
 
 test('no request gets a 5xx, and every answer fits the document', async () => {
-  if (!existsSync(join(HOME, 'bin/st'))) {
-    await run('python3', ['-m', 'venv', HOME]);
-    await run(join(HOME, 'bin/pip'), ['-q', 'install', 'schemathesis==4.32.5']);
-  }
+  const [program] = required('schemathesis', programFromPypi('st', 'schemathesis==4.32.5'));
   const cluster = await TestCluster.start({ settings: { ...API, ...PATIENT } });
   onTestFinished(() => cluster.destroy());
   const api = clientOf(cluster);
@@ -55,7 +52,7 @@ test('no request gets a 5xx, and every answer fits the document', async () => {
     'all',
   ];
   const env = { ...process.env, SCHEMATHESIS_HOOKS: 'hooks', no_proxy: '*' };
-  const { stdout, code = 0 } = await run(join(HOME, 'bin/st'), ['run', url, ...options], {
+  const { stdout, code = 0 } = await run(program, ['run', url, ...options], {
     cwd: cluster.directory,
     env,
     maxBuffer: 2 ** 26,

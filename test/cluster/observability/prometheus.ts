@@ -2,19 +2,17 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { installed, unpackedDebian } from '../../interop/install.ts';
 import { until } from '../../lib/wait.ts';
 
-/** The directory where .ci/run unpacks Debian's package. */
-const UNPACKED = fileURLToPath(
-  new URL('../../../node_modules/.cache/prometheus/usr/bin', import.meta.url),
-);
-
-/** The path of `prometheus` or `promtool`. Undefined if it is missing. */
-export const findProgram = (name: string): string | undefined =>
-  [...(process.env['PATH'] ?? '').split(delimiter), UNPACKED]
-    .map((folder) => join(folder, name))
-    .find((path) => existsSync(path));
+/** The path of `prometheus` or `promtool`: on the PATH, or else from Debian's package. Undefined if it is missing. */
+export function findProgram(name: string): string | undefined {
+  const paths = (process.env['PATH'] ?? '').split(delimiter).map((folder) => join(folder, name));
+  const own = paths.find((path) => existsSync(path));
+  if (own !== undefined) return own;
+  const found = installed('prometheus', unpackedDebian(`usr/bin/${name}`, 'prometheus'));
+  return 'command' in found ? found.command[0] : undefined;
+}
 
 /** Runs promtool. Returns its output if it found problems, otherwise nothing. */
 export function promtool(program: string, folder: string, args: readonly string[]): string[] {

@@ -9,13 +9,13 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { Relevo } from '@relevo/client';
+import { fromGoProxy, installed } from '../../interop/install.ts';
 import { ROOT } from '../../lib/paths.ts';
 import { atExit } from '../../lib/at-exit.ts';
 import { until } from '../../lib/wait.ts';
 
-const GO_TOOLS = join(ROOT, 'node_modules', '.cache', 'go');
 const PAGES = ['README.md', 'docs/tour.md'];
 const BLOCK = /^```(sh|ts)\n([\s\S]*?)^```/gm;
 /** How long a command runs that only ends with Ctrl-C. */
@@ -34,7 +34,7 @@ const BLOCK_MAX_MS = 300_000;
 
 const home = mkdtempSync(join(tmpdir(), 'relevo-tour-'));
 symlinkSync(join(ROOT, 'node_modules'), join(home, 'node_modules'));
-const env = { ...process.env, PATH: [GO_TOOLS, process.env['PATH']].join(delimiter) };
+const env = { ...process.env };
 let running: ChildProcess | undefined;
 
 /** Brokers that the reader starts in a terminal of their own are ended by their path. */
@@ -90,9 +90,11 @@ function typed(block: string): string {
 /** Installs grpcurl if possible. */
 function hasGrpcurl(): boolean {
   if (spawnSync('grpcurl', ['-version'], { env }).status === 0) return true;
-  const tool = 'github.com/fullstorydev/grpcurl/cmd/grpcurl@v1.9.4';
-  const installed = spawnSync('go', ['install', tool], { env: { ...env, GOBIN: GO_TOOLS } });
-  return installed.status === 0;
+  const tool = fromGoProxy('github.com/fullstorydev/grpcurl/cmd/grpcurl', 'v1.9.4');
+  const found = installed('grpcurl', tool);
+  if ('missing' in found) return false;
+  env['PATH'] = [dirname(found.command[0]), env['PATH']].join(delimiter);
+  return true;
 }
 
 function run(program: string, args: string[], input = ''): string {

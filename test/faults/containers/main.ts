@@ -18,6 +18,7 @@ import { chaos, type ChaosResult, type FaultOutcome, type Totals } from './lib/c
 import { assertEngine } from './lib/engine.ts';
 import type { FaultKind, Setting } from './lib/faults.ts';
 import { faultsNamed, fixedPlan, randomPlan } from './lib/plan.ts';
+import { toxiproxy } from './lib/tools.ts';
 
 const { values } = parseArgs({
   options: {
@@ -42,6 +43,8 @@ console.log(
   `${brokers} brokers, ` +
     (minutes === undefined ? 'each fault once' : `seed ${values.seed}, ${minutes} min`),
 );
+// An installation in the middle of a run would stall its clients.
+if (chosen.some(({ name }) => name === 'slow-leader')) toxiproxy();
 const skipped: string[] = [];
 const results: ChaosResult[] = [];
 for (const setting of ['plain', 'laboratory', 'previous'] satisfies Setting[]) {

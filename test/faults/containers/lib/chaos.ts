@@ -81,7 +81,7 @@ export async function chaos(options: ChaosOptions): Promise<ChaosResult> {
   const laboratory = setting === 'laboratory';
   const cluster = await ContainerCluster.start({
     brokers,
-    ...(laboratory && { dataBytes: LABORATORY_BYTES, fakeClock: await libfaketime() }),
+    ...(laboratory && { dataBytes: LABORATORY_BYTES, fakeClock: libfaketime() }),
     ...(setting === 'previous' && previousImage !== undefined && { image: previousImage }),
   });
   // If the reaper of testcontainers is off, nobody else removes the containers.

@@ -96,7 +96,7 @@ const killAll = async (_: ContainerBroker, { cluster }: Scene): Promise<Undo> =>
 /** Delays what others send to the broker, and its answers, by 100 to 200 ms. */
 const slow = async (victim: ContainerBroker): Promise<Undo> => {
   const api = ['-host', '127.0.0.1', '-port', PROXY_API_PORT];
-  const undo = await victim.intercept(await toxiproxy(), ...api);
+  const undo = await victim.intercept(toxiproxy(), ...api);
   const listen = `0.0.0.0:${PROXY_PORT}`;
   const proxy = { name: 'broker', listen, upstream: '127.0.0.1:9093', enabled: true };
   const latency = { type: 'latency', attributes: { latency: 150, jitter: 50 } };
