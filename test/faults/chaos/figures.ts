@@ -17,6 +17,8 @@ export interface Context {
 }
 
 const EXAMPLES_SHOWN = 3;
+/** The prefixes of the figures of `verdictFigures`. */
+const LOADS = ['', 'controller', 'freeze', 'rolling', 'whole', 'busy'];
 
 const never = (prefixes: readonly string[], names: readonly string[]): Bars =>
   Object.fromEntries(prefixes.flatMap((prefix) => names.map((name) => [named(prefix, name), 0])));
@@ -50,18 +52,16 @@ export const bars: Bars = {
   groupFrozenTakeoverMsMax: 11_000,
   groupOthersPauseMsMax: 200,
   groupCoordinatorFailoverMsMax: 1000,
-  ...never(
-    ['', 'controller', 'freeze', 'rolling', 'whole', 'busy'],
-    [
-      'failed',
-      'lost',
-      'duplicated',
-      'reordered',
-      'misplaced',
-      'consumerAnomalies',
-      'historyAnomalies',
-    ],
-  ),
+  ...never(LOADS, [
+    'failed',
+    'lost',
+    'duplicated',
+    'reordered',
+    'misplaced',
+    'consumerAnomalies',
+    'historyAnomalies',
+  ]),
+  ...Object.fromEntries(LOADS.map((prefix) => [named(prefix, 'acked'), { least: 1 }])),
   ...never(['transaction', 'queue', 'ordered'], ['crashes', 'stuck']),
   ...never(['transaction', 'liveReader'], ['lost', 'duplicated', 'reordered', 'foreign']),
   ...never(
