@@ -11,24 +11,52 @@ const SIMULATIONS = [
   'packages/*/test/**/*-{chaos,model,property}.test.ts',
 ];
 
-/** Real clusters that are upgraded, damaged, secured or connected to other systems. `npm run test:operations`. */
-const OPERATIONS = [
-  'test/cluster/{upgrade,groups,kafka-habits,bad-input,doctor,slow-readers}.test.ts',
-  'test/cluster/{testing,streams-command}.test.ts',
-  'test/cluster/streams-{operations,steps}.test.ts',
-  'test/cluster/{connect,http,mqtt,security,streams-backlog}/*.test.ts',
+/** The packages whose tests take longest, and the rules of the repository. `npm run test:integration`. */
+const INTEGRATION = [
+  'packages/{cli,kafka,log,quorum,rpc,runtime,server}/test/**/*.test.ts',
+  'packages/client/test/{group,queue,receipts,transactions}/*.test.ts',
+  'test/*.test.ts',
+  'test/{ci,rules,faults/chaos}/*.test.ts',
 ];
 
-const project = (name: string, include: string[], options: object = {}) => ({
+/** One file for each feature of the README. `npm test` runs these and the unit tests, and they need nothing but npm. */
+const FEATURES = Object.values({
+  'failover and groups': 'test/cluster/groups.test.ts',
+  'the SDK, gRPC and the console': 'test/cluster/one-port.test.ts',
+  "Kafka's clients": 'test/cluster/kafka-groups.test.ts',
+  HTTP: 'test/cluster/http/writes.test.ts',
+  MQTT: 'test/cluster/mqtt/door.test.ts',
+  jobs: 'packages/client/test/queue/workers.test.ts',
+  transactions: 'packages/client/test/transactions/transaction.test.ts',
+  'streams and typed topics': 'test/cluster/streams-typed.test.ts',
+  connectors: 'test/cluster/connect/http.test.ts',
+  'TLS, logins and ACLs': 'test/cluster/security/revocations.test.ts',
+  backups: 'test/cluster/backup/commands.test.ts',
+  'tiered storage': 'packages/simulation/test/archive-readers.test.ts',
+  zones: 'packages/simulation/test/follower-reads.test.ts',
+  mirrors: 'test/cluster/mirror-command.test.ts',
+  'a cluster inside a test': 'packages/testing/examples/vitest.test.ts',
+});
+
+/**
+ * A test file runs much code a few times, and optimizing all of it costs a quarter of its CPU time.
+ * Later versions of Node.js do not have this flag, and optimize in cheaper steps.
+ */
+const OPTIMIZE_LATER = process.versions.node.startsWith('20.')
+  ? ['--interrupt-budget=1000000']
+  : [];
+
+const project = (name: string, include: string[], exclude: string[], options: object = {}) => ({
   test: {
     name,
     include,
-    exclude: ['**/node_modules/**', LONG],
+    exclude: ['**/node_modules/**', ...exclude],
     setupFiles: ['test/lib/property-seed.ts', 'test/lib/real-paths.ts'],
     testTimeout: 120_000,
     hookTimeout: 120_000,
     // Tests wait much of the time, so there are more workers than cores.
     maxWorkers: 3,
+    execArgv: OPTIMIZE_LATER,
     // Node.js loads the compiled packages itself. Through Vite they would take half as long again.
     server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
     ...options,
@@ -38,6 +66,7 @@ const project = (name: string, include: string[], options: object = {}) => ({
 /** Half of the time of a small file is loading what the file before it has loaded. */
 const shared = { isolate: false };
 const alone = { fileParallelism: false, maxWorkers: 1, sequence: { groupOrder: 1 } };
+const elsewhere = [LONG, ...FEATURES];
 
 export default defineConfig({
   test: {
@@ -48,27 +77,21 @@ export default defineConfig({
     projects: [
       project(
         'unit',
-        ['packages/*/test/**/*.test.ts', 'test/*.test.ts', 'test/{rules,faults/chaos}/*.test.ts'],
-        {
-          ...shared,
-          exclude: [LONG, ...SIMULATIONS],
-        },
+        ['packages/*/test/**/*.test.ts'],
+        [...elsewhere, ...SIMULATIONS, ...INTEGRATION],
+        shared,
       ),
-      project(
-        'cluster',
-        ['test/cluster/**/*.test.ts', 'packages/testing/examples/vitest.test.ts'],
-        { exclude: [LONG, ...OPERATIONS] },
-      ),
-      project('operations', OPERATIONS),
-      project('simulations', SIMULATIONS, shared),
-      project('interop', ['test/interop/**/*.test.ts'], {
-        testTimeout: 180_000,
-      }),
+      project('features', FEATURES, []),
+      project('integration', INTEGRATION, [...elsewhere, ...SIMULATIONS], shared),
+      project('simulations', SIMULATIONS, elsewhere, shared),
+      // Real clusters that are used, upgraded, damaged, secured or connected to other systems.
+      project('operations', ['test/cluster/**/*.test.ts'], elsewhere),
+      project('interop', ['test/interop/**/*.test.ts'], [LONG], { testTimeout: 180_000 }),
       // These need Chromium.
-      project('console', ['test/console/*.test.ts']),
+      project('console', ['test/console/*.test.ts'], [LONG]),
       // These need an engine and an image.
-      project('containers', ['test/faults/containers/**/*.test.ts'], alone),
-      project('long', [LONG], { ...alone, exclude: ['**/node_modules/**'] }),
+      project('containers', ['test/faults/containers/**/*.test.ts'], [LONG], alone),
+      project('long', [LONG], [], alone),
     ],
   },
 });

@@ -27,6 +27,14 @@ test('all clients use the same address of a broker', async () => {
   expect(topics.map(({ name }) => name)).toContain('orders');
   const metrics = await (await fetch(`http://${address}/metrics`)).text();
   expect(metrics).toContain('relevo_kafka_connections 1');
+  const page = await (await fetch(`http://${address}/`)).text();
+  const script = await fetch(
+    new URL(String(/src="([^"]+\.js)"/.exec(page)?.[1]), `http://${address}/`),
+  );
+  expect([script.status, script.headers.get('content-type')]).toEqual([
+    200,
+    expect.stringContaining('javascript'),
+  ]);
   kafka.close();
   await relevo.close();
 });

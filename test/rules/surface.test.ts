@@ -1,6 +1,6 @@
 /**
  * What was released keeps working. test/rules/surface/entries.txt lists the public surface, and may only grow.
- * `RELEVO_REWRITE=1 npx vitest run --project unit test/rules/surface.test.ts` adds what is new, and removes nothing.
+ * `RELEVO_REWRITE=1 npx vitest run test/rules/surface.test.ts` adds what is new, and removes nothing.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
