@@ -18,12 +18,17 @@ import { HistoryFile } from '../history/history-file.ts';
 import { PATIENT, TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
+import { CLIENTS_OF, MODES, SUBJECTS } from './modes.ts';
 import { rollingRestart } from './rolling-restart.ts';
 import { wholeClusterKill } from './whole-cluster-kill.ts';
 import { bars, isAboutSpeed, type Context } from './figures.ts';
 
+const modeOptions = Object.fromEntries(
+  MODES.map((mode) => [mode, { type: 'boolean', default: false }]),
+) as Record<(typeof MODES)[number], { type: 'boolean'; default: false }>;
 const { values } = parseArgs({
   options: {
+    ...modeOptions,
     kills: { type: 'string', default: '20' },
     only: { type: 'string' },
     rate: { type: 'string' },
@@ -31,21 +36,10 @@ const { values } = parseArgs({
     freezes: { type: 'string', default: '1' },
     json: { type: 'string' },
     keep: { type: 'boolean', default: false },
-    groups: { type: 'boolean', default: false },
-    transactions: { type: 'boolean', default: false },
-    queues: { type: 'boolean', default: false },
-    streams: { type: 'boolean', default: false },
-    connectors: { type: 'boolean', default: false },
-    mqtt: { type: 'boolean', default: false },
-    archive: { type: 'boolean', default: false },
     points: { type: 'string', default: '10' },
     devices: { type: 'string', default: '200' },
     seed: { type: 'string', default: '1' },
-    scale: { type: 'boolean', default: false },
     mib: { type: 'string', default: '2048' },
-    busy: { type: 'boolean', default: false },
-    zones: { type: 'boolean', default: false },
-    mirror: { type: 'boolean', default: false },
     loops: { type: 'string', default: '40' },
     seconds: { type: 'string', default: '120' },
     'one-session': { type: 'boolean', default: false },
@@ -118,23 +112,10 @@ for (const [name, scenario] of chosen('scenario', values.only, scenarios)) {
 
 /** Suites are loaded on demand, because `bench:peers` also runs this program with earlier versions of Relevo. */
 async function chosenSuite(): Promise<Suite> {
-  const suites = [
-    'groups',
-    'transactions',
-    'queues',
-    'streams',
-    'connectors',
-    'mqtt',
-    'archive',
-    'scale',
-    'busy',
-    'zones',
-    'mirror',
-  ] as const;
-  if (suites.filter((name) => values[name]).length > 1)
-    refuse(`use only one of --${suites.join(', --')}`);
+  if (MODES.filter((name) => values[name]).length > 1)
+    refuse(`use only one of --${MODES.join(', --')}`);
   if (values.connectors) {
-    const { connector, SUBJECTS } = await import('./connectors/connectors.ts');
+    const { connector } = await import('./connectors/connectors.ts');
     const { TRANSACTION_SETTINGS } = await import('./transactions.ts');
     const records = countOf('records', values.records ?? '100000', COUNT_MAX);
     const scenarioOf = (name: string) => (context: Context) =>
@@ -169,10 +150,9 @@ async function chosenSuite(): Promise<Suite> {
   }
   if (values.scale) {
     const { scale, SCALE_BARS, scaleSettings } = await import('./scale.ts');
-    const both = ['sdk', 'java'] as const;
     const options = {
       mebibytes: countOf('mib', values.mib, COUNT_MAX),
-      clients: values.client === undefined ? both : [clientAmong(both)],
+      clients: values.client === undefined ? CLIENTS_OF.scale : [clientAmong(CLIENTS_OF.scale)],
     };
     return {
       scenarios: {
@@ -230,7 +210,7 @@ async function chosenSuite(): Promise<Suite> {
   }
   if (values.transactions) {
     const { transactions, TRANSACTION_SETTINGS } = await import('./transactions.ts');
-    const client = clientAmong(['sdk', 'java', 'librdkafka', 'copier']);
+    const client = clientAmong(CLIENTS_OF.transactions);
     const options = {
       client,
       records: countOf('records', values.records ?? '100000', COUNT_MAX),
@@ -257,7 +237,7 @@ async function chosenSuite(): Promise<Suite> {
   }
   if (values.queues) {
     const { queues, queueScaling } = await import('./queues.ts');
-    const client = clientAmong(['sdk', 'java']);
+    const client = clientAmong(CLIENTS_OF.queues);
     const options = {
       client,
       jobs: countOf('jobs', values.jobs, COUNT_MAX),

@@ -2,7 +2,7 @@
  * Two processes of `relevo connect run` carry records through one connector. The records are fed in rounds, with one fault
  * in the middle of each. A round begins when the pipeline works again, so every fault hits a pipeline at work.
  */
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TaskStatus } from '@relevo/base/pipeline-status';
 import { serializers } from '@relevo/client';
@@ -29,10 +29,6 @@ const COPIED_ROWS = 12_000;
 const STALLING = `let rows = 0;
 export const stall = (record) => (++rows > ${COPIED_ROWS} ? new Promise(() => {}) : record);`;
 const WAIT = { deadlineMs: 240_000, everyMs: 100 };
-
-export const SUBJECTS: readonly string[] = readdirSync(import.meta.dirname).flatMap(
-  (file) => /^(.+)\.subject\.ts$/.exec(file)?.[1] ?? [],
-);
 
 interface Options {
   readonly name: string;

@@ -1,0 +1,227 @@
+/**
+ * Every check of the repository. `job.ts` explains the columns, and `test/rules/jobs.test.ts` fails if a test file,
+ * a profile, a mutation, a chaos mode or a benchmark is in no job. `.ci/run JOB` prints the seconds and cores for a
+ * row; these were measured on two cores, beside other jobs.
+ */
+import type { Job } from './job.ts';
+
+/** What all jobs depend on. */
+const BUILD = [
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+  'tsconfig.base.json',
+  'scripts/bootstrap.mjs',
+];
+/** For jobs that start brokers or the command line as processes. */
+const BROKERS = [
+  'packages/cli/src',
+  'packages/cli/bin',
+  'packages/cli/package.json',
+  'scripts/bundle.mjs',
+  'proto',
+];
+const CONSOLE = ['packages/console'];
+const EXAMPLES = ['packages/examples'];
+const IMAGE = [
+  ...BROKERS,
+  ...CONSOLE,
+  ...EXAMPLES,
+  'scripts',
+  'deploy/Dockerfile',
+  '.dockerignore',
+];
+const RECORDINGS = ['test/upgrade'];
+const SIMULATOR = ['test/simulate', ...RECORDINGS, 'packages/simulation/MUTATIONS.md'];
+const ALL = ['.'];
+
+const CLIENTS = ['java', 'python', 'go', 'apt'];
+const IN_CONTAINERS = {
+  needs: ['engine', 'image', 'python'],
+  occupies: 'the engine and fixed ports',
+};
+
+/** For a job that has not been timed yet. Run it, and put what it prints in its row. */
+const UNTIMED: Cost = [300, 1];
+
+type Extras = Partial<Job>;
+type Cost = readonly [seconds: number, cores: Job['cores']];
+
+const job = (name: string, [seconds, cores]: Cost, command: string, extras: Extras): Job => ({
+  name,
+  seconds,
+  cores,
+  command,
+  ...extras,
+  covers: [...BUILD, ...(extras.covers ?? [])],
+});
+
+/** `files`: projects of vitest.config.ts with commas between them, then the prefixes of paths. Braces as in bash. */
+function tests(name: string, cost: Cost, files: string, extras: Extras = {}): Job {
+  const [first = '', ...rest] = files.split(/\s+/);
+  const projects = first.split(',');
+  const prefixes = rest.flatMap((word) => {
+    const [, start = word, choices = ''] = /^(.*)\{(.*)\}$/.exec(word) ?? [];
+    return choices.split(',').map((choice) => start + choice);
+  });
+  const args = [...prefixes, ...projects.map((project) => `--project ${project}`)].join(' ');
+  return job(name, cost, `node scripts/bootstrap.mjs test ${args}`, {
+    ...extras,
+    tests: { projects, prefixes },
+    covers: ['vitest.config.ts', ...(extras.covers ?? BROKERS)],
+  });
+}
+
+const simulate = (name: string, cost: Cost, options: string, extras: Extras = {}): Job =>
+  job(name, cost, `npm run simulate -- ${options} --jobs 1`, { covers: SIMULATOR, ...extras });
+
+/** Speed is not judged, because other jobs run at the same time. */
+const chaos = (name: string, cost: Cost, options: string, needs: string[] = []): Job =>
+  job(`chaos-${name}`, cost, `npm run chaos -- ${options} --losses-only`, {
+    covers: [...BROKERS, 'test/faults/chaos/main.ts', 'test/faults/chaos/connectors'],
+    needs: ['python', ...needs],
+  });
+
+const program = (
+  name: string,
+  cost: Cost,
+  command: string,
+  folder: string,
+  extras: Extras = {},
+): Job =>
+  job(name, cost, command, { ...extras, covers: [...BROKERS, folder, ...(extras.covers ?? [])] });
+
+const containers = (name: string, cost: Cost, options: string, needs: string[] = []): Job =>
+  job(`containers-${name}`, cost, `npm run chaos:containers -- ${options}`, {
+    ...IN_CONTAINERS,
+    needs: [...IN_CONTAINERS.needs, ...needs],
+    covers: [...IMAGE, 'test/faults/containers/main.ts'],
+  });
+
+/** Each runs just long enough to show that it works. */
+const benchmarks = (name: string, cost: Cost, names: string, needs: string[] = []): Job =>
+  program(
+    `bench-${name}`,
+    cost,
+    names
+      .split(' ')
+      .map((each) => `npm run bench -- ${each} --quick`)
+      .join(' && '),
+    'test/bench',
+    { needs },
+  );
+
+const withFreshSeeds = (row: Job): Job => ({
+  ...row,
+  command: `RELEVO_FIRST_HISTORY=$FRESH_SEED ${row.command}`,
+});
+
+const CONNECTORS = '--connectors --records 3000 --faults 4 --only';
+const TRANSACTIONS = '--transactions --records 3000 --faults 5 --client';
+
+// prettier-ignore
+const GATE: readonly Job[] = [
+  job('types-and-lint', [60, 'spare'], 'npm run check -- types lint dead generated', { covers: ALL }),
+  job('format', [90, 'spare'], 'npm run check -- format', { covers: ALL }),
+  tests('test', [130, 2], 'unit,features', { command: 'npm test --', covers: [...BROKERS, ...CONSOLE] }),
+  tests('integration', [140, 2], 'integration', { covers: ALL }),
+  tests('simulations', [150, 2], 'simulations', { covers: RECORDINGS }),
+  tests('stored-data', [130, 0.6], 'operations test/cluster/upgrade', { covers: [...BROKERS, ...RECORDINGS] }),
+  tests('kafka-clients', [100, 2], 'interop test/interop/{java.,confluent,kafkajs,differential/}', { needs: ['java', 'python'] }),
+  tests('operators', [70, 2], 'operations test/cluster/{testing,replaced,bad-input,doctor,operators,metrics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
+  tests('doors', [100, 2], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] }),
+  tests('applications', [100, 2], 'operations test/cluster/{streams,schemas/,connect/,examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
+  tests('security', [80, 0.8], 'operations test/cluster/security/'),
+  tests('more-clients', [100, 2], 'interop test/interop/{aiokafka,go,java-shares,kafka-,kcat,mqtt/,platformatic}', { needs: [...CLIENTS, 'micromamba'] }),
+  containers('kills', UNTIMED, '--only kill-leader,kill-controller,kill-both,kill-all,freeze-leader,restart-leader,empty-volume'),
+  job('smoke', [30, 1], 'bash .ci/smoke', { covers: [...BROKERS, ...CONSOLE, '.ci'], occupies: IN_CONTAINERS.occupies }),
+  simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
+  simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
+  simulate('some-mutations', [40, 'spare'], '--mutations --every 20'),
+];
+
+// prettier-ignore
+const FULL: readonly Job[] = [
+  simulate('mutations-1', [250, 1], '--mutations --part 1/4'),
+  simulate('mutations-2', [250, 1], '--mutations --part 2/4'),
+  simulate('mutations-3', [250, 1], '--mutations --part 3/4'),
+  simulate('mutations-4', [250, 1], '--mutations --part 4/4'),
+  simulate('fresh-seeds', [260, 0.9], '--all --minutes 4 --from $FRESH_SEED'),
+  simulate('determinism', UNTIMED, '--compare "$USUAL_NODE"', { needs: ['node-24'] }),
+  withFreshSeeds(tests('fresh-properties', UNTIMED, 'unit,integration', { needs: ['node-24'], covers: ALL })),
+  withFreshSeeds(tests('fresh-models', UNTIMED, 'simulations', { needs: ['node-24'], covers: [] })),
+
+  withFreshSeeds(tests('long-models', UNTIMED, 'long packages/{client,controller,log,quorum,schema,server}', { covers: [] })),
+  tests('long-simulations', UNTIMED, 'long packages/simulation', { covers: [] }),
+  tests('long-commands', UNTIMED, 'long packages/cli/'),
+  tests('long-examples', UNTIMED, 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
+  tests('long-applications', UNTIMED, 'long test/cluster/{log-counts,real-input,streams-backlog/,testing}', { needs: ['loghub', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
+  tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrade.', { covers: [...BROKERS, ...RECORDINGS] }),
+  tests('long-last-release', [250, 0.5], 'long test/cluster/{previous,streams-upgrade}', { needs: ['history'] }),
+  tests('long-older-releases', [230, 0.7], 'long test/cluster/{rolling,archive/upgrade}', { needs: ['history'] }),
+  tests('long-upgrade-under-load', [295, 1.3], 'long test/cluster/upgrade-under-load', { needs: ['history', 'java', 'python'] }),
+  tests('long-operations', [190, 0.6], 'long test/cluster/{operations-page,second-thoughts}'),
+  tests('long-membership', [150, 0.6], 'long test/cluster/{balancer,new-voters,voter-changes}'),
+  tests('long-outages', [230, 0.3], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
+  tests('long-slow-links', [190, 0.3], 'long test/cluster/{narrow-link,slow}'),
+  tests('long-limits', UNTIMED, 'long test/cluster/{largest,memory-cap,kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] }),
+  tests('long-archive', UNTIMED, 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
+  tests('long-security', UNTIMED, 'long test/cluster/{cli-security,security/}', { needs: ['java'] }),
+  tests('long-schemas', UNTIMED, 'long test/cluster/{registry,schemas/}'),
+  tests('long-http-mqtt', UNTIMED, 'long test/cluster/{http/,mqtt/}', { needs: ['python'], covers: [...BROKERS, ...EXAMPLES] }),
+  tests('long-files', UNTIMED, 'long test/cluster/connect/{files,hdfs,own,s3,schemas}', { needs: ['java', 'micromamba', 'loghub', 'postgresql'] }),
+  tests('long-postgres', UNTIMED, 'long test/cluster/connect/{postgres,cassandra}', { needs: ['postgresql', 'java', 'history'] }),
+  tests('long-mongodb', UNTIMED, 'long test/cluster/connect/mongodb', { needs: ['micromamba', 'history'] }),
+  tests('long-clients', UNTIMED, 'long test/interop/{all-cases,restarts,undo}', { needs: CLIENTS }),
+  tests('long-logins', UNTIMED, 'long test/interop/{logins,security-tools,differential/}', { needs: CLIENTS }),
+  tests('long-moves-from-kafka', UNTIMED, 'long test/interop/{mirror,migration,recipes}', { needs: CLIENTS }),
+  tests('long-formats', UNTIMED, 'long test/interop/{avro/,protobuf,registry/}', { needs: CLIENTS }),
+  tests('long-other-peers', UNTIMED, 'long test/interop/{streams/,mqtt/,python}', { needs: [...CLIENTS, 'micromamba'], covers: [...BROKERS, ...EXAMPLES] }),
+  tests('console', UNTIMED, 'console', { needs: ['chromium'], covers: [...BROKERS, ...CONSOLE] }),
+  tests('newest-grpc', UNTIMED, 'integration,operations packages/runtime/ test/cluster/foreign-client', { command: 'bash .ci/newest-grpc packages/runtime/ test/cluster/foreign-client', covers: [...BROKERS, '.ci/newest-grpc'] }),
+
+  chaos('brokers', [295, 0.8], '--kills 3'),
+  chaos('groups', [265, 1], '--groups --rate 600'),
+  chaos('transactions', [35, 0.8], `${TRANSACTIONS} sdk`),
+  chaos('transactions-java', [45, 1], `${TRANSACTIONS} java`, ['java']),
+  chaos('transactions-librdkafka', [40, 0.7], `${TRANSACTIONS} librdkafka`),
+  chaos('transactions-copier', [60, 1], `${TRANSACTIONS} copier`, ['java']),
+  chaos('queues', [140, 0.7], '--queues --jobs 3000 --faults 5 --client sdk'),
+  chaos('queues-java', [120, 1.1], '--queues --jobs 3000 --faults 5 --client java --only unordered,ordered', ['java']),
+  chaos('streams', [125, 0.9], '--streams --records 20000 --faults 8 --seed $((FRESH_SEED % 1000000 + 1))'),
+  chaos('files-http', [220, 0.7], `${CONNECTORS} files-in,files-out,http-out`),
+  chaos('s3-hdfs', [150, 0.7], `${CONNECTORS} s3-out,hdfs-out`, ['micromamba', 'java']),
+  chaos('postgres', [130, 0.7], `${CONNECTORS} postgres-in,postgres-out`, ['postgresql']),
+  chaos('mongodb-cassandra', [200, 0.7], `${CONNECTORS} mongodb-in,mongodb-out,cassandra-out`, ['micromamba', 'java']),
+  chaos('mqtt', [90, 0.6], '--mqtt --devices 40 --records 4000 --faults 4'),
+  chaos('archive', [250, 0.9], '--archive --records 6000 --faults 10 --points 3', ['micromamba']),
+  chaos('scale', UNTIMED, '--scale --mib 64 --partitions 12', ['java']),
+  chaos('busy', UNTIMED, '--busy --loops 8 --seconds 10'),
+  chaos('zones', UNTIMED, '--zones', ['java']),
+  chaos('mirror', UNTIMED, '--mirror', ['java']),
+  program('injuries', [115, 0.6], 'npm run injuries -- --count 8 --restarts 4 --seed $FRESH_SEED', 'test/faults/injuries', { needs: ['python'] }),
+  program('disks', UNTIMED, 'python3 -B test/faults/disks/fuse/test_disk.py && npm run disks -- --only ignored-syncs,power-cuts,failing,full --cuts 4 --faults 1', 'test/faults/disks', { needs: ['python', 'fuse'] }),
+  program('disks-tiered', UNTIMED, 'npm run disks -- --only tiered', 'test/faults/disks', { needs: ['python', 'fuse', 'java', 'kcat'], whyLong: 'The topic must outgrow the disks tenfold: 5 GiB, which three clients read.' }),
+  program('stress-idle', [60, 'all'], 'npm run stress -- --quick --only idle,followers', 'test/faults/stress'),
+  program('stress-fuzz', [120, 0.8], 'npm run stress -- --quick --only idle-kafka,fuzz,fuzz-open', 'test/faults/stress'),
+  program('slow-readers', [445, 0.6], 'npm run stress -- --slow-readers --quick --shapes ordinary --routes leader', 'test/faults/stress', { whyLong: 'Each of ten kinds of reader gets a new cluster, so that peaks of memory are its own.' }),
+  job('history-checker', [5, 'spare'], 'python3 -B test/faults/history/test_check.py', { needs: ['python'], covers: ['test/faults/history'] }),
+
+  containers('network', [220, 1.2], '--only cut-off-leader,cut-off-follower,cut-off-controller,leader-hears-nobody,leader-is-not-heard,lossy-leader,narrow-leader,slow-leader', ['go']),
+  containers('disks-clocks', [120, 1.2], '--only disk-full-leader,disk-full-follower,disk-full-controller,clock-ahead,clock-behind,clock-of-controller', ['apt']),
+  containers('upgrade', UNTIMED, '--only rolling-upgrade --previous $PREVIOUS_IMAGE', ['history', 'previous-image']),
+  containers('five', UNTIMED, '--brokers 5 --only kill-both,freeze-leader,cut-off-controller,kill-all'),
+  tests('containers-compose', [290, 1.2], 'containers', { ...IN_CONTAINERS, needs: [...IN_CONTAINERS.needs, 'micromamba'], covers: [...IMAGE, 'deploy', 'docker-compose.yml'] }),
+
+  benchmarks('log', UNTIMED, 'throughput scale compaction recovery sdk archive testing chart', ['java']),
+  benchmarks('features', UNTIMED, 'groups delays schemas http mqtt queue-peers connectors', ['java', 'micromamba', 'postgresql']),
+  benchmarks('streams', UNTIMED, 'streams streams-state streams-merge', ['java']),
+  benchmarks('kafka', UNTIMED, 'peers mirror', ['java']),
+
+  program('tour', UNTIMED, 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
+  program('observability', UNTIMED, 'npm run observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
+  job('packages', UNTIMED, 'npm run test:packages', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
+  job('packages-node-24', UNTIMED, 'npm run test:packages', { needs: ['micromamba', 'node-24'], covers: ALL, occupies: 'the tarballs' }),
+];
+
+export const JOBS: readonly Job[] = [...GATE.map((row) => ({ ...row, inGate: true })), ...FULL];

@@ -1,0 +1,45 @@
+/** Runs jobs side by side. Whenever one ends, the first jobs that fit the free cores and the time left start. */
+import type { Job } from './job.ts';
+
+/** A job's cores are an average, and its idle moments would be wasted without a little more. */
+const OVERCOMMIT = 1.15;
+
+export interface Limits {
+  readonly cores: number;
+  readonly secondsLeft: () => number;
+}
+
+/** `run` must not reject. Jobs that no longer fit the time never start. */
+export async function schedule(
+  jobs: readonly Job[],
+  { cores, secondsLeft }: Limits,
+  run: (job: Job) => Promise<void>,
+): Promise<void> {
+  const waiting = new Set(jobs);
+  const running = new Map<Job, Promise<unknown>>();
+  do {
+    for (const job of waiting) {
+      if (job.seconds > secondsLeft() || !fits(job, [...running.keys()], cores)) continue;
+      waiting.delete(job);
+      running.set(
+        job,
+        run(job).finally(() => running.delete(job)),
+      );
+    }
+    if (running.size === 0) return;
+    await Promise.race(running.values());
+  } while (waiting.size + running.size > 0);
+}
+
+function fits(job: Job, running: readonly Job[], cores: number): boolean {
+  if (job.occupies !== undefined && running.some(({ occupies }) => occupies === job.occupies))
+    return false;
+  const isSpare = (each: Job): boolean => each.cores === 'spare';
+  if (isSpare(job)) return running.filter(isSpare).length < cores;
+  const others = running.filter((each) => !isSpare(each));
+  const load = [job, ...others].reduce(
+    (sum, each) => sum + (typeof each.cores === 'number' ? each.cores : Infinity),
+    0,
+  );
+  return others.length === 0 || load <= cores * OVERCOMMIT;
+}

@@ -1,0 +1,160 @@
+/**
+ * Which files a job depends on, and what is in them now. Uncommitted and new files count, ignored ones do not.
+ *
+ * A job covers the paths of its row, its test files, and all that these name in a string: modules, packages of
+ * the workspace, programs, pages and folders. A string that only looks like a path makes a job run too often,
+ * which does no harm. Of a folder, READMEs and the test files of other jobs do not count.
+ */
+import { execFileSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
+import { join, posix, relative } from 'node:path';
+import { runsFile } from './job.ts';
+import type { Job, TestFile } from './job.ts';
+
+const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
+const CODE = /\.[cm]?[jt]sx?$/;
+const QUOTED_NAME = /(?<=['"`])[\p{L}\p{N}_@#./ -]+(?=['"`])/gu;
+
+interface Content {
+  /** Changes with each write. */
+  readonly stamp: string;
+  readonly hash: string;
+  /** What its strings may name, as paths from the root. Most do not exist. */
+  readonly names: readonly string[];
+}
+
+/** Asks vitest, so that the answer is what it would run. */
+export function listTestFiles(root: string): TestFile[] {
+  const command = ['node_modules/vitest/vitest.mjs', 'list', '--filesOnly', '--json'];
+  const listed: { file: string; projectName: string }[] = JSON.parse(
+    execFileSync(process.execPath, command, { cwd: root, encoding: 'utf8' }),
+  );
+  return listed.map(({ file, projectName }) => ({
+    path: relative(root, file).replaceAll('\\', '/'),
+    project: projectName,
+  }));
+}
+
+export class Sources {
+  readonly #root: string;
+  readonly #testFiles: readonly TestFile[];
+  readonly #testPaths: ReadonlySet<string>;
+  readonly #contents = new Map<string, Content>();
+
+  constructor(root: string, testFiles: readonly TestFile[]) {
+    this.#root = root;
+    this.#testFiles = testFiles;
+    this.#testPaths = new Set(testFiles.map(({ path }) => path));
+  }
+
+  /** The paths of all files, in order. */
+  files(): string[] {
+    const listed = this.#git('ls-files', '--cached', '--others', '--exclude-standard');
+    return [...new Set(listed)].toSorted();
+  }
+
+  /** The paths of the files that were added, changed or deleted. A renamed file has both of its paths here. */
+  changedSince(commit: string): string[] {
+    return [
+      ...this.#git('diff', '--name-only', '--no-renames', `${commit}^{commit}`, '--'),
+      ...this.#git('ls-files', '--others', '--exclude-standard'),
+    ];
+  }
+
+  /** Those of the files, and of the `deleted` ones, that the job covers. */
+  coveredBy(job: Job, deleted: readonly string[] = []): Set<string> {
+    const files = [...this.files(), ...deleted];
+    if (job.covers.includes('.')) return new Set(files);
+    const filesAt = this.#byPathAndFolder(files);
+    const ownTests = this.#testFiles.filter((file) => runsFile(job, file)).map(({ path }) => path);
+    const covered = new Set(ownTests);
+    const add = (name: string): void => filesAt.get(name)?.forEach((path) => covered.add(path));
+    job.covers.forEach(add);
+    // The loop also visits what it adds.
+    for (const path of covered)
+      for (const name of this.#content(path)?.names ?? [])
+        if (!this.#testPaths.has(name)) add(name);
+    return covered;
+  }
+
+  /** A hash of all that decides the job's result: its command, Node.js, and the files that it covers. */
+  fingerprint(job: Job): string {
+    const hash = createHash('sha256').update(
+      JSON.stringify([job.command, job.needs, process.version]),
+    );
+    for (const path of [...this.coveredBy(job)].toSorted()) {
+      const content = this.#content(path);
+      if (content !== undefined) hash.update(`${path}\0${content.hash}\0`);
+    }
+    return hash.digest('hex').slice(0, 32);
+  }
+
+  /** Changes with each write to a file of the job, also if a later one undoes it. */
+  stamp(job: Job): string {
+    return [...this.coveredBy(job)].map((path) => this.#content(path)?.stamp).join();
+  }
+
+  #byPathAndFolder(files: readonly string[]): Map<string, string[]> {
+    const filesAt = new Map<string, string[]>();
+    for (const path of files) {
+      filesAt.set(path, [path]);
+      if (path.endsWith('/README.md') || this.#testPaths.has(path)) continue;
+      for (let folder = posix.dirname(path); folder !== '.'; folder = posix.dirname(folder)) {
+        const inside = filesAt.get(folder) ?? [];
+        inside.push(path);
+        filesAt.set(folder, inside);
+      }
+    }
+    return filesAt;
+  }
+
+  /** Undefined: it was deleted. */
+  #content(path: string): Content | undefined {
+    const file = join(this.#root, path);
+    const found = lstatSync(file, { throwIfNoEntry: false });
+    if (found === undefined || found.isDirectory()) return undefined;
+    const stamp = `${found.ino} ${found.ctimeMs} ${found.size}`;
+    const known = this.#contents.get(path);
+    if (known?.stamp === stamp) return known;
+    const target = found.isSymbolicLink() ? readlinkSync(file) : undefined;
+    const bytes = target ?? readFileSync(file);
+    const isExecutable = (found.mode & 0o100) !== 0;
+    const content = {
+      stamp,
+      hash: createHash('sha256').update(`${isExecutable}`).update(bytes).digest('hex'),
+      names: [
+        ...(target === undefined ? [] : [posix.join(posix.dirname(path), target)]),
+        ...(CODE.test(path) ? namesIn(path, bytes.toString()) : []),
+      ],
+    };
+    this.#contents.set(path, content);
+    return content;
+  }
+
+  #git(command: string, ...args: string[]): string[] {
+    const output = execFileSync('git', [command, '-z', ...args], {
+      cwd: this.#root,
+      encoding: 'utf8',
+      maxBuffer: OUTPUT_BYTES_MAX,
+      stdio: 'pipe',
+    });
+    return output.split('\0').filter((path) => path !== '');
+  }
+}
+
+function namesIn(path: string, code: string): string[] {
+  const folder = posix.dirname(path);
+  const [, ownPackage, part] = /^packages\/([^/]+)\/([^/]+)/.exec(path) ?? [];
+  return [...new Set(code.match(QUOTED_NAME))].flatMap((name) => {
+    const imported = name.startsWith('#') ? ownPackage : /^@relevo\/([^/]+)/.exec(name)?.[1];
+    if (imported !== undefined)
+      return ['src', 'package.json', 'tsconfig.json'].map((each) => `packages/${imported}/${each}`);
+    // The product reads no files of the repository, and single words are seldom meant as its folders.
+    const isFromRoot = part !== 'src' && /[./]./.test(name);
+    // `fileOfPage` looks for pages in docs/.
+    return [posix.join(folder, name), ...(isFromRoot ? [name, `docs/${name}`] : [])]
+      .map((each) => each.replace(/\/$/, ''))
+      .filter((each) => !path.startsWith(`${each}/`));
+  });
+}

@@ -1,0 +1,158 @@
+/** A check that never runs protects nobody, so each one must be in a job of `test/ci/jobs.ts`. */
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { MUTATIONS } from '@relevo/base/mutations';
+import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
+import { mutationRows } from '@relevo/simulation/tools/mutation-table';
+import { expect, test } from 'vitest';
+import { BENCHMARKS } from '../bench/benchmarks.ts';
+import { runsFile } from '../ci/job.ts';
+import type { Job } from '../ci/job.ts';
+import { JOBS } from '../ci/jobs.ts';
+import { NEEDS } from '../ci/needs.ts';
+import { Sources, listTestFiles } from '../ci/sources.ts';
+import { CLIENTS_OF, MODES, SUBJECTS } from '../faults/chaos/modes.ts';
+import { FAULTS } from '../faults/containers/lib/faults.ts';
+import { ROOT } from '../lib/paths.ts';
+import { readOptions, rowsOf } from '../simulate/options.ts';
+import { VARIANTS, nameOf } from '../simulate/variants.ts';
+
+const JOB_SECONDS_MAX = 300;
+/** `test/cluster/testing.test.ts` runs it with node:test. */
+const OF_ANOTHER_RUNNER = 'packages/testing/examples/node.test.ts';
+/** The runner itself, and the tools that record data directories, Kafka's answers and screenshots. */
+const NO_CHECKS = ['ci', 'upgrade', 'interop/differential', 'interop/recordings', 'console'].map(
+  (folder) => `test/${folder}/main.ts`,
+);
+
+const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
+const scripts: Record<string, string> = JSON.parse(read('package.json')).scripts;
+const testFiles = listTestFiles(ROOT);
+const sources = new Sources(ROOT, testFiles);
+const files = sources.files().filter((path) => existsSync(join(ROOT, path)));
+const mutations = mutationRows(read('packages/simulation/MUTATIONS.md'));
+
+const ALL_CHECKS = [
+  ...files.filter(
+    (path) => /\.test\.tsx?$|\/test_\w+\.py$/.test(path) && path !== OF_ANOTHER_RUNNER,
+  ),
+  ...files.filter((path) => /^test\/.*\/main\.ts$/.test(path) && !NO_CHECKS.includes(path)),
+  ...Object.keys(SCENARIOS).map((scenario) => `scenario ${scenario}`),
+  ...Object.entries(PROFILES_OF).flatMap(([scenario, profiles]) =>
+    profiles.map((profile) => `profile ${scenario}/${profile}`),
+  ),
+  ...Object.keys(MUTATIONS).map((mutation) => `mutation ${mutation}`),
+  ...['brokers', ...MODES].map((mode) => `chaos ${mode}`),
+  ...MODES.flatMap((mode) => CLIENTS_OF[mode].map((client) => `chaos ${mode} with ${client}`)),
+  ...SUBJECTS.map((subject) => `connector ${subject}`),
+  ...FAULTS.map(({ name }) => `container fault ${name}`),
+  ...[...BENCHMARKS.keys()].map((name) => `benchmark ${name}`),
+];
+
+/** What a job runs, in the words of `ALL_CHECKS`. */
+function checksOf(job: Job): string[] {
+  const calls = [...job.command.matchAll(/npm run (\S+)(?: -- ([^&]*))?/g)];
+  return [
+    ...testFiles.filter((file) => runsFile(job, file)).map(({ path }) => path),
+    ...job.command.split(' '),
+    ...calls.flatMap(([, script, rest = '']) => {
+      const args = rest.trim().replace('$FRESH_SEED', '1').split(' ');
+      if (script === 'simulate') return ['test/simulate/main.ts', ...simulated(args)];
+      const program = scripts[script].split(' ');
+      if (script === 'chaos') return [...program, ...chaosChecks(args)];
+      if (script === 'bench') return [...program, `benchmark ${args[0]}`];
+      if (script !== 'chaos:containers') return program;
+      return [...program, ...listAfter('--only', args).map((name) => `container fault ${name}`)];
+    }),
+  ];
+}
+
+function simulated(args: string[]): string[] {
+  const options = readOptions(args);
+  if (options.mutations) return rowsOf(mutations, options).map((row) => `mutation ${row.mutation}`);
+  if (!options.all) return [];
+  return VARIANTS.flatMap((one) => [`scenario ${one.scenario}`, `profile ${nameOf(one)}`]);
+}
+
+function chaosChecks(args: string[]): string[] {
+  const mode = MODES.find((name) => args.includes(`--${name}`)) ?? 'brokers';
+  const [only, given] = [listAfter('--only', args), listAfter('--client', args)];
+  if (mode === 'connectors')
+    return ['chaos connectors', ...only.map((name) => `connector ${name}`)];
+  const usual = mode === 'scale' ? CLIENTS_OF.scale : ['sdk'];
+  return [
+    ...(only.length === 0 ? [`chaos ${mode}`] : []),
+    ...(given.length > 0 ? given : usual).map((client) => `chaos ${mode} with ${client}`),
+  ];
+}
+
+const listAfter = (option: string, args: string[]): string[] =>
+  args.includes(option) ? args[args.indexOf(option) + 1].split(',') : [];
+
+function inNoJob(jobs: readonly Job[]): string[] {
+  const run = new Set(jobs.flatMap(checksOf));
+  return ALL_CHECKS.filter((check) => !run.has(check));
+}
+
+test('each test file, program, profile, mutation, fault and benchmark is in a job', () => {
+  expect(inNoJob(JOBS), 'add these to a job in test/ci/jobs.ts').toEqual([]);
+});
+
+test.each([
+  ['long-mongodb', 'test/cluster/connect/mongodb.long.test.ts'],
+  ['fresh-seeds', 'profile swarm/zones'],
+  ['mutations-2', `mutation ${mutations[1].mutation}`],
+  ['chaos-groups', 'chaos groups'],
+  ['chaos-transactions-java', 'chaos transactions with java'],
+  ['chaos-mongodb-cassandra', 'connector cassandra-out'],
+  ['containers-network', 'container fault slow-leader'],
+  ['injuries', 'test/faults/injuries/main.ts'],
+])('the rule fails without the job %s', (name, check) => {
+  expect(inNoJob(JOBS.filter((job) => job.name !== name))).toContain(check);
+});
+
+test('the rows name only what exists', () => {
+  expect(new Set(JOBS.map(({ name }) => name)).size).toBe(JOBS.length);
+  const wrong = JOBS.flatMap(({ name, covers, needs = [], tests }) =>
+    [
+      ...covers.filter((path) => !existsSync(join(ROOT, path))),
+      ...needs.filter((need) => !NEEDS.includes(need)),
+      ...(tests?.prefixes ?? []).filter(
+        (prefix) =>
+          !testFiles.some(
+            ({ path, project }) => path.startsWith(prefix) && tests?.projects.includes(project),
+          ),
+      ),
+    ].map((what) => `${name}: ${what}`),
+  );
+  expect(wrong).toEqual([]);
+});
+
+test('a job of over five minutes says why', () => {
+  const long = JOBS.filter(({ seconds, whyLong }) => seconds > JOB_SECONDS_MAX && !whyLong);
+  expect(long.map(({ name }) => name)).toEqual([]);
+});
+
+test('the job of npm test knows its files, and needs nothing but npm', () => {
+  const job = JOBS.find(({ command }) => command.startsWith('npm test'));
+  expect(job?.tests?.projects).toEqual(scripts['test'].match(/(?<=--project )\S+/g));
+  expect([job?.inGate, job?.needs]).toEqual([true, undefined]);
+});
+
+test.each([
+  ['packages/log/src/partition/partition-log.ts', 'chaos-brokers', true],
+  ['packages/log/src/partition/partition-log.ts', 'mutations-1', true],
+  ['packages/streams/src/index.ts', 'chaos-streams', true],
+  ['test/faults/history/check.py', 'chaos-brokers', true],
+  ['test/interop/programs/pom.xml', 'long-logins', true],
+  ['docs/operations.md', 'long-operations', true],
+  ['docs/tour.md', 'tour', true],
+  ['docs/mqtt.md', 'long-http-mqtt', true],
+  ['test/upgrade/previous-commit', 'long-last-release', true],
+  ['docs/tour.md', 'chaos-brokers', false],
+  ['packages/console/src/main.tsx', 'mutations-1', false],
+  ['test/cluster/outage.long.test.ts', 'long-operations', false],
+])('a change of %s makes %s due: %s', (path, name, isDue) => {
+  const [job] = JOBS.filter((each) => each.name === name);
+  expect([existsSync(join(ROOT, path)), sources.coveredBy(job).has(path)]).toEqual([true, isDue]);
+});
