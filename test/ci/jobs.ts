@@ -128,12 +128,6 @@ const GATE: readonly Job[] = [
   tests('simulations', [150, 2], 'simulations', { covers: RECORDINGS }),
   tests('stored-data', [130, 0.6], 'operations test/cluster/upgrade', { covers: [...BROKERS, ...RECORDINGS] }),
   tests('kafka-clients', [100, 2], 'interop test/interop/{java.,confluent,kafkajs,differential/}', { needs: ['java', 'python'] }),
-  tests('operators', [70, 2], 'operations test/cluster/{testing,replaced,bad-input,doctor,operators,metrics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
-  tests('doors', [100, 2], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] }),
-  tests('applications', [100, 2], 'operations test/cluster/{streams,schemas/,connect/,examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
-  tests('security', [80, 0.8], 'operations test/cluster/security/'),
-  tests('more-clients', [100, 2], 'interop test/interop/{aiokafka,go,java-shares,kafka-,kcat,mqtt/,platformatic}', { needs: [...CLIENTS, 'micromamba'] }),
-  containers('kills', UNTIMED, '--only kill-leader,kill-controller,kill-both,kill-all,freeze-leader,restart-leader,empty-volume'),
   job('smoke', [30, 1], 'bash .ci/smoke', { covers: [...BROKERS, ...CONSOLE, '.ci'], occupies: IN_CONTAINERS.occupies }),
   simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
   simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
@@ -150,6 +144,12 @@ const FULL: readonly Job[] = [
   simulate('determinism', UNTIMED, '--compare "$USUAL_NODE"', { needs: ['node-24'] }),
   withFreshSeeds(tests('fresh-properties', UNTIMED, 'unit,integration', { needs: ['node-24'], covers: ALL })),
   withFreshSeeds(tests('fresh-models', UNTIMED, 'simulations', { needs: ['node-24'], covers: [] })),
+
+  tests('operators', [70, 2], 'operations test/cluster/{testing,replaced,bad-input,doctor,operators,metrics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
+  tests('doors', [100, 2], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] }),
+  tests('applications', [100, 2], 'operations test/cluster/{streams,schemas/,connect/,examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
+  tests('security', [80, 0.8], 'operations test/cluster/security/'),
+  tests('more-clients', [100, 2], 'interop test/interop/{aiokafka,go,java-shares,kafka-,kcat,mqtt/,platformatic}', { needs: [...CLIENTS, 'micromamba'] }),
 
   withFreshSeeds(tests('long-models', UNTIMED, 'long packages/{client,controller,log,quorum,schema,server}', { covers: [] })),
   tests('long-simulations', UNTIMED, 'long packages/simulation', { covers: [] }),
@@ -207,6 +207,7 @@ const FULL: readonly Job[] = [
   program('slow-readers', [445, 0.6], 'npm run stress -- --slow-readers --quick --shapes ordinary --routes leader', 'test/faults/stress', { whyLong: 'Each of ten kinds of reader gets a new cluster, so that peaks of memory are its own.' }),
   job('history-checker', [5, 'spare'], 'python3 -B test/faults/history/test_check.py', { needs: ['python'], covers: ['test/faults/history'] }),
 
+  containers('kills', UNTIMED, '--only kill-leader,kill-controller,kill-both,kill-all,freeze-leader,restart-leader,empty-volume'),
   containers('network', [220, 1.2], '--only cut-off-leader,cut-off-follower,cut-off-controller,leader-hears-nobody,leader-is-not-heard,lossy-leader,narrow-leader,slow-leader', ['go']),
   containers('disks-clocks', [120, 1.2], '--only disk-full-leader,disk-full-follower,disk-full-controller,clock-ahead,clock-behind,clock-of-controller', ['apt']),
   containers('upgrade', UNTIMED, '--only rolling-upgrade --previous $PREVIOUS_IMAGE', ['history', 'previous-image']),
