@@ -9,7 +9,7 @@ import { KafkaConnection } from '../lib/kafka-connection.ts';
 
 let cluster: TestCluster;
 beforeAll(async () => {
-  cluster = await TestCluster.start({ onePort: true });
+  cluster = await TestCluster.start({ onePort: true, settings: { 'http.api': true } });
 });
 afterAll(() => cluster.destroy());
 

@@ -174,7 +174,7 @@ test("a producer that has filled the followers' disks goes on after the topic is
 test('a follower without room to sync what it has appended leaves the in-sync set at once', () =>
   staged(async ({ world, relevo, cluster }) => {
     const inSync = async (): Promise<readonly number[] | undefined> =>
-      (await relevo.admin.describeTopic(topic)).partitions[0]?.isr.toSorted();
+      (await relevo.admin.describeTopic(topic)).partitions[0]?.isr.toSorted((a, b) => a - b);
     // Once the log has its files, small appends stay in memory, so only their sync needs room.
     await world.sleep(6000);
     const producer = relevo.producer();
