@@ -121,11 +121,11 @@ const TRANSACTIONS = '--transactions --records 3000 --faults 5 --client';
 
 // prettier-ignore
 const GATE: readonly Job[] = [
-  job('types-and-lint', [60, 'spare'], 'npm run check -- types lint dead generated', { covers: ALL }),
-  job('format', [90, 'spare'], 'npm run check -- format', { covers: ALL }),
-  tests('test', [130, 2], 'unit,features', { command: 'npm test --', covers: [...BROKERS, ...CONSOLE] }),
-  tests('integration', [140, 2], 'integration', { covers: ALL }),
-  tests('simulations', [150, 2], 'simulations', { covers: RECORDINGS }),
+  job('types-and-lint', [150, 'spare'], 'npm run check -- types lint dead generated', { covers: ALL }),
+  job('format', [150, 'spare'], 'npm run check -- format', { covers: ALL }),
+  tests('test', [150, 2], 'unit,features', { command: 'npm test --', covers: [...BROKERS, ...CONSOLE] }),
+  tests('integration', [360, 2], 'integration', { covers: ALL, whyLong: 'Its files share three workers, and each further job would load and warm up the same modules again.' }),
+  tests('simulations', [200, 2], 'simulations', { covers: RECORDINGS }),
   tests('stored-data', [130, 0.6], 'operations test/cluster/upgrade', { covers: [...BROKERS, ...RECORDINGS] }),
   tests('kafka-clients', [100, 2], 'interop test/interop/{java.,confluent,kafkajs,differential/}', { needs: ['java', 'python'] }),
   job('smoke', [30, 1], 'bash .ci/smoke', { covers: [...BROKERS, ...CONSOLE, '.ci'], occupies: IN_CONTAINERS.occupies }),

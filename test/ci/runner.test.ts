@@ -214,7 +214,7 @@ test.each([
   ['an allowed skip', vitestJob('skipped', 'a directory without write permission is DENIED'), 0, 0],
   ['a skipped test', vitestJob('skipped'), 0, 1],
   ['a todo', vitestJob('todo'), 0, 1],
-  ['a line that says SKIPPED', job('a', 'echo SKIPPED: needs kcat'), 0, 1],
+  ['a loud skip in the log', job('a', 'echo SKIPPED: needs kcat'), 0, 1],
   ['a missing need', job('a', 'true', { needs: ['java'] }), 0, 1],
   ['a failed test', vitestJob('failed'), 1, 1],
   ['a crash after passed tests', vitestJob('passed', 'rows arrive', 1), 1, 1],

@@ -143,6 +143,3 @@ export const GRPCIO: Client = {
   installation: fromPypi('grpc_call.py', 'grpcio-tools==1.76.0'),
   lacks: [],
 };
-
-/** Those that differ enough to be measured. */
-export const CLIENTS: readonly Client[] = [CONFLUENT_KAFKA, KAFKAJS, PLATFORMATIC, JAVA];
