@@ -21,7 +21,7 @@ import { GroupConnections, GroupMember } from '../lib/group-members.ts';
 import { until } from '../lib/wait.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'relevo-dump-'));
-const kafka = installKafka();
+const kafka = installKafka([], { isQuick: true });
 
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 

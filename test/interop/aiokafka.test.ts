@@ -1,4 +1,4 @@
 import { AIOKAFKA } from './clients.ts';
-import { passBriefly } from './suite.ts';
+import { passes } from './suite.ts';
 
-passBriefly(AIOKAFKA);
+passes(AIOKAFKA);

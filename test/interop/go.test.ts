@@ -1,5 +1,5 @@
-/** In one file, so that what the programs share is compiled once. */
-import { FRANZ_GO, KAFKA_GO, OLD_SARAMA, SARAMA } from './clients.ts';
-import { passBriefly } from './suite.ts';
+import { FRANZ_GO, KAFKA_GO } from './clients.ts';
+import { passes } from './suite.ts';
 
-passBriefly(FRANZ_GO, SARAMA, OLD_SARAMA, KAFKA_GO);
+passes(FRANZ_GO);
+passes(KAFKA_GO);

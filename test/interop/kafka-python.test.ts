@@ -1,4 +1,4 @@
 import { KAFKA_PYTHON } from './clients.ts';
-import { passBriefly } from './suite.ts';
+import { passes } from './suite.ts';
 
-passBriefly(KAFKA_PYTHON);
+passes(KAFKA_PYTHON);

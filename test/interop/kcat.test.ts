@@ -1,4 +1,4 @@
 import { KCAT } from './clients.ts';
-import { passBriefly } from './suite.ts';
+import { passes } from './suite.ts';
 
-passBriefly(KCAT);
+passes(KCAT);

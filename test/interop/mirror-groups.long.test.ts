@@ -13,12 +13,12 @@ import { expect, onTestFinished, test } from 'vitest';
 import { installKafka } from '../bench/kafka.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 
-const kafka = installKafka([
+const KAFKA_SETTINGS = [
   'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer',
   'allow.everyone.if.no.acl.found=true',
-  'offsets.topic.num.partitions=1',
   'transaction.state.log.num.partitions=1',
-]);
+];
+const kafka = installKafka(KAFKA_SETTINGS, { isQuick: true });
 const eventually = <Value>(read: () => Value) =>
   expect.poll(read, { timeout: 30_000, interval: 300 });
 const RULE = {

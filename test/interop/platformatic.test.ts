@@ -1,4 +1,4 @@
 import { PLATFORMATIC } from './clients.ts';
-import { passBriefly } from './suite.ts';
+import { passes } from './suite.ts';
 
-passBriefly(PLATFORMATIC);
+passes(PLATFORMATIC);

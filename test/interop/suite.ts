@@ -102,9 +102,9 @@ export function passes(client: Client, own: readonly Case[] = []): void {
   });
 }
 
-/** The cases in which nothing is killed. They take seconds, and the clients share a cluster. */
-export function passBriefly(...clients: readonly Client[]): void {
-  withCluster(clients, (stage, client) => {
+/** The cases in which nothing is killed. They take seconds. */
+export function passBriefly(client: Client): void {
+  withCluster([client], (stage) => {
     test.each(known(client, WITH_ALL_BROKERS))('$what', ({ run }) => run(stage()));
   });
 }

@@ -36,7 +36,7 @@ test('a mirror logs in to Kafka, or says why it cannot', { timeout: 600_000 }, a
   const listeners = Object.keys(PROTOCOLS)
     .map((name, at) => `${name}://${addresses[at]}`)
     .join();
-  const kafka = installKafka([
+  const settings = [
     `listeners=${listeners}`,
     `advertised.listeners=${listeners.replace(astray, dead)}`,
     `controller.quorum.voters=1@${controller}`,
@@ -57,7 +57,8 @@ test('a mirror logs in to Kafka, or says why it cannot', { timeout: 600_000 }, a
     'authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer',
     'super.users=User:ANONYMOUS',
     'message.max.bytes=100000000',
-  ]);
+  ];
+  const kafka = installKafka(settings, { isQuick: true });
   if (kafka === undefined) return skip('Kafka is missing');
   const keytool = (line: string) =>
     output('keytool', `${line} -storepass of-the-store -noprompt`.split(' '), { cwd });

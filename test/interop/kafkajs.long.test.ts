@@ -1,0 +1,4 @@
+import { KAFKAJS } from './clients.ts';
+import { passes } from './suite.ts';
+
+passes(KAFKAJS);
