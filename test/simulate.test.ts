@@ -99,10 +99,11 @@ describe('--all', () => {
 });
 
 describe('the options', () => {
-  test('divide the mutations into parts that have each row once', () => {
+  test('divide the mutations into parts that have each row once, and each seed in one part', () => {
+    const rows = [1, 2, 2, 3, 4, 1].map((seed) => ({ scenario: 'swarm', seed }));
     const part = (index: number): number[] =>
-      rowsOf([1, 2, 3, 4, 5], readOptions(['--mutations', '--part', `${index}/3`]));
-    expect([1, 2, 3].map(part)).toEqual([[1, 4], [2, 5], [3]]);
+      rowsOf(rows, readOptions(['--mutations', '--part', `${index}/3`])).map(({ seed }) => seed);
+    expect([1, 2, 3].map(part)).toEqual([[1, 4, 1], [2, 2], [3]]);
   });
 
   test('choose the scenario of a profile, and count seeds from the first', () => {

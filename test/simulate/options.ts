@@ -7,6 +7,7 @@ import { MUTATIONS } from '@relevo/base/mutations';
 import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
 import type { Job } from '@relevo/simulation/tools/job';
 import { SEEDS_MAX, isMutation, isScenario } from '@relevo/simulation/tools/mutation-table';
+import type { MutationRow } from '@relevo/simulation/tools/mutation-table';
 import { plannerOf } from '@relevo/simulation/tools/planners';
 
 export const USAGE = `npm run simulate -- [options]
@@ -33,7 +34,7 @@ export const USAGE = `npm run simulate -- [options]
   --repin          does the same, and replaces the seeds that no longer catch their mutation;
                    --mutation, --scenario and --seeds limit the search
   --every N        with these two: only every Nth row of the table
-  --part I/N       with these two: only the rows I, I+N, I+2N and so on, counted from 1`;
+  --part I/N       with these two: only part I of N, counted from 1`;
 
 export interface Options {
   readonly job: Omit<Job, 'seed'>;
@@ -124,9 +125,14 @@ export function* seedsOf({ seed, from, seeds }: Options): Generator<number | str
   for (let at = 0; at < seeds; at++) yield seed ?? from + at;
 }
 
-/** The rows that `--every` and `--part` leave. */
-export const rowsOf = <Row>(rows: readonly Row[], { every, part }: Options): Row[] =>
-  rows.filter((_, at) => at % every === 0).filter((_, at) => at % part.of === part.index - 1);
+/** The rows that `--every` and `--part` leave. Rows with the same seed stay together, because they share its run without a mutation. */
+export function rowsOf(rows: readonly MutationRow[], { every, part }: Options): MutationRow[] {
+  const chosen = rows.filter((_, at) => at % every === 0);
+  const keyOf = ({ scenario, profile, seed }: MutationRow): string =>
+    `${scenario}/${profile}/${seed}`;
+  const keys = [...new Set(chosen.map(keyOf))];
+  return chosen.filter((row) => keys.indexOf(keyOf(row)) % part.of === part.index - 1);
+}
 
 function partOf(given: string): Options['part'] {
   const [index = 0, of = 0] = /^\d+\/\d+$/.test(given) ? given.split('/').map(Number) : [];
