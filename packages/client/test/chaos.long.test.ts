@@ -202,11 +202,11 @@ describe.each(historySeeds(12))('seed %d', (seed) => {
   test('with long deadlines nothing fails, is lost, duplicated or reordered', async () => {
     const { acked, all } = await run(seed, 60_000);
     expect(acked).toBe(all);
-    if (HAS_FIXED_SEEDS) expect(all).toBeGreaterThan(500);
+    expect(all).toBeGreaterThan(HAS_FIXED_SEEDS ? 500 : 0);
   });
 
   test('with short deadlines every failure correctly says whether the record may be in the log', async () => {
     const { acked, all } = await run(1_000 + seed, 700);
-    if (HAS_FIXED_SEEDS) expect(acked).toBeGreaterThan(all / 5);
+    expect(acked).toBeGreaterThan(HAS_FIXED_SEEDS ? all / 5 : 0);
   });
 });

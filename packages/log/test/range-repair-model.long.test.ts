@@ -167,5 +167,5 @@ test('a repair from replicas that were compacted differently changes no value', 
     outcomes.push(...partition.outcomes);
   }
   const count = (kind: string): number => outcomes.filter((each) => each === kind).length;
-  if (HAS_FIXED_SEEDS) expect(count('repaired')).toBeGreaterThan(3 * count('impossible'));
+  expect(count('repaired')).toBeGreaterThan((HAS_FIXED_SEEDS ? 3 : 1) * count('impossible'));
 }, 600_000);

@@ -108,6 +108,6 @@ describe('under random faults', () => {
   test.each(historySeeds(12))('seed %i: nothing acknowledged is lost', async (seed) => {
     const storm = new Storm(seed);
     await storm.run();
-    if (HAS_FIXED_SEEDS) expect(storm.acked.length).toBeGreaterThan(50);
+    expect(storm.acked.length).toBeGreaterThan(HAS_FIXED_SEEDS ? 50 : 0);
   });
 });
