@@ -4,6 +4,7 @@
  * row; these were measured on two cores, beside other jobs.
  */
 import type { Job } from './job.ts';
+import { seededTests } from './seeded-tests.ts';
 
 /** What all jobs depend on. */
 const BUILD = [
@@ -116,6 +117,9 @@ const withFreshSeeds = (row: Job): Job => ({
   command: `RELEVO_FIRST_HISTORY=$FRESH_SEED ${row.command}`,
 });
 
+/** The property and model tests of the gate. Its other tests would only repeat themselves with fresh seeds. */
+const SEEDED_IN_GATE = seededTests().filter((path) => /^packages\/.*(?<!\.long)\.test/.test(path));
+
 const CONNECTORS = '--connectors --records 3000 --faults 4 --only';
 const TRANSACTIONS = '--transactions --records 3000 --faults 5 --client';
 
@@ -136,26 +140,28 @@ const GATE: readonly Job[] = [
 
 // prettier-ignore
 const FULL: readonly Job[] = [
-  simulate('mutations-1', [250, 1], '--mutations --part 1/4'),
-  simulate('mutations-2', [250, 1], '--mutations --part 2/4'),
-  simulate('mutations-3', [250, 1], '--mutations --part 3/4'),
-  simulate('mutations-4', [250, 1], '--mutations --part 4/4'),
+  simulate('mutations-1', [220, 'spare'], '--mutations --part 1/4'),
+  simulate('mutations-2', [220, 'spare'], '--mutations --part 2/4'),
+  simulate('mutations-3', [220, 'spare'], '--mutations --part 3/4'),
+  simulate('mutations-4', [220, 'spare'], '--mutations --part 4/4'),
   simulate('fresh-seeds', [260, 0.9], '--all --minutes 4 --from $FRESH_SEED'),
-  simulate('determinism', UNTIMED, '--compare "$USUAL_NODE"', { needs: ['node-24'] }),
-  withFreshSeeds(tests('fresh-properties', UNTIMED, 'unit,integration', { needs: ['node-24'], covers: ALL })),
-  withFreshSeeds(tests('fresh-models', [110, 2], 'simulations', { needs: ['node-24'], covers: [] })),
+  simulate('determinism', [150, 'spare'], '--compare "$USUAL_NODE"', { needs: ['node-24'] }),
+  withFreshSeeds(tests('fresh-properties', [150, 2], `unit,integration,simulations ${SEEDED_IN_GATE.join(' ')}`, { needs: ['node-24'] })),
+  tests('node-24', [100, 2], 'features,integration packages/{runtime/,testing/,cli/test/thread-pool} test/cluster/', { needs: ['node-24'], covers: [...BROKERS, ...CONSOLE] }),
 
   tests('operators', [80, 1.6], 'operations test/cluster/{testing,replaced,bad-input,doctor,operators,metrics}', { covers: [...BROKERS, ...CONSOLE, 'packages/testing', 'packages/testing/README.md', 'packages/testing/examples/vitest.test.ts'] }),
-  tests('doors', [115, 1.9], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] }),
+  withFreshSeeds(tests('doors', [115, 1.9], 'operations test/cluster/{http/,mqtt/,kafka,foreign,wrong-port,coming-from,slow-readers,large,codec}', { covers: [...BROKERS, ...CONSOLE] })),
   tests('applications', [135, 1.5], 'operations test/cluster/{streams,schemas/,connect/,examples}', { needs: ['postgresql', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
   tests('security', [80, 0.8], 'operations test/cluster/security/'),
-  tests('more-clients', [250, 1.6], 'interop test/interop/{aiokafka,go,java-shares,kafka-,kcat,mqtt/,platformatic}', { needs: [...CLIENTS, 'micromamba'] }),
+  tests('go-clients', [250, 1], 'interop test/interop/{go,sarama}', { needs: ['go'] }),
+  tests('other-clients', [250, 1.4], 'interop test/interop/{aiokafka,kafka-python,kcat,platformatic}', { needs: ['python', 'apt'] }),
+  tests('kafka-tools-mqtt', [150, 1.5], 'interop test/interop/{java-shares,kafka-tools,mqtt/}', { needs: [...CLIENTS, 'micromamba'] }),
 
   withFreshSeeds(tests('long-models', UNTIMED, 'long packages/{client,controller,log,quorum,schema,server}', { covers: [] })),
-  tests('long-simulations', UNTIMED, 'long packages/simulation', { covers: [] }),
-  tests('long-commands', UNTIMED, 'long packages/cli/'),
-  tests('long-examples', UNTIMED, 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
-  tests('long-applications', UNTIMED, 'long test/cluster/{log-counts,real-input,streams-backlog/,testing}', { needs: ['loghub', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
+  withFreshSeeds(tests('long-simulations', UNTIMED, 'long packages/simulation', { covers: [] })),
+  tests('long-commands', [260, 0.5], 'long packages/cli/'),
+  tests('long-examples', [300, 0.7], 'long packages/examples', { covers: [...BROKERS, ...EXAMPLES] }),
+  tests('long-applications', [300, 0.7], 'long test/cluster/{log-counts,real-input,streams-backlog/,testing}', { needs: ['loghub', 'history'], covers: [...BROKERS, ...EXAMPLES] }),
   tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrade.', { covers: [...BROKERS, ...RECORDINGS] }),
   tests('long-last-release', [250, 0.5], 'long test/cluster/{previous,streams-upgrade}', { needs: ['history'] }),
   tests('long-older-releases', [230, 0.7], 'long test/cluster/{rolling,archive/upgrade}', { needs: ['history'] }),
@@ -164,24 +170,25 @@ const FULL: readonly Job[] = [
   tests('long-membership', [150, 0.6], 'long test/cluster/{balancer,new-voters,voter-changes}'),
   tests('long-outages', [230, 0.3], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
   tests('long-slow-links', [190, 0.3], 'long test/cluster/{narrow-link,slow}'),
-  tests('long-limits', UNTIMED, 'long test/cluster/{largest,memory-cap,kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] }),
-  tests('long-archive', UNTIMED, 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
+  tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
+  tests('long-kafka-chart', UNTIMED, 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] }),
+  tests('long-archive', [300, 0.7], 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
   tests('long-security', UNTIMED, 'long test/cluster/{cli-security,security/}', { needs: ['java'] }),
-  tests('long-schemas', UNTIMED, 'long test/cluster/{registry,schemas/}'),
-  tests('long-http-mqtt', UNTIMED, 'long test/cluster/{http/,mqtt/}', { needs: ['python'], covers: [...BROKERS, ...EXAMPLES] }),
-  tests('long-files', UNTIMED, 'long test/cluster/connect/{files,hdfs,own,s3,schemas}', { needs: ['java', 'micromamba', 'loghub', 'postgresql'] }),
-  tests('long-postgres', UNTIMED, 'long test/cluster/connect/{postgres,cassandra}', { needs: ['postgresql', 'java', 'history'] }),
-  tests('long-mongodb', UNTIMED, 'long test/cluster/connect/mongodb', { needs: ['micromamba', 'history'] }),
-  tests('long-clients', UNTIMED, 'long test/interop/{all-cases,restarts,undo}', { needs: CLIENTS }),
+  tests('long-schemas', [300, 0.7], 'long test/cluster/{registry,schemas/}'),
+  tests('long-http-mqtt', [300, 0.7], 'long test/cluster/{http/,mqtt/}', { needs: ['python'], covers: [...BROKERS, ...EXAMPLES] }),
+  withFreshSeeds(tests('long-files', [300, 0.7], 'long test/cluster/connect/{files,hdfs,own,s3,schemas}', { needs: ['java', 'micromamba', 'loghub', 'postgresql'] })),
+  withFreshSeeds(tests('long-postgres', [300, 0.7], 'long test/cluster/connect/{postgres,cassandra}', { needs: ['postgresql', 'java', 'history'] })),
+  withFreshSeeds(tests('long-mongodb', [300, 0.7], 'long test/cluster/connect/mongodb', { needs: ['micromamba', 'history'] })),
+  tests('long-clients', [300, 0.7], 'long test/interop/{kafkajs,restarts,undo}', { needs: CLIENTS }),
   tests('long-logins', UNTIMED, 'long test/interop/{logins,security-tools,differential/}', { needs: CLIENTS }),
   tests('long-moves-from-kafka', UNTIMED, 'long test/interop/{mirror,migration,recipes}', { needs: CLIENTS }),
   tests('long-formats', UNTIMED, 'long test/interop/{avro/,protobuf,registry/}', { needs: CLIENTS }),
-  tests('long-other-peers', UNTIMED, 'long test/interop/{streams/,mqtt/,python}', { needs: [...CLIENTS, 'micromamba'], covers: [...BROKERS, ...EXAMPLES] }),
+  withFreshSeeds(tests('long-other-peers', UNTIMED, 'long test/interop/{streams/,mqtt/,python}', { needs: [...CLIENTS, 'micromamba'], covers: [...BROKERS, ...EXAMPLES] })),
   tests('console', UNTIMED, 'console', { needs: ['chromium'], covers: [...BROKERS, ...CONSOLE] }),
   tests('newest-grpc', UNTIMED, 'integration,operations packages/runtime/ test/cluster/foreign-client', { command: 'bash .ci/newest-grpc packages/runtime/ test/cluster/foreign-client', covers: [...BROKERS, '.ci/newest-grpc'] }),
 
-  chaos('brokers', [295, 0.8], '--kills 3'),
-  chaos('groups', [265, 1], '--groups --rate 600'),
+  chaos('brokers', [295, 0.8], '--kills 3 --rate 600'),
+  chaos('groups', [265, 1], '--groups --rate 150'),
   chaos('transactions', [35, 0.8], `${TRANSACTIONS} sdk`),
   chaos('transactions-java', [45, 1], `${TRANSACTIONS} java`, ['java']),
   chaos('transactions-librdkafka', [40, 0.7], `${TRANSACTIONS} librdkafka`),
@@ -219,9 +226,9 @@ const FULL: readonly Job[] = [
   benchmarks('streams', UNTIMED, 'streams streams-state streams-merge', ['java']),
   benchmarks('kafka', UNTIMED, 'peers mirror', ['java']),
 
-  program('tour', UNTIMED, 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
-  program('observability', UNTIMED, 'npm run observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
-  job('packages', UNTIMED, 'npm run test:packages', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
+  program('tour', [300, 0.7], 'npm run tour', 'test/cluster/tour', { needs: ['go', 'kcat'], occupies: IN_CONTAINERS.occupies }),
+  program('observability', [300, 0.7], 'npm run observability', 'test/cluster/observability', { needs: ['apt'], covers: ['deploy/observability'] }),
+  job('packages', UNTIMED, 'npm run test:packages -- --no-git', { needs: ['micromamba'], covers: ALL, occupies: 'the tarballs' }),
   job('packages-node-24', UNTIMED, 'npm run test:packages', { needs: ['micromamba', 'node-24'], covers: ALL, occupies: 'the tarballs' }),
 ];
 

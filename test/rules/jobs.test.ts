@@ -10,6 +10,7 @@ import { runsFile } from '../ci/job.ts';
 import type { Job } from '../ci/job.ts';
 import { JOBS } from '../ci/jobs.ts';
 import { NEEDS } from '../ci/needs.ts';
+import { seededTests } from '../ci/seeded-tests.ts';
 import { Sources, listTestFiles } from '../ci/sources.ts';
 import { CLIENTS_OF, MODES, SUBJECTS } from '../faults/chaos/modes.ts';
 import { FAULTS } from '../faults/containers/lib/faults.ts';
@@ -37,6 +38,7 @@ const ALL_CHECKS = [
     (path) => /\.test\.tsx?$|\/test_\w+\.py$/.test(path) && path !== OF_ANOTHER_RUNNER,
   ),
   ...files.filter((path) => /^test\/.*\/main\.ts$/.test(path) && !NO_CHECKS.includes(path)),
+  ...seededTests().map((path) => `fresh seeds for ${path}`),
   ...Object.keys(SCENARIOS).map((scenario) => `scenario ${scenario}`),
   ...Object.entries(PROFILES_OF).flatMap(([scenario, profiles]) =>
     profiles.map((profile) => `profile ${scenario}/${profile}`),
@@ -52,8 +54,11 @@ const ALL_CHECKS = [
 /** What a job runs, in the words of `ALL_CHECKS`. */
 function checksOf(job: Job): string[] {
   const calls = [...job.command.matchAll(/npm run (\S+)(?: -- ([^&]*))?/g)];
+  const paths = testFiles.filter((file) => runsFile(job, file)).map(({ path }) => path);
+  const hasFreshSeeds = job.command.includes('RELEVO_FIRST_HISTORY=');
   return [
-    ...testFiles.filter((file) => runsFile(job, file)).map(({ path }) => path),
+    ...paths,
+    ...(hasFreshSeeds ? paths.map((path) => `fresh seeds for ${path}`) : []),
     ...job.command.split(' '),
     ...calls.flatMap(([, script, rest = '']) => {
       const args = rest.trim().replace('$FRESH_SEED', '1').split(' ');
@@ -100,6 +105,7 @@ test('each test file, program, profile, mutation, fault and benchmark is in a jo
 
 test.each([
   ['long-mongodb', 'test/cluster/connect/mongodb.long.test.ts'],
+  ['fresh-properties', 'fresh seeds for packages/log/test/crash.test.ts'],
   ['fresh-seeds', 'profile swarm/zones'],
   ['mutations-2', `mutation ${mutations[1].mutation}`],
   ['chaos-groups', 'chaos groups'],

@@ -1,10 +1,10 @@
 /**
- * `npm run test:packages -- [--keep]`
+ * `npm run test:packages -- [--keep] [--no-git]`
  *
  * Packs the packages for npm and uses them like a new user: installs the tarballs into an empty
  * project outside the repository, starts a cluster with `npx relevo start`, writes and reads
  * records, and checks types. Does the same with `npm install git+URL`. Prints a line for each thing that works. The first failure ends the
- * run. --keep keeps the projects.
+ * run. --keep keeps the projects. --no-git leaves out the package from git, which takes a whole build.
  */
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { deepStrictEqual, throws } from 'node:assert';
@@ -64,7 +64,13 @@ const ZOD = 'zod@4';
 const DEVELOPMENT =
   'typescript@5.9 jest@30 vitest@4 @opentelemetry/api@1 @opentelemetry/sdk-trace-base@2';
 
-const { values } = parseArgs({ options: { keep: { type: 'boolean', default: false } } });
+const { values } = parseArgs({
+  allowNegative: true,
+  options: {
+    keep: { type: 'boolean', default: false },
+    git: { type: 'boolean', default: true },
+  },
+});
 const home = mkdtempSync(join(tmpdir(), 'relevo-install-'));
 if (!values.keep) atExit(() => rmSync(home, { recursive: true, force: true }));
 
@@ -85,7 +91,7 @@ async function main(): Promise<void> {
   const seconds = (performance.now() - startedMs) / 1000;
   report(`${seconds.toFixed(1)} s from npm install to the first records read`);
   must(seconds <= FIRST_MESSAGE_MAX_S, `that is more than ${FIRST_MESSAGE_MAX_S} s`);
-  const fromGit = installFromGit();
+  const fromGit = values.git ? installFromGit() : undefined;
   runProgram(project, 'program.cjs', broker);
   report('the client works as an ES module and as CommonJS');
 
@@ -132,12 +138,12 @@ async function main(): Promise<void> {
   await stop();
   report('Ctrl-C stops the cluster');
 
-  await useFromGit(await fromGit);
+  if (fromGit !== undefined) await useFromGit(await fromGit);
 }
 
 async function reachBucket(project: string): Promise<void> {
   if ('missing' in MINIO)
-    return report(`S3 was not tried, because MinIO is missing: ${MINIO.missing}`);
+    return report(`SKIPPED: S3 was not tried, because MinIO is missing: ${MINIO.missing}`);
   const { environment, kill } = await startMinio(home);
   cpSync(join(PROGRAMS, 's3-in-jest.cjs'), join(project, 's3.test.cjs'));
   run(project, 'npx jest s3.test', environment);
