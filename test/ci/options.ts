@@ -6,7 +6,7 @@ export const USAGE = `.ci/run                 the gate: what must pass before a 
 .ci/run full            all jobs that have not passed on this source; first those that ran longest ago
 .ci/run JOB…            only these jobs, in this order
 
-  --since COMMIT        only jobs that cover a file that has changed since that commit
+  --since COMMIT        only jobs that cover a file that this branch has changed since that commit
   --minutes N           ends within N minutes; the next run goes on with the jobs that are left
   --again               with full: also the jobs that have passed
   --list                runs nothing, and shows the jobs with their state

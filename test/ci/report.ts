@@ -28,7 +28,7 @@ export function countsOf(
   hasSucceeded: boolean,
   { log, report }: { log: string; report: string | undefined },
 ): Counts {
-  const announced = readFileSync(log, 'utf8').match(/.*\bSKIPPED\b.*/g) ?? [];
+  const announced = readFileSync(log, 'utf8').match(/^.*\bSKIPPED\b.*/gm) ?? [];
   const tests =
     report === undefined
       ? [{ status: hasSucceeded ? 'passed' : 'failed', fullName: '', file: '' }]

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { until } from '../lib/wait.ts';
+import { DEADLINE_MS, until } from '../lib/wait.ts';
 import { History } from './history.ts';
 import type { Job } from './job.ts';
 import { runCi } from './runner.ts';
@@ -127,6 +127,22 @@ test.each([
   expect((await run('full')).started).toBe(due);
 });
 
+test('a folder may become a file before git is told', async () => {
+  await run('full');
+  rmSync(join(root, 'b'), { recursive: true });
+  write('b', '');
+  expect(await run('full')).toMatchObject({ code: 0, started: 'b' });
+});
+
+test('--since leaves out what only the other branch has changed', async () => {
+  git('checkout', '-qb', 'ahead');
+  write('a/main.ts', 'theirs');
+  git('commit', '-qam', 'second');
+  git('checkout', '-q', '-');
+  write('b/main.ts', 'ours');
+  expect((await run('full --since ahead')).started).toBe('b');
+});
+
 test('a pass holds for its source and its command only', async () => {
   await run('full');
   write('b/main.ts', 'changed');
@@ -183,6 +199,22 @@ test('a job that is killed halfway has not run', async () => {
   expect((await run('full', table)).started).toBe('');
 });
 
+test('no second signal cuts the clean-up of a stopped job short', async () => {
+  const cleanUp = 'trap - TERM; touch ../cleaning; sleep 0.5; touch ../clean';
+  const table = [job('a', `sleep 100 & trap '${cleanUp}' TERM; echo $! >../pid; wait`)];
+  const interrupt = new AbortController();
+  const running = run('a', table, { signal: interrupt.signal });
+  await untilSleeper();
+  interrupt.abort();
+  // Holds the runner up, because two signals at once would arrive as one.
+  execFileSync('sh', ['-c', 'until test -e cleaning; do sleep 0.02; done'], {
+    cwd: home,
+    timeout: DEADLINE_MS,
+  });
+  await running;
+  expect(existsSync(join(home, 'clean'))).toBe(true);
+});
+
 test('a job ends with a runner that is killed', async () => {
   const program = `
     import { shell } from ${JSON.stringify(join(import.meta.dirname, 'shell.ts'))};
@@ -200,6 +232,13 @@ test('a job ends with a runner that is killed', async () => {
   expect(isAlive(sleeper)).toBe(true);
   runner.kill('SIGKILL');
   await until('the job to end', () => !isAlive(sleeper));
+});
+
+test('a long line in a log does not hold the runner up', async () => {
+  const before = process.cpuUsage();
+  expect((await run('a', [job('a', 'printf %0100000d 0')])).code).toBe(0);
+  const cpuSeconds = process.cpuUsage(before).user / 1e6;
+  expect(cpuSeconds).toBeLessThan(3);
 });
 
 const vitestJob = (status: string | undefined, fullName = 'rows arrive', exit = 0): Job => {

@@ -61,13 +61,14 @@ export async function shell(command: string, options: ShellOptions): Promise<Exi
   if (signal.aborted) stop();
   await once(child, 'exit');
   signal.removeEventListener('abort', stop);
+  // A second SIGTERM would cut the clean-up short.
+  if (!signal.aborted) stop();
   await endGroup(group);
   return { code: child.exitCode, cpuSeconds: secondsIn(await times) };
 }
 
-/** Ends what the command has left running. */
+/** Waits for what the command has left running, and kills what stays. */
 async function endGroup(group: number): Promise<void> {
-  signalGroup(group, 'SIGTERM');
   for (let waitedMs = 0; waitedMs < CLEAN_UP_MS && signalGroup(group, 0); waitedMs += POLL_MS)
     await pause(POLL_MS);
   signalGroup(group, 'SIGKILL');

@@ -7,8 +7,8 @@
  */
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
-import { join, posix, relative } from 'node:path';
+import { existsSync, lstatSync, readFileSync, readlinkSync } from 'node:fs';
+import { dirname, join, posix, relative } from 'node:path';
 import { runsFile } from './job.ts';
 import type { Job, TestFile } from './job.ts';
 
@@ -54,10 +54,20 @@ export class Sources {
     return [...new Set(listed)].toSorted();
   }
 
-  /** The paths of the files that were added, changed or deleted. A renamed file has both of its paths here. */
+  /**
+   * The paths of the files that were added, changed or deleted since this branch left the history
+   * of `commit`. A renamed file has both of its paths here.
+   */
   changedSince(commit: string): string[] {
     return [
-      ...this.#git('diff', '--name-only', '--no-renames', `${commit}^{commit}`, '--'),
+      ...this.#git(
+        'diff',
+        '--name-only',
+        '--no-renames',
+        '--merge-base',
+        `${commit}^{commit}`,
+        '--',
+      ),
       ...this.#git('ls-files', '--others', '--exclude-standard'),
     ];
   }
@@ -112,6 +122,8 @@ export class Sources {
   /** Undefined: it was deleted. */
   #content(path: string): Content | undefined {
     const file = join(this.#root, path);
+    // lstat throws if a file has taken the place of the folder.
+    if (!existsSync(`${dirname(file)}/`)) return undefined;
     const found = lstatSync(file, { throwIfNoEntry: false });
     if (found === undefined || found.isDirectory()) return undefined;
     const stamp = `${found.ino} ${found.ctimeMs} ${found.size}`;
