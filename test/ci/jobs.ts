@@ -171,7 +171,7 @@ const FULL: readonly Job[] = [
   tests('long-outages', [230, 0.3], 'long test/cluster/{ailing,no-quorum,outage,waiting}'),
   tests('long-slow-links', [190, 0.3], 'long test/cluster/{narrow-link,slow}'),
   tests('long-limits', [220, 1.2], 'long test/cluster/{largest,memory-cap}'),
-  tests('long-kafka-chart', UNTIMED, 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] }),
+  withFreshSeeds(tests('long-kafka-chart', UNTIMED, 'long test/cluster/{kafka-,chart}', { needs: ['java', 'python', 'micromamba'], covers: [...BROKERS, 'deploy'] })),
   tests('long-archive', [300, 0.7], 'long test/cluster/{archive/s3,backup/}', { needs: ['micromamba'] }),
   tests('long-security', UNTIMED, 'long test/cluster/{cli-security,security/}', { needs: ['java'] }),
   tests('long-schemas', [300, 0.7], 'long test/cluster/{registry,schemas/}'),

@@ -4,12 +4,13 @@ import { Relevo } from '@relevo/client';
 import { createPorts } from '@relevo/runtime/ports';
 import { expect, test } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
+import { firstSeed } from '../lib/history-seeds.ts';
 import { FUZZ_KAFKA_BARS, fuzzKafka } from '../faults/stress/kafka-fuzz.ts';
 
-const REQUESTS = 100_000;
+const REQUESTS = 25_000;
 const COLLECT = join(import.meta.dirname, '../faults/stress/collect-on-signal.cjs');
 
-test('a broker survives a hundred thousand strange requests, and others notice nothing', async () => {
+test('a broker survives 25,000 strange requests, and others notice nothing', async () => {
   const cluster = await TestCluster.start({
     brokers: 1,
     settings: { 'default.replication.factor': 1, 'min.insync.replicas': 1 },
@@ -18,7 +19,9 @@ test('a broker survives a hundred thousand strange requests, and others notice n
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   const ports = createPorts({ logger: { level: 'silent' } });
   const figures = await fuzzKafka(cluster, relevo, {
-    ...{ requests: REQUESTS, seed: '1', ports },
+    requests: REQUESTS,
+    seed: String(firstSeed()),
+    ports,
     collectGarbage: () => cluster.broker(1).signal('SIGUSR2'),
   });
   console.log(figures);

@@ -5,6 +5,7 @@ import { Ajv2020 } from 'ajv/dist/2020.js';
 import { expect } from 'vitest';
 import { parseSchema } from '@relevo/schema/formats';
 import type { Payload, Schema } from '@relevo/schema/schema';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 
 export const DRAFT_2020 = 'https://json-schema.org/draft/2020-12/schema';
 const textOf = (json: unknown): string => (typeof json === 'string' ? json : JSON.stringify(json));
@@ -216,7 +217,7 @@ export function judgePairs(
   count: number,
 ): Record<'compatible' | 'oldValues' | 'refused' | 'refuted', number> {
   const totals = { compatible: 0, oldValues: 0, refused: 0, refuted: 0 };
-  for (let seed = 0; seed < count; seed++) {
+  for (const seed of historySeeds(count, 0)) {
     const random = new Generator(seed);
     const first = random.root();
     const trees = [first, random.changed(first)];
@@ -247,7 +248,7 @@ export function judgePairs(
 export function judgePayloads(schemas: number): Record<'accepted' | 'refused', number> {
   const totals = { accepted: 0, refused: 0 };
   const utf8 = new TextDecoder('utf-8', { fatal: true });
-  for (let seed = 0; seed < schemas; seed++) {
+  for (const seed of historySeeds(schemas, 0)) {
     const random = new Generator(seed);
     const tree = random.root();
     const [schema, accepts] = [parsed(tree), oracle(tree)];
@@ -278,7 +279,7 @@ export function judgePayloads(schemas: number): Record<'accepted' | 'refused', n
 /** Compares patterns with RegExp, and returns the number of matches. */
 export function judgePatterns(count: number): number {
   let matches = 0;
-  for (let seed = 0; seed < count; seed++) {
+  for (const seed of historySeeds(count, 0)) {
     const random = new Generator(seed);
     const pattern = random.pattern();
     // Without the prefix, V8 also tries to match between the halves of a surrogate pair.

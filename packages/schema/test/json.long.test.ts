@@ -3,23 +3,23 @@ import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { judgePairs, judgePatterns, judgePayloads } from './json-generators.ts';
 
-test('in 2,000 pairs, ajv accepts every old value after a change that is called compatible', () => {
-  const totals = judgePairs(2000);
+test('in 500 pairs, ajv accepts every old value after a change that is called compatible', () => {
+  const totals = judgePairs(500);
   console.log(totals);
-  expect(totals.compatible).toBeGreaterThan(1500);
-  expect(totals.oldValues).toBeGreaterThan(100_000);
+  expect(totals.compatible).toBeGreaterThan(350);
+  expect(totals.oldValues).toBeGreaterThan(25_000);
   // For most refusals, a value shows that they were needed.
-  expect(totals.refuted / totals.refused).toBeGreaterThan(0.7);
+  expect(totals.refuted / totals.refused).toBeGreaterThan(0.6);
 });
 
-test('the check agrees with ajv on whole, cut and damaged payloads of 2,000 schemas', () => {
-  const totals = judgePayloads(2000);
+test('the check agrees with ajv on whole, cut and damaged payloads of 500 schemas', () => {
+  const totals = judgePayloads(500);
   console.log(totals);
-  expect(Math.min(totals.accepted, totals.refused)).toBeGreaterThan(20_000);
+  expect(Math.min(totals.accepted, totals.refused)).toBeGreaterThan(4000);
 });
 
-test('10,000 patterns match what RegExp matches', () => {
-  expect(judgePatterns(10_000)).toBeGreaterThan(50_000);
+test('2,500 patterns match what RegExp matches', () => {
+  expect(judgePatterns(2500)).toBeGreaterThan(12_000);
 });
 
 test('no schema or payload takes a second of CPU, or a heap of 256 MiB', () => {

@@ -1,6 +1,7 @@
 /** Tiered storage. The numbers in brackets are the reports of these bugs in other systems. */
 import { HEALTHY_STORE } from '@relevo/simulation/simulated-store';
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../test/lib/history-seeds.ts';
 import { TIERED, numbers, staged } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
 
@@ -26,7 +27,7 @@ test('an idle partition is tiered whole, with the offsets that Kafka lists', () 
     ]);
   }));
 
-test.each([1, 2, 3])(
+test.each(historySeeds(3))(
   'deletions and lookups agree with a topic that is not tiered, seed %i',
   (seed) =>
     staged(

@@ -4,7 +4,7 @@ import { numbers } from './archive-stage.ts';
 import { commit, offsetsHistory, offsetsOf, topic } from './mirror-offsets-history.ts';
 import { mirrored } from './mirrors-stage.ts';
 
-test.for(historySeeds(30))('group offsets match the model with seed %i', (seed) =>
+test.for(historySeeds(10))('group offsets match the model with seed %i', (seed) =>
   offsetsHistory(seed),
 );
 

@@ -2,6 +2,7 @@ import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import { expect, test } from 'vitest';
+import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { GROUP, ShareWorld, numbered } from './share-world.ts';
 import type { Job } from './share-world.ts';
 
@@ -24,7 +25,7 @@ function actionFor({ offset, attempt }: Job): AcknowledgeAction {
   return offset % 3 === 0 && attempt === 1 ? { type: 'release' } : { type: 'accept' };
 }
 
-test.each([1, 2])(
+test.each(historySeeds(2))(
   'no job is lost, finished twice or out of order while brokers fail (seed %i)',
   (seed) =>
     ShareWorld.run({ seed, brokers: 3, group: { ...DEAD, ...ORDERED } }, async (it) => {
