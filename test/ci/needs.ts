@@ -1,6 +1,6 @@
 /**
  * What jobs need beyond npm. Tests install their servers and clients themselves, with the programs
- * that are checked here (`test/interop/install.ts`). Each need is provided once in a run.
+ * that are checked here (`test/interop/install.ts`). Each need but the image is provided once in a run.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -55,7 +55,8 @@ export function provide(need: string, attempt: Try): Promise<Provided> {
   const provider = PROVIDERS[need];
   if (provider === undefined) throw new Error(`unknown need ${need}; use: ${NEEDS.join(', ')}`);
   const result = provided.get(need) ?? provider(attempt);
-  provided.set(need, result);
+  // The working tree may change between two jobs, and each must test the source that it is recorded for.
+  if (need !== 'image') provided.set(need, result);
   return result;
 }
 

@@ -27,8 +27,6 @@ const TOPIC = 'chaos';
 const MEMORY_GROWTH_MAX = 2;
 const MIB = 1024 * 1024;
 const LABORATORY_BYTES = 256 * MIB;
-const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
-const INTERRUPTED = 130;
 
 export interface ChaosOptions {
   readonly brokers: number;
@@ -84,13 +82,9 @@ export async function chaos(options: ChaosOptions): Promise<ChaosResult> {
     ...(laboratory && { dataBytes: LABORATORY_BYTES, fakeClock: libfaketime() }),
     ...(setting === 'previous' && previousImage !== undefined && { image: previousImage }),
   });
-  // If the reaper of testcontainers is off, nobody else removes the containers.
-  const interrupted = (): void => void cluster.destroy().finally(() => process.exit(INTERRUPTED));
-  for (const signal of SIGNALS) process.once(signal, interrupted);
   try {
     return await new Run(cluster, options).run();
   } finally {
-    for (const signal of SIGNALS) process.off(signal, interrupted);
     await cluster.destroy();
   }
 }

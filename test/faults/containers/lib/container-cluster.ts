@@ -3,10 +3,11 @@
  * client port published on the loopback. testcontainers creates and removes them. Faults use the
  * container engine's commands, as an operator would.
  */
-import { execFile, spawn } from 'node:child_process';
+import { execFile, spawn, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { promisify } from 'node:util';
 import { Network, getContainerRuntimeClient, type StartedNetwork } from 'testcontainers';
+import { atExit } from '../../../lib/at-exit.ts';
 import { freePorts } from '../../../lib/ports.ts';
 import { pause, until } from '../../../lib/wait.ts';
 import {
@@ -252,6 +253,7 @@ export class ContainerCluster {
   readonly brokers: ContainerBroker[] = [];
   readonly #network: StartedNetwork;
   readonly #options: ContainerClusterOptions;
+  readonly #cancelCleanUp: () => void;
   readonly #volumes: string[] = [];
   /** The secret that all its brokers share. */
   readonly secret: string = randomUUID();
@@ -259,6 +261,11 @@ export class ContainerCluster {
   private constructor(network: StartedNetwork, options: ContainerClusterOptions) {
     this.#network = network;
     this.#options = options;
+    // If the reaper of testcontainers is off, nobody else cleans up after an interrupted run.
+    this.#cancelCleanUp = atExit(() => {
+      this.#removeBrokers();
+      spawnSync('docker', ['network', 'rm', network.getId()]);
+    });
   }
 
   static async start(options: ContainerClusterOptions = {}): Promise<ContainerCluster> {
@@ -324,18 +331,20 @@ export class ContainerCluster {
 
   /** Stops and removes everything. Continues if a step fails. */
   async destroy(): Promise<void> {
-    const tried = async (...command: string[]): Promise<void> => {
-      await run('docker', command).catch(() => undefined);
-    };
-    for (const { container } of this.brokers) {
-      if (container !== '') await tried('rm', '--force', '--volumes', container);
-    }
-    for (const volume of this.#volumes) await tried('volume', 'rm', '--force', volume);
+    this.#cancelCleanUp();
+    this.#removeBrokers();
     // The engine releases a network's endpoints shortly after their containers.
     await until('the network to be removed', async () => {
       await this.#network.stop();
       return true;
     });
+  }
+
+  /** Synchronous, so that it also works while the process exits. */
+  #removeBrokers(): void {
+    const containers = this.brokers.map(({ container }) => container).filter((id) => id !== '');
+    spawnSync('docker', ['rm', '--force', '--volumes', ...containers]);
+    spawnSync('docker', ['volume', 'rm', '--force', ...this.#volumes]);
   }
 }
 
