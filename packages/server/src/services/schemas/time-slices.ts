@@ -1,10 +1,17 @@
 /**
  * Runs work with schemas in slices, so that other nodes never miss this one. All such work of a broker shares one slice per
  * turn of the event loop: many slow requests at once then stall it no longer than a single step does.
+ *
+ * A step cannot be interrupted, and the costliest take hundreds of milliseconds. A call to another node needs many turns,
+ * and would time out if each of them had such a step. So a pause follows each long slice.
  */
 import type { Ports } from '@relevo/base/ports';
 
 const SLICE_MS = 8;
+/** A slice that has taken this long is followed by a pause of half its time. */
+const LONG_SLICE_MS = 50;
+/** A slice also seems long if the whole process was suspended during it. */
+const PAUSE_MAX_MS = 250;
 
 /** It yields after each step. */
 export type Work<Result> = Generator<void, Result, void>;
@@ -13,6 +20,7 @@ export class TimeSlices {
   readonly #deps: Pick<Ports, 'clock' | 'timers'>;
   /** Each does one step, and says whether it was the last. The limits on open requests bound their number. */
   readonly #jobs = new Set<() => boolean>();
+  #pauseEndMs = -Infinity;
 
   constructor(deps: Pick<Ports, 'clock' | 'timers'>) {
     this.#deps = deps;
@@ -20,7 +28,7 @@ export class TimeSlices {
 
   run<Result>(work: Iterator<void, Result, void>): Promise<Result> {
     return new Promise((resolve, reject: (error: unknown) => void) => {
-      if (this.#jobs.size === 0) this.#deps.timers.soon(this.#slice);
+      if (this.#jobs.size === 0) this.#scheduleSlice();
       this.#jobs.add(() => {
         try {
           const next = work.next();
@@ -39,9 +47,17 @@ export class TimeSlices {
     return this.run({ next: () => ({ done: true, value: work() }) });
   }
 
-  readonly #slice = (): void => {
+  #scheduleSlice(): void {
     const { clock, timers } = this.#deps;
-    const endMs = clock.monotonicMs() + SLICE_MS;
+    const pauseMs = this.#pauseEndMs - clock.monotonicMs();
+    if (pauseMs > 0) timers.after(pauseMs, this.#slice);
+    else timers.soon(this.#slice);
+  }
+
+  readonly #slice = (): void => {
+    const { clock } = this.#deps;
+    const startMs = clock.monotonicMs();
+    const endMs = startMs + SLICE_MS;
     for (const job of this.#jobs) {
       let isDone = job();
       while (!isDone && clock.monotonicMs() < endMs) isDone = job();
@@ -49,6 +65,9 @@ export class TimeSlices {
       if (!isDone) this.#jobs.add(job);
       if (clock.monotonicMs() >= endMs) break;
     }
-    if (this.#jobs.size > 0) timers.soon(this.#slice);
+    const nowMs = clock.monotonicMs();
+    const tookMs = nowMs - startMs;
+    if (tookMs >= LONG_SLICE_MS) this.#pauseEndMs = nowMs + Math.min(tookMs / 2, PAUSE_MAX_MS);
+    if (this.#jobs.size > 0) this.#scheduleSlice();
   };
 }
