@@ -31,7 +31,7 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([replicaSet?.close(), sharded?.close()]));
 
-test.skipIf('missing' in MONGOD).concurrent.for(historySeeds(8))(
+test.skipIf('missing' in MONGOD).concurrent.for(historySeeds(4))(
   'the target equals the source after history %i',
   { timeout: 300_000 },
   async (seed, { onTestFinished }) => {

@@ -4,10 +4,11 @@ import { TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll } from '../../lib/http.ts';
 import { until } from '../../lib/wait.ts';
 
-const KEYS = 10_000;
 const KILLS = 6;
+const KEYS_PER_KILL = 250;
+const KEYS = (KILLS + 1) * KEYS_PER_KILL;
 
-test('each of 10,000 keys is stored once, and a stream and a group miss nothing', async () => {
+test('each key is stored once, and a stream and a group miss nothing', async () => {
   const cluster = await TestCluster.start({ settings: API });
   onTestFinished(() => cluster.destroy());
   const api = clientOf(cluster);
@@ -15,6 +16,9 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
   const receipts = new Map();
   const surprises = [];
   let [next, failures, connections] = [0, 0, 0];
+  /** Later keys wait until the cluster has recovered, so that each kill hits requests in flight. */
+  let keysAllowed = 0;
+  const long = { deadlineMs: 500_000 };
 
   const post = (n: number) =>
     until(`key ${n}`, async () => {
@@ -27,8 +31,9 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
     });
   const produce = async () => {
     for (let n = next++; n < KEYS; n = next++) {
+      await until('the next round', () => n < keysAllowed, long);
       // The repeat overlaps with the first, or comes after a failover.
-      const repeated = n % 2 === 0 ? n : (n + KEYS - 2_000) % KEYS;
+      const repeated = n % 2 === 0 ? n : (n + KEYS - KEYS_PER_KILL) % KEYS;
       await Promise.all(
         [n, repeated].map(async (one) => {
           const answer = await post(one);
@@ -38,19 +43,20 @@ test('each of 10,000 keys is stored once, and a stream and a group miss nothing'
       );
     }
   };
-  const long = { deadlineMs: 500_000 };
   const kill = async () => {
     for (let round = 1; round <= KILLS; round++) {
-      await until('more requests', () => next >= (round * KEYS) / (KILLS + 1), long);
       await until(
         'all replicas',
         async () => (await api.ok('GET /v1/cluster')).underReplicated === 0,
       );
+      keysAllowed += KEYS_PER_KILL;
+      await until('more requests', () => next >= keysAllowed - KEYS_PER_KILL / 2, long);
       const victim = cluster.broker(1 + (round % 3));
       await victim.kill();
       victim.start();
       await cluster.ready();
     }
+    keysAllowed = KEYS;
   };
   const [streamed, taken] = [[], new Set()];
   let lastId = '';

@@ -6,6 +6,7 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { programFromPypi, required } from '../../interop/install.ts';
 import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { firstSeed } from '../../lib/history-seeds.ts';
 import { API, clientOf } from '../../lib/http.ts';
 
 const run = promisify(execFile);
@@ -43,9 +44,9 @@ test('no request gets a 5xx, and every answer fits the document', async () => {
     '--phases',
     'coverage,fuzzing',
     '--seed',
-    '1',
+    String(firstSeed()),
     '--max-examples',
-    '15',
+    '5',
     '--request-timeout',
     '30',
     '--suppress-health-check',

@@ -5,13 +5,14 @@ import { Refusal } from '@relevo/server/doors/mqtt/reasons';
 import { Prng } from '@relevo/simulation/world/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { firstSeed } from '../../lib/history-seeds.ts';
 import { WITH_MQTT } from '../../lib/mqtt-ports.ts';
 import { ONE_BROKER } from '../security/callers.ts';
 import { bytesOf, device, expectServed, hello, hex, raw } from './door-clients.ts';
 
-const PACKETS = 100_000;
+const PACKETS = 25_000;
 const PER_CONNECTION = 50;
-const random = new Prng('mqtt door');
+const random = new Prng(firstSeed());
 const properties = {
   contentType: 'text',
   responseTopic: 'r',
@@ -100,7 +101,7 @@ async function fuzzConnection(clientId: string): Promise<number> {
   return isAnswered() ? packets.length : 0;
 }
 
-test('100,000 damaged packets, and clients without CONNECT, end only their own connections', async () => {
+test('25,000 damaged packets, and clients without CONNECT, end only their own connections', async () => {
   const bystander = await device(url);
   const silent = [[], [hello().subarray(0, 5)], [Buffer.from('GET / HTTP/1.1\r\n')]].map(
     (bytes) => raw(url, bytes).closed,

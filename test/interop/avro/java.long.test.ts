@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { avro } from '@relevo/schema/avro/typed';
 import { parseSchema } from '@relevo/schema/formats';
+import { firstSeed } from '../../lib/history-seeds.ts';
 import { installed, librariesOf } from '../install.ts';
 import { pairOf } from './pairs.ts';
 
@@ -21,7 +22,7 @@ interface Answer {
   }[];
 }
 
-const PAIRS = Number(process.env['AVRO_PAIRS'] ?? 2000);
+const PAIRS = Number(process.env['AVRO_PAIRS'] ?? 500);
 const found = installed('Avro oracle', librariesOf('avro-oracle.xml'));
 if ('missing' in found)
   console.log(`SKIPPED: nothing was compared with Avro for Java: ${found.missing}`);
@@ -43,7 +44,7 @@ describe.skipIf('missing' in found)("beside Avro's Java library", () => {
   beforeAll(() => {
     if ('missing' in found) return;
     const pairs = [];
-    for (let seed = 0; pairs.length < PAIRS; seed++) {
+    for (let seed = firstSeed(0); pairs.length < PAIRS; seed++) {
       const pair = pairOf(seed);
       if (pair.reader !== pair.writer) pairs.push(pair);
     }

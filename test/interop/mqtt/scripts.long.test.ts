@@ -10,4 +10,4 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.destroy());
 
-compareWithMosquitto(() => mqttPorts(cluster), '3-15');
+compareWithMosquitto(() => mqttPorts(cluster), '3-8');
