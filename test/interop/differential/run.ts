@@ -36,6 +36,8 @@ export async function answersOf(
   const work = async (lane: Lane, queue: Iterable<Case>): Promise<void> => {
     for (const each of queue) await play(each, new Scene(lane, `${run}-${count++}`));
   };
+  /** The cases that must run alone, as their own user. */
+  const postponed = new Map<Case, Scene>();
   const workAs = async (user: string): Promise<void> => {
     const lane = { ...laneOf(user), guest: `${run}-${user}` };
     const newScene = (): Scene => new Scene(lane, `${lane.name}-${count++}`);
@@ -43,7 +45,10 @@ export async function answersOf(
       cases.filter((each) => each.user === user).map((each) => [each, newScene()]),
     );
     await createUser(newScene(), user, lane.guest, [...scenes.values()]);
-    for (const [each, scene] of scenes) await play(each, scene);
+    for (const [each, scene] of scenes) {
+      if (each.runsAlone === true) postponed.set(each, scene);
+      else await play(each, scene);
+    }
   };
   await startCoordinators(new Scene(laneOf('start'), run));
   const users = new Set(cases.flatMap(({ user }) => user ?? [])).values();
@@ -56,9 +61,10 @@ export async function answersOf(
       await work(laneOf(`lane${n}`), together);
     }),
   );
+  for (const [each, scene] of postponed) await play(each, scene);
   await work(
     laneOf('alone'),
-    cases.filter(({ runsAlone }) => runsAlone === true),
+    cases.filter(({ runsAlone, user }) => runsAlone === true && user === undefined),
   );
   return answers;
 }
