@@ -83,6 +83,17 @@ function described(base64 = ''): unknown {
   return toJson(FileDescriptorProtoSchema, file);
 }
 
+/** Whether the indexes name another message for a serializer that does not count the entries of maps. */
+function isAmbiguous(file: File, [first, ...rest]: readonly number[]): boolean {
+  const top = fromBinary(FileDescriptorProtoSchema, bytesOf(file.descriptor)).messageType[first];
+  let [counted, uncounted] = [top, top];
+  for (const index of rest) {
+    counted = counted.nestedType[index];
+    uncounted = uncounted?.nestedType.filter(({ options }) => !options?.mapEntry)[index];
+  }
+  return uncounted !== undefined && uncounted !== counted;
+}
+
 describe.skipIf('missing' in python)('Protobuf', () => {
   beforeAll(() => {
     if ('command' in python)
@@ -134,7 +145,7 @@ describe.skipIf('missing' in python)('Protobuf', () => {
     }
   });
 
-  test("Python's payloads pass and keep their values, and faulty ones are refused", () => {
+  test("Python's payloads pass and keep their values, and faulty ones are refused", async () => {
     const counts = { valid: 0, cut: 0, damaged: 0, mistyped: 0, range: 0 };
     for (const file of generated()) {
       const [schema, definition] = [parse(file), definitionOf(file)];
@@ -143,6 +154,14 @@ describe.skipIf('missing' in python)('Protobuf', () => {
         const bytes = bytesOf(data);
         const payload = { bytes, message };
         expect(check(bytes)).toBeUndefined();
+        if (isAmbiguous(file, message)) {
+          const shown = await Promise.resolve(payload)
+            .then((each) => JSON.parse(schema.toJson(each)))
+            .catch(String);
+          const refusal = expect.stringContaining(`it could be ${name} or `);
+          expect(shown, name).toBeOneOf([JSON.parse(json), refusal]);
+          continue;
+        }
         const typed = protobuf(definition, name);
         const retyped = typed.encode(typed.reader(sourceOf(file, 'descriptor'))(payload));
         for (const same of [
