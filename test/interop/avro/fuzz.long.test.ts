@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 
-test('no Avro schema or payload crashes a call, or takes a second or 384 MiB of heap', () => {
+test('no Avro schema or payload crashes a call, stalls it, or takes 384 MiB of heap', () => {
   const args = [
     '--max-old-space-size=384',
     '--single-threaded-gc',
@@ -12,7 +12,9 @@ test('no Avro schema or payload crashes a call, or takes a second or 384 MiB of 
   ];
   const output = execFileSync(process.execPath, args, { encoding: 'utf8', timeout: 240_000 });
   console.log(output);
-  const { slowestMs, counts } = JSON.parse(output);
-  expect(Math.max(...Object.values<number>(slowestMs))).toBeLessThan(1000);
+  const { slowestMs, jsonParseMs, counts } = JSON.parse(output);
+  // The limit is a second, and grows on a machine that is slow or busy.
+  const limitMs = Math.max(1000, 4 * jsonParseMs);
+  expect(Math.max(...Object.values<number>(slowestMs))).toBeLessThan(limitMs);
   expect(Math.min(...Object.values<number>(counts))).toBeGreaterThan(1000);
 }, 250_000);

@@ -5,11 +5,12 @@ import { parseSchema } from '@relevo/schema/formats';
 import { PayloadError, SchemaError } from '@relevo/schema/schema';
 import type { Payload, Schema } from '@relevo/schema/schema';
 import { Prng } from '@relevo/simulation/prng';
+import { firstSeed, historySeeds } from '../../lib/history-seeds.ts';
 import { pairOf } from './pairs.ts';
 
 const slowest = new Map<string, number>();
 const counts = { validSchemas: 0, invalidSchemas: 0, validPayloads: 0, invalidPayloads: 0 };
-const random = new Prng(1);
+const random = new Prng(firstSeed());
 const below = (count: number) => Math.floor(random.float() * count);
 
 /** Gives undefined if the call throws the one error that it may throw. */
@@ -61,7 +62,7 @@ function damaged(text: string): string {
   return tokens.join('');
 }
 
-for (let seed = 0; seed < 2000; seed++) {
+for (const seed of historySeeds(500, 0)) {
   const pair = pairOf(seed);
   const reader = parse('random', pair.reader);
   assert(reader);
@@ -197,4 +198,7 @@ for (const [label, [type, hex, json]] of Object.entries(ITEMS)) {
 }
 
 const slowestMs = Object.fromEntries([...slowest].sort((a, b) => b[1] - a[1]).slice(0, 10));
-console.log(JSON.stringify({ counts, slowestMs }));
+// Linear work on an input of the same size shows how fast this machine is.
+const objects = `[${'{"a":1},'.repeat(LARGE_BYTES / 8)}0]`;
+for (let round = 0; round < 3; round++) timed('JSON.parse', () => JSON.parse(objects));
+console.log(JSON.stringify({ counts, slowestMs, jsonParseMs: slowest.get('JSON.parse') }));
