@@ -9,7 +9,6 @@ import type { Topic } from './topic-reader.ts';
 const RECORD_BYTES = 16 * 1024;
 const NOISE = randomBytes(2 * RECORD_BYTES);
 const RECORDS_PER_SEND = 500;
-const TRICKLE_EVERY_MS = 20;
 
 const valueOf = (id: number): Buffer => NOISE.subarray(id % RECORD_BYTES).subarray(0, RECORD_BYTES);
 
@@ -40,6 +39,7 @@ export class BulkLoad {
 
   /** Writes to one partition after the other until `meanwhile` resolves, and then reads everything. */
   async run(
+    ratePerSecond: number,
     meanwhile: () => Promise<void>,
   ): Promise<{ readonly failed: number; readonly anomalies: CopyAnomalies }> {
     let isOver = false;
@@ -47,7 +47,7 @@ export class BulkLoad {
     void meanwhile().then(() => (isOver = true));
     while (!isOver) {
       this.#send([this.#sent++]).catch(() => failed++);
-      await pause(TRICKLE_EVERY_MS);
+      await pause(1000 / ratePerSecond);
     }
     await this.#producer.close();
     return { failed, anomalies: await this.#check() };

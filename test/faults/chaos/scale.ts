@@ -21,6 +21,8 @@ import { transactions } from './transactions.ts';
 const FIRST = [1, 2, 3];
 /** The rate of each load other than the plain producer. */
 const RATE = { share: 0.05, recordsMax: 300_000, everyMs: 50, partitions: 6 };
+/** The share of `--rate` with which the large topic goes on growing. */
+const BULK_RATE_SHARE = 1 / 8;
 /** Per client, for transactions and for the queue. */
 const INSTANCES = 2;
 const PHASE_MS_MAX = 20 * 60_000;
@@ -80,7 +82,7 @@ export async function scale(context: Context, options: ScaleOptions): Promise<Fi
   };
   const feed = steadily(ratePerSecond, meanwhile);
   const loads = [
-    bulk.run(meanwhile).then(({ failed, anomalies }) => ({
+    bulk.run(context.ratePerSecond * BULK_RATE_SHARE, meanwhile).then(({ failed, anomalies }) => ({
       bulkFailed: failed,
       ...anomalyFigures('bulk', anomalies, say),
     })),
