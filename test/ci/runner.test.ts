@@ -303,3 +303,8 @@ test('jobs run side by side as far as cores and shared things allow', async () =
   await done;
   expect(rounds).toEqual(['busy waits spare1 spare2', 'large ports spare3', 'alone']);
 });
+
+test('a job has passed although it sets the mode that a file already has, as npx does', async () => {
+  const table = [job('a', 'chmod u+r a/main.ts')];
+  expect((await run('full', table)).code).toBe(0);
+});

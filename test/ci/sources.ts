@@ -17,8 +17,9 @@ const CODE = /\.[cm]?[jt]sx?$/;
 const QUOTED_NAME = /(?<=['"`])[\p{L}\p{N}_@#./ -]+(?=['"`])/gu;
 
 interface Content {
-  /** Changes with each write. */
+  /** Changes whenever the file may have changed, so that it must be read again. */
   readonly stamp: string;
+  readonly mtimeMs: number;
   readonly hash: string;
   /** What its strings may name, as paths from the root. Most do not exist. */
   readonly names: readonly string[];
@@ -102,7 +103,9 @@ export class Sources {
 
   /** Changes with each write to a file of the job, also if a later one undoes it. */
   stamp(job: Job): string {
-    return [...this.coveredBy(job)].map((path) => this.#content(path)?.stamp).join();
+    // Not the ctime: npx sets the mode of the command's file at each call.
+    const contents = [...this.coveredBy(job)].map((path) => this.#content(path));
+    return contents.map((content) => `${content?.mtimeMs} ${content?.hash}`).join();
   }
 
   #byPathAndFolder(files: readonly string[]): Map<string, string[]> {
@@ -134,6 +137,7 @@ export class Sources {
     const isExecutable = (found.mode & 0o100) !== 0;
     const content = {
       stamp,
+      mtimeMs: found.mtimeMs,
       hash: createHash('sha256').update(`${isExecutable}`).update(bytes).digest('hex'),
       names: [
         ...(target === undefined ? [] : [posix.join(posix.dirname(path), target)]),
