@@ -5,7 +5,10 @@ import { TimeSlices } from '#compiled/services/schemas/time-slices';
 function slowMachine() {
   vi.useFakeTimers({ now: 0 });
   onTestFinished(() => void vi.useRealTimers());
-  const timers = { after: (ms, run) => setTimeout(run, ms), soon: (run) => setTimeout(run, 1) };
+  const timers = {
+    after: (ms: number, run: () => void) => setTimeout(run, ms),
+    soon: (run: () => void) => setTimeout(run, 1),
+  };
   const slices = new TimeSlices({ clock: { monotonicMs: () => Date.now() }, timers });
   const work = (ms: number) => slices.step(() => void vi.setSystemTime(Date.now() + ms));
   return { timers, work };
