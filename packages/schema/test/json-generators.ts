@@ -206,11 +206,22 @@ const options = {
 /** The `uniqueItems` of ajv overlooks repeats among `prefixItems` if `items` has another type. */
 const unique = (_: unknown, items: unknown[]): boolean =>
   items.every((a, index) => items.findIndex((b) => a === b || isDeepStrictEqual(a, b)) === index);
-const oracle = (schema: Tree): ((value: unknown) => boolean) =>
-  new ('$schema' in schema ? Ajv2020 : Ajv)(options)
+/** Inside `if` and `not`, ajv skips the keywords beside a tuple that is longer than the array. In `allOf` it has none. */
+function withTupleApart(_key: string, node: unknown): unknown {
+  if (!isTree(node) || !Array.isArray(node['prefixItems'] ?? node['items'])) return node;
+  const { prefixItems, items, additionalItems, allOf = [], ...others } = node;
+  return { ...others, allOf: [allOf, { prefixItems, items, additionalItems }].flat() };
+}
+
+function oracle(schema: Tree): (value: unknown) => boolean {
+  const ajv = new ('$schema' in schema ? Ajv2020 : Ajv)(options);
+  // Its list of evaluated properties can crash it, and no generated keyword needs that list.
+  ajv.opts.unevaluated = false;
+  return ajv
     .removeKeyword('uniqueItems')
     .addKeyword({ keyword: 'uniqueItems', type: 'array', validate: unique })
-    .compile(schema);
+    .compile(JSON.parse(JSON.stringify(schema), withTupleApart));
+}
 
 /** Judges each pair in both directions, and counts the verdicts. */
 export function judgePairs(
