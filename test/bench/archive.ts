@@ -87,7 +87,8 @@ async function startRelevo(allVote = true) {
   );
   const { admin } = relevo;
   return {
-    ...{ cluster, admin },
+    cluster,
+    admin,
     pids: cluster.brokers.flatMap(({ pid }) => pid ?? []),
     create: (topic: string, config = {}, partitions = PARTITIONS) =>
       admin.createTopic({ topic, config, partitions, replicationFactor: 3 }),

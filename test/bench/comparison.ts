@@ -61,12 +61,16 @@ const WARM_UP_SHARE = 0.3;
 const SETTLE_MS = 2000;
 
 export const atLeast = (ratio: number, figure: string, against: string): Bar => ({
-  ...{ against, figure, ratio },
+  against,
+  figure,
+  ratio,
   isMost: false,
 });
 
 export const atMost = (ratio: number, figure: string, against: string): Bar => ({
-  ...{ against, figure, ratio },
+  against,
+  figure,
+  ratio,
   isMost: true,
 });
 

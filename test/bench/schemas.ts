@@ -51,7 +51,8 @@ const IN_PROTOBUF = { int: 'int32', long: 'int64', boolean: 'bool' };
 const IN_JSON = { int: 'integer', long: 'integer', double: 'number' };
 
 const avro = (name: string, fields: object) => ({
-  ...{ type: 'record', name },
+  type: 'record',
+  name,
   fields: Object.entries(fields).map(([field, type]) => ({ name: field, type })),
 });
 const protobuf = (name: string, fields: object) =>
@@ -59,7 +60,9 @@ const protobuf = (name: string, fields: object) =>
     .map(([field, type], at) => `${IN_PROTOBUF[type] ?? type} ${field} = ${at + 1};`)
     .join(' ')} }`;
 const json = (fields: object, more = {}) => ({
-  ...{ type: 'object', additionalProperties: false, required: Object.keys(fields) },
+  type: 'object',
+  additionalProperties: false,
+  required: Object.keys(fields),
   properties: {
     ...Object.fromEntries(
       Object.entries(fields).map(([field, type]) => [field, { type: IN_JSON[type] ?? type }]),

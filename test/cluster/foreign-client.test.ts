@@ -154,7 +154,9 @@ test('20 numbered calls, each cancelled and repeated, give 20 records with one r
     const [two] = await retry(request, at + 2);
     await cancelled;
     const placeOf = ({ offset, timestampMs, leaderEpoch }: Receipt): unknown => ({
-      ...{ offset, timestampMs, leaderEpoch },
+      offset,
+      timestampMs,
+      leaderEpoch,
     });
     expect([one, two].map((each) => each && placeOf(each))).toEqual([
       one && placeOf(one),
@@ -294,7 +296,8 @@ test.each<[string, GroupConsumeRequest['request'], RegExp]>([
     {
       case: 'subscribe',
       value: groupSubscribe({
-        ...{ group: 'a', start: 'beginning' },
+        group: 'a',
+        start: 'beginning',
         subscription: groupSubscription({ topics: [TOPIC] }),
       }),
     },

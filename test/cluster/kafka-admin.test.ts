@@ -361,7 +361,10 @@ describe('settings of a topic', () => {
     const described = await settingsOf(TOPIC, 'described');
     const entries = new Map(described.configs.map((entry) => [entry.name, entry]));
     expect(entries.get('cleanup.policy')).toMatchObject({
-      ...{ value: 'delete,compact', configSource: 1, configType: 7, readOnly: false },
+      value: 'delete,compact',
+      configSource: 1,
+      configType: 7,
+      readOnly: false,
       synonyms: [
         { name: 'cleanup.policy', value: 'delete,compact', source: 1 },
         { name: 'log.cleanup.policy', value: 'delete', source: 5 },
@@ -643,7 +646,9 @@ test('a broker that is down is shown as such', async () => {
   });
   expect(new Set(brokers.map(({ nodeId }) => nodeId))).toEqual(new Set([1, 2]));
   expect(found[0]?.partitions[0]).toMatchObject({
-    ...{ errorCode: 0, replicaNodes: [3, 1, 2], offlineReplicas: [3] },
+    errorCode: 0,
+    replicaNodes: [3, 1, 2],
+    offlineReplicas: [3],
   });
   const described = await client.call(
     DescribeClusterApi,

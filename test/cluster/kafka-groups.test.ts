@@ -65,7 +65,9 @@ class ConsumerMember {
     const answer = await this.#coordinator.call(
       CONSUMER_GROUP_HEARTBEAT,
       consumerGroupHeartbeatRequest({
-        ...{ groupId: GROUP, memberId: 'consumer', memberEpoch: this.#epoch },
+        groupId: GROUP,
+        memberId: 'consumer',
+        memberEpoch: this.#epoch,
         ...(isJoining && { rebalanceTimeoutMs: 60_000, subscribedTopicNames: ['orders'] }),
         topicPartitions: this.#owned,
       }),
@@ -105,7 +107,11 @@ class ClassicMember {
     const { errorCode, assignment } = await this.#coordinator.call(
       SYNC_GROUP,
       syncGroupRequest({
-        ...{ groupId: GROUP, memberId: this.#memberId, generationId, protocolType, protocolName },
+        groupId: GROUP,
+        memberId: this.#memberId,
+        generationId,
+        protocolType,
+        protocolName,
       }),
     );
     // Without an assignment yet, the heartbeat of this generation says that it has to join again.
@@ -117,7 +123,11 @@ class ClassicMember {
 
   #join(): Promise<JoinGroupResponse> {
     const subscription = {
-      ...{ topics: ['orders'], userData: null, ownedPartitions: [], generationId: -1, rackId: '' },
+      topics: ['orders'],
+      userData: null,
+      ownedPartitions: [],
+      generationId: -1,
+      rackId: '',
     };
     const metadata = ConsumerProtocolSubscriptionCodec.encodeAfter(
       SUBSCRIPTION_VERSION,
@@ -127,8 +137,11 @@ class ClassicMember {
     return this.#coordinator.call(
       JOIN_GROUP,
       joinGroupRequest({
-        ...{ groupId: GROUP, memberId: this.#memberId, protocolType: 'consumer' },
-        ...{ sessionTimeoutMs: 45_000, rebalanceTimeoutMs: 60_000 },
+        groupId: GROUP,
+        memberId: this.#memberId,
+        protocolType: 'consumer',
+        sessionTimeoutMs: 45_000,
+        rebalanceTimeoutMs: 60_000,
         protocols: [{ name: 'range', metadata }],
       }),
     );

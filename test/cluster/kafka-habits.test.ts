@@ -232,8 +232,10 @@ describe.each([
   test('a fetch has no batch that compaction has emptied, but for the last of the log', async () => {
     const topic = 'compacted';
     const client = await withTopic(topic, {
-      ...{ 'cleanup.policy': 'compact', 'segment.bytes': '65536' },
-      ...{ 'delete.retention.ms': '0', 'max.compaction.lag.ms': '1' },
+      'cleanup.policy': 'compact',
+      'segment.bytes': '65536',
+      'delete.retention.ms': '0',
+      'max.compaction.lag.ms': '1',
     });
     /** The keys in each batch of each response. */
     const read = async (maxBytes: number): Promise<string[][]> => {

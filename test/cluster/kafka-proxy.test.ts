@@ -149,7 +149,9 @@ test('write and read all partitions, each record once, although leaders die', as
         }),
       );
       const request = produceRequest({
-        ...{ transactionalId: null, acks: -1, timeoutMs: 10_000 },
+        transactionalId: null,
+        acks: -1,
+        timeoutMs: 10_000,
         topicData: [topicProduceData({ name: TOPIC, partitionData })],
       });
       const { responses } = await client.call(ProduceApi, request, 12);
@@ -193,12 +195,10 @@ test('write and read all partitions, each record once, although leaders die', as
       fetchPartition({ partition, fetchOffset: offsets[partition] ?? 0, partitionMaxBytes: 2000 }),
     );
     const request = fetchRequest({
-      ...{
-        maxWaitMs: 500,
-        minBytes: 1,
-        maxBytes: 2 ** 20,
-        topics: [fetchTopic({ topic: TOPIC, partitions })],
-      },
+      maxWaitMs: 500,
+      minBytes: 1,
+      maxBytes: 2 ** 20,
+      topics: [fetchTopic({ topic: TOPIC, partitions })],
     });
     const { responses } = await client.call(FetchApi, request, 12);
     const found = responses.flatMap((topic) => topic.partitions);
@@ -272,7 +272,9 @@ test('take this broker for the coordinator of all groups', async () => {
     await until('the commit', async () => {
       const partitions = [offsetCommitRequestPartition({ partitionIndex: 0, committedOffset })];
       const request = offsetCommitRequest({
-        ...{ groupId, generationIdOrMemberEpoch: -1, memberId: '' },
+        groupId,
+        generationIdOrMemberEpoch: -1,
+        memberId: '',
         topics: [offsetCommitRequestTopic({ name: TOPIC, partitions })],
       });
       const { topics } = await client.call(OffsetCommitApi, request, 8);

@@ -138,8 +138,10 @@ test('the gateway passes it on, and splits a batch that expands to more than a m
   await send(LARGEST);
   await expect(send(TOO_LARGE)).rejects.toThrow(/at most 33554432; no topic takes more/);
   const packing = relevo.producer({
-    ...{ compression: 'gzip', lingerMs: 1000 },
-    ...{ batchBytes: BATCH_BYTES_MAX, bufferBytes: 2 * BATCH_BYTES_MAX },
+    compression: 'gzip',
+    lingerMs: 1000,
+    batchBytes: BATCH_BYTES_MAX,
+    bufferBytes: 2 * BATCH_BYTES_MAX,
   });
   const zeros = Array.from({ length: 40 }, () => Buffer.alloc(MIB));
   await Promise.all(zeros.map((value) => packing.send({ topic, value })));

@@ -240,7 +240,9 @@ describe('a cluster', () => {
     const handled: unknown[] = [];
     const instances = [await connected(cluster), await connected(cluster)].map((client) =>
       client.consumer({
-        ...{ group: 'billing', topics: ['orders'], from: 'earliest' },
+        group: 'billing',
+        topics: ['orders'],
+        from: 'earliest',
         value: serializers.json<{ readonly id: number }>(),
         onInvalidRecord: { deadLetterTopic: 'orders.bad' },
       }),

@@ -44,8 +44,14 @@ const DELAYED_JOBS = 3000;
 const SOME = { least: 100 };
 const BARS: Bars = {
   ...bars,
-  ...{ httpLost: 0, httpDuplicated: 0, httpReordered: 0, httpForeign: 0 },
-  ...{ httpRecords: SOME, transactionRecords: SOME, mqttMessages: SOME, orderedJobs: SOME },
+  httpLost: 0,
+  httpDuplicated: 0,
+  httpReordered: 0,
+  httpForeign: 0,
+  httpRecords: SOME,
+  transactionRecords: SOME,
+  mqttMessages: SOME,
+  orderedJobs: SOME,
   orderedDeadLettered: { least: 2 },
 };
 

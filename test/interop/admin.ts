@@ -10,7 +10,9 @@ export async function itFindsTopics(stage: Stage): Promise<void> {
   expect(await stage.program.ask('topics', {})).toContain(topic);
   const { partitions } = await stage.relevo.admin.describeTopic(topic);
   const wanted = partitions.map(({ partition, leader, replicas }) => ({
-    ...{ partition, leader, replicas },
+    partition,
+    leader,
+    replicas,
   }));
   expect(await stage.program.ask('describeTopic', { topic })).toEqual(wanted);
 }
@@ -28,7 +30,9 @@ export async function itManagesTopics(stage: Stage): Promise<void> {
   await program.ask('setConfig', { topic, config: { 'retention.ms': '7200000' } });
   expect(await configOf()).toMatchObject({ 'retention.ms': '7200000' });
   expect(await program.ask('getConfig', { topic })).toMatchObject({
-    ...{ 'retention.ms': '7200000', 'cleanup.policy': 'delete', 'min.insync.replicas': '2' },
+    'retention.ms': '7200000',
+    'cleanup.policy': 'delete',
+    'min.insync.replicas': '2',
   });
   await program.ask('addPartitions', { topic, partitions: 5 });
   expect((await relevo.admin.describeTopic(topic)).partitions).toHaveLength(5);

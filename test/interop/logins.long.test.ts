@@ -111,7 +111,11 @@ afterAll(async () => {
 });
 
 const loginWith = (mechanism: Login['mechanism']): Login => ({
-  ...{ mechanism, ...USER, ...files.tls, token, tokenUrl: `${provider.issuer.url}/token` },
+  mechanism,
+  ...USER,
+  ...files.tls,
+  token,
+  tokenUrl: `${provider.issuer.url}/token`,
   ...(mechanism === 'certificate' && certificate),
 });
 

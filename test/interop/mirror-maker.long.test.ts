@@ -63,7 +63,9 @@ withCluster([JAVA], (stage) => {
     const topic = 'documents';
     await source.ask('createTopic', { topic, partitions: 1, replicas: 1, config: CONFIG });
     const records = [LIMIT - 1024, 4, LIMIT - 1024, LIMIT - 1024].map((size, at) => ({
-      ...{ partition: 0, key: `k${at}`, value: randomBytes(size / 2).toString('hex') },
+      partition: 0,
+      key: `k${at}`,
+      value: randomBytes(size / 2).toString('hex'),
     }));
     for (const record of records) await source.ask('produce', { topic, records: [record] });
 

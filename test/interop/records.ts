@@ -45,7 +45,10 @@ const asRead = (
   read: readonly ReadRecord[],
 ): readonly ReadRecord[] =>
   records.map((record, offset) => ({
-    ...{ offset, timestamp: read[offset]?.timestamp ?? 0, headers: [], ...record },
+    offset,
+    timestamp: read[offset]?.timestamp ?? 0,
+    headers: [],
+    ...record,
   }));
 
 export async function theSdkReadsWhatItWrites(stage: Stage): Promise<void> {
@@ -93,7 +96,10 @@ export async function itReadsWhatTheSdkWrites(stage: Stage): Promise<void> {
 export async function itSeeks(stage: Stage): Promise<void> {
   const topic = await stage.newTopic(2);
   const records = Array.from({ length: 300 }, (_, at) => ({
-    ...{ partition: 1, key: `k${at}`, value: `${at}`, timestamp: TIME_MS + at * 1000 },
+    partition: 1,
+    key: `k${at}`,
+    value: `${at}`,
+    timestamp: TIME_MS + at * 1000,
   }));
   // In several batches.
   for (let at = 0; at < 300; at += 100) await stage.write(topic, records.slice(at, at + 100));
@@ -116,7 +122,9 @@ export async function itSeeks(stage: Stage): Promise<void> {
 /** Compaction leaves a batch with a gap at its start, and several without any record. */
 export async function itReadsCompactedTopics(stage: Stage): Promise<void> {
   const topic = await stage.newTopic(1, {
-    ...{ 'cleanup.policy': 'compact', 'delete.retention.ms': '0', 'max.compaction.lag.ms': '1' },
+    'cleanup.policy': 'compact',
+    'delete.retention.ms': '0',
+    'max.compaction.lag.ms': '1',
   });
   const put = (...pairs: (readonly [string, string | null])[]): Promise<void> =>
     stage.write(

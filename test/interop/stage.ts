@@ -75,7 +75,10 @@ export class Stage {
     const producer = this.relevo.producer({ ...(compression !== undefined && { compression }) });
     await producer.send(
       records.map(({ key, value, headers = [], ...rest }) => ({
-        ...{ topic, ...rest, key: bytesOf(key), value: bytesOf(value) },
+        topic,
+        ...rest,
+        key: bytesOf(key),
+        value: bytesOf(value),
         headers: headers.map(([name, header]) => [name, bytesOf(header)] as const),
       })),
     );
@@ -95,7 +98,11 @@ const textOf = (bytes: Uint8Array | null): string | null =>
 function readRecord(record: ConsumedRecord<Uint8Array | null, Uint8Array | null>): ReadRecord {
   const { partition, offset, timestamp, key, value, headers } = record;
   return {
-    ...{ partition, offset, timestamp, key: textOf(key), value: textOf(value) },
+    partition,
+    offset,
+    timestamp,
+    key: textOf(key),
+    value: textOf(value),
     headers: headers.map(([name, header]) => [name, textOf(header)]),
   };
 }

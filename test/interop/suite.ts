@@ -70,11 +70,13 @@ const WITH_ALL_BROKERS: readonly Case[] = [
 const WITH_DEATHS: readonly Case[] = [
   ...(['eager', 'cooperative', 'consumer'] as const).map((protocol) => ({
     what: `shares the work in a group (${protocol}) while members come, leave and die`,
-    ...{ needs: protocol, run: sharesWork(protocol) },
+    needs: protocol,
+    run: sharesWork(protocol),
   })),
   {
     what: 'loses and repeats nothing while leaders are killed',
-    ...{ needs: 'failover', run: outlivesBrokers },
+    needs: 'failover',
+    run: outlivesBrokers,
   },
 ];
 

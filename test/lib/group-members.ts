@@ -137,7 +137,9 @@ export class GroupMember {
     const { group, memberId } = this.#options;
     for (const endMs = nowMs() + DEADLINE_MS * 4; nowMs() < endMs;) {
       const value = commitOffsetsRequest({
-        ...{ group, memberId, memberEpoch: this.epoch },
+        group,
+        memberId,
+        memberEpoch: this.epoch,
         offsets: [...offsets].map(([partition, offset]) =>
           committedOffset({ topic, partition, offset }),
         ),
@@ -225,7 +227,9 @@ export class GroupMember {
     const isFirst = !this.#isIntroduced;
     const owned = { topics: this.assignment };
     const value = groupHeartbeat({
-      ...{ group, memberId, memberEpoch: this.epoch },
+      group,
+      memberId,
+      memberEpoch: this.epoch,
       ...((isFirst || this.#told !== this.assignment) && { owned }),
       ...(isFirst && {
         rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS,

@@ -82,8 +82,11 @@ function withData(isProxy: boolean, check: (stage) => Promise<void>): Promise<vo
     };
     const overKafka = async (broker: number, api) => {
       const link = await KafkaLink.open({
-        ...{ ports, address: `${cluster.hosts[broker]}:9092`, clientId: 'test' },
-        ...{ requestTimeoutMs: 20_000, choose: (_key, _min, max) => max },
+        ports,
+        address: `${cluster.hosts[broker]}:9092`,
+        clientId: 'test',
+        requestTimeoutMs: 20_000,
+        choose: (_key, _min, max) => max,
         onWrong: (error) => world.fail(error),
       });
       const response = await link.call(api, api.message(values.kafka)).catch((error) => error);

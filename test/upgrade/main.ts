@@ -82,7 +82,9 @@ try {
   for await (const _ of readers) if (++read === COUNT / 2) break;
   const { partitions } = await admin.describeGroup('readers');
   const committed = partitions.map(({ topic, partition, offset }) => ({
-    ...{ topic, partition, offset },
+    topic,
+    partition,
+    offset,
   }));
   await recordDelivery(relevo);
   await recordUndo(relevo);

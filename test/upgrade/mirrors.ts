@@ -80,7 +80,10 @@ async function start(files: RecordedMirror['source'], settings = {}) {
     const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
     const { admin } = relevo;
     return {
-      ...{ relevo, admin, producer: relevo.producer(), kafkaAddress: broker.kafkaAddress },
+      relevo,
+      admin,
+      producer: relevo.producer(),
+      kafkaAddress: broker.kafkaAddress,
       commit: (offset: number) =>
         admin.resetGroupOffsets({
           group: 'readers',

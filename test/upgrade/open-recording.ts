@@ -82,7 +82,9 @@ export async function openRecording(name: string): Promise<void> {
     if (earlier.committed !== undefined) {
       const { partitions } = await relevo.admin.describeGroup('readers');
       const committed = partitions.map(({ topic, partition, offset }) => ({
-        ...{ topic, partition, offset },
+        topic,
+        partition,
+        offset,
       }));
       expect(committed).toEqual(earlier.committed);
     }

@@ -41,8 +41,13 @@ export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): Ma
     maxTimestamp = Math.max(maxTimestamp, maxTimestampAt(batches, at));
   }
   return {
-    ...{ height: BLOCK, extent: object.add(batches), bytes: batches.length },
-    ...{ startOffset, endOffset, maxTimestamp, aborted },
+    height: BLOCK,
+    extent: object.add(batches),
+    bytes: batches.length,
+    startOffset,
+    endOffset,
+    maxTimestamp,
+    aborted,
     endsMs: maxTimestamp < 0 ? nowMs : maxTimestamp,
   };
 }

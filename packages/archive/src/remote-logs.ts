@@ -49,12 +49,14 @@ export class RemoteLogs {
     const { clock, timers, objects, metrics, memory } = deps;
     this.#deps = deps;
     this.#pages = new ExtentCache(PAGE_CACHE_BYTES, {
-      ...{ clock, timers },
+      clock,
+      timers,
       load: (extent) => objects.decode(extent, ManifestCodec),
     });
     const untilAllowed = rateLimit(deps, () => options.fetchBytesPerSecond);
     this.#blocks = new ExtentCache(options.cacheBytes, {
-      ...{ clock, timers },
+      clock,
+      timers,
       load: async (extent) => {
         await untilAllowed(extent.length);
         const into = memory.take(extent.length);

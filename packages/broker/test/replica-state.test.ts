@@ -19,8 +19,11 @@ const at = (lastEpoch: number, endOffset: number): StatedPosition => ({
 function play(script: string, roundTripMs = 0) {
   const state = new ReplicaState(brokerId(1), { roundTripMs });
   const leader = {
-    ...{ leaderEpoch: 3 as LeaderEpoch, isr: ids([1, 2]), peers: ids([2, 3]) },
-    ...{ hasHeardAll: false, hasHeardInSync: false },
+    leaderEpoch: 3 as LeaderEpoch,
+    isr: ids([1, 2]),
+    peers: ids([2, 3]),
+    hasHeardAll: false,
+    hasHeardInSync: false,
   };
   let nowMs = 0;
   const subscribes = (id: number, position: FollowerEnd, unclean = false) =>
@@ -77,7 +80,11 @@ function situation(cluster: Cluster & Partial<Situation>): Situation {
   return {
     placement: { ...sets, leader: brokerId(leader) },
     isLive: (id) => !fenced.includes(id),
-    ...{ minIsr: 2, uncleanAllowed: false, progress: 'unanswered', nowMs: 0, ...more },
+    minIsr: 2,
+    uncleanAllowed: false,
+    progress: 'unanswered',
+    nowMs: 0,
+    ...more,
   };
 }
 

@@ -77,7 +77,13 @@ export class RecordDecoder {
       if (json === undefined) return record;
       return {
         // The fields of a job are getters, which a spread leaves out.
-        ...{ ...record, topic, partition, offset, timestamp, key, value },
+        ...record,
+        topic,
+        partition,
+        offset,
+        timestamp,
+        key,
+        value,
         [part]: Buffer.from(json.replace(/[\r\n]/g, ' ')),
         headers: withoutIdHeader(headers, part),
         schemaIds: { ...schemaIds, [part]: found?.id ?? null },

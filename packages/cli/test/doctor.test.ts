@@ -194,8 +194,11 @@ describe('what listens there', () => {
       async () => {
         const metrics = new PromMetrics();
         const server = await startHttpServer({
-          ...{ host: '127.0.0.1', port: 0, metrics },
-          ...{ unhealthy: () => undefined, unready: () => 'starting' },
+          host: '127.0.0.1',
+          port: 0,
+          metrics,
+          unhealthy: () => undefined,
+          unready: () => 'starting',
         });
         closers.push(() => server.close());
         return server.address;

@@ -10,9 +10,19 @@ const ANNA = 'shop-5f0c1c7e-3b51-4bd2-9f39-0a6f1f6f2c11';
 const BEN = 'b2a4d9aa-77e0-4c1f-8d55-6a0a1d8d2e22';
 
 const member = (memberId: string, more: Partial<DescribedMember> = {}): DescribedMember => ({
-  ...{ memberId, instanceId: undefined, clientId: 'billing', host: '10.0.0.7', rack: undefined },
-  ...{ memberEpoch: 7, topics: ['orders'], topicPattern: undefined, owned: [], target: [] },
-  ...{ joinedMs: NOW_MS - 90_000, silentMs: 400, isDisconnected: false },
+  memberId,
+  instanceId: undefined,
+  clientId: 'billing',
+  host: '10.0.0.7',
+  rack: undefined,
+  memberEpoch: 7,
+  topics: ['orders'],
+  topicPattern: undefined,
+  owned: [],
+  target: [],
+  joinedMs: NOW_MS - 90_000,
+  silentMs: 400,
+  isDisconnected: false,
   ...more,
 });
 
@@ -20,14 +30,28 @@ const partition = (
   number: number,
   more: Partial<DescribedGroupPartition> = {},
 ): DescribedGroupPartition => ({
-  ...{ topic: 'orders', partition: number, offset: 120, committedMs: NOW_MS, metadata: '' },
-  ...{ logStartOffset: 0, highWatermark: 130, lag: 10, lagMs: 2_300, memberId: ANNA },
-  ...{ assignedMs: NOW_MS - 60_000, reason: `member ${BEN} left`, stall: undefined },
+  topic: 'orders',
+  partition: number,
+  offset: 120,
+  committedMs: NOW_MS,
+  metadata: '',
+  logStartOffset: 0,
+  highWatermark: 130,
+  lag: 10,
+  lagMs: 2_300,
+  memberId: ANNA,
+  assignedMs: NOW_MS - 60_000,
+  reason: `member ${BEN} left`,
+  stall: undefined,
   ...more,
 });
 
 const GROUP: DescribedGroup = {
-  ...{ group: 'billing', type: 'consumer', state: 'Stable', coordinator: 2, epoch: 7 },
+  group: 'billing',
+  type: 'consumer',
+  state: 'Stable',
+  coordinator: 2,
+  epoch: 7,
   assignor: 'uniform',
   members: [member(ANNA), member(BEN, { instanceId: 'billing-2' })],
   partitions: [
@@ -40,7 +64,10 @@ const GROUP: DescribedGroup = {
   ],
   rebalances: [
     {
-      ...{ epoch: 7, startedMs: NOW_MS - 60_000, tookMs: 1_250, movedPartitions: 1 },
+      epoch: 7,
+      startedMs: NOW_MS - 60_000,
+      tookMs: 1_250,
+      movedPartitions: 1,
       reason: `member ${BEN} left`,
       waits: [{ memberId: BEN, forMemberId: ANNA, ms: 1_200 }],
     },
@@ -79,9 +106,17 @@ test('describe --why says in sentences who has each partition and what moved it'
 
 test('the lag of a group is the sum of what is known', () => {
   expect(lagOf(GROUP)).toEqual({
-    ...{ group: 'billing', state: 'Stable', members: 2, lag: 20, lagMs: 2_300 },
-    ...{ stalledPartitions: 1, unknownPartitions: 1 },
-    ...{ uncommittedPartitions: 0, unavailablePartitions: 1, blockedPartitions: 0, blockedBy: [] },
+    group: 'billing',
+    state: 'Stable',
+    members: 2,
+    lag: 20,
+    lagMs: 2_300,
+    stalledPartitions: 1,
+    unknownPartitions: 1,
+    uncommittedPartitions: 0,
+    unavailablePartitions: 1,
+    blockedPartitions: 0,
+    blockedBy: [],
   });
 });
 

@@ -65,11 +65,18 @@ export async function runBroker(
   const address = `127.0.0.1:${port}`;
   const config = resolveConfig({
     file: {
-      ...{ 'cluster.id': 'injured', 'node.id': 1, 'process.roles': 'broker,controller' },
-      ...{ 'log.dir': directory, 'log.disk.reserve.bytes': 0, 'listener.http': 'none' },
-      ...{ 'listener.grpc': address, 'controller.quorum.voters': `1@${address}` },
-      ...{ 'default.replication.factor': 1, 'min.insync.replicas': 1 },
-      ...{ 'broker.session.timeout.ms': 10_000, ...settings },
+      'cluster.id': 'injured',
+      'node.id': 1,
+      'process.roles': 'broker,controller',
+      'log.dir': directory,
+      'log.disk.reserve.bytes': 0,
+      'listener.http': 'none',
+      'listener.grpc': address,
+      'controller.quorum.voters': `1@${address}`,
+      'default.replication.factor': 1,
+      'min.insync.replicas': 1,
+      'broker.session.timeout.ms': 10_000,
+      ...settings,
     },
   });
   const warnings: string[] = [];
@@ -78,7 +85,9 @@ export async function runBroker(
   let hasFailed = false;
   void error.then(() => (hasFailed = true));
   const logger: Logger = {
-    ...{ debug: () => undefined, info: () => undefined, child: () => logger },
+    debug: () => undefined,
+    info: () => undefined,
+    child: () => logger,
     warn: (event) => warnings.push(event),
     error: (event, fields) => failed(`${event} ${JSON.stringify(fields)}`),
   };

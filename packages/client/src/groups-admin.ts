@@ -267,7 +267,9 @@ const NONE: ListedMessage = { group: '', type: '', state: '', members: 0, coordi
 function describedGroup(answer: DescribeGroupResponse, name: string): DescribedGroup {
   const { group = { ...NONE, group: name }, epoch, assignor } = answer;
   return {
-    ...{ ...group, epoch, assignor },
+    ...group,
+    epoch,
+    assignor,
     members: answer.members.map(describedMember),
     partitions: answer.partitions
       .map(describedPartition)
@@ -306,7 +308,8 @@ function describedPartition({
 }: GroupPartition): DescribedGroupPartition {
   const key = stall?.key === undefined ? undefined : Buffer.from(stall.key);
   return {
-    ...{ ...partition, offset },
+    ...partition,
+    offset,
     memberId: orUndefined(memberId),
     stall: stall === undefined ? undefined : { ...stall, key },
   };

@@ -305,10 +305,15 @@ export class Relevo {
     const producers = [...this.#producers];
     return {
       isConnected: this.status.state === 'connected',
-      ...{ recordsAcknowledged, bytesAcknowledged, recordsFailed, batchesRepeated },
+      recordsAcknowledged,
+      bytesAcknowledged,
+      recordsFailed,
+      batchesRepeated,
       bufferedBytes: producers.reduce((sum, producer) => sum + producer.bufferedBytes, 0),
       acknowledgements: this.#figures.times(),
-      ...{ recordsConsumed, bytesFetched, offsetsSkipped },
+      recordsConsumed,
+      bytesFetched,
+      offsetsSkipped,
       lag: [...this.#consumers].flatMap((consumer) => lagOf(consumer)),
     };
   }

@@ -485,7 +485,9 @@ describe('a changing cluster', () => {
       cluster.faults.beforeListOffsets = () => void (log.startOffset = 10);
       const gaps: Gap[] = [];
       const consumer = client.consumer({
-        ...{ topics: ['orders'], from: { offset: 20 }, onOutOfRange: 'earliest' },
+        topics: ['orders'],
+        from: { offset: 20 },
+        onOutOfRange: 'earliest',
         onGap: (gap) => gaps.push(gap),
       });
       expect(await take(consumer, 2)).toEqual(['v20', 'v21']);

@@ -162,7 +162,10 @@ class Check {
       this.note('warning', `the topic "${topic}" does not exist yet, or you may not see it`);
     const group = id + GROUP_SUFFIX;
     const { user, mode, rights } = await this.#relevo.admin.security.why({
-      ...{ consume, produce, group, transact: `${group}.*` },
+      consume,
+      produce,
+      group,
+      transact: `${group}.*`,
       rights: produce
         .filter((name) => !existing.has(name))
         .map((name) => ({ action: 'create', type: 'topic', name })),

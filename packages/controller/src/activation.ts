@@ -88,6 +88,11 @@ function laterEpoch(
 /** A change of a partition that changes no field yet. */
 export const unchanged = (topicId: Uuid, partition: number): PartitionChangeRecord => ({
   kind: 'partitionChange',
-  ...{ topicId, partition, unclean: false },
-  ...{ leader: undefined, isr: undefined, elr: undefined, offline: undefined },
+  topicId,
+  partition,
+  unclean: false,
+  leader: undefined,
+  isr: undefined,
+  elr: undefined,
+  offline: undefined,
 });

@@ -23,7 +23,9 @@ export function decideCommitPointers(
     .filter((proposal) => isCurrent(image, proposal))
     .map(({ topicId, partition, pointer }): PointerChange => ({
       kind: 'pointerChange',
-      ...{ topicId, partition, pointer },
+      topicId,
+      partition,
+      pointer,
     }));
   return { records, atomic: false, response: {} };
 }

@@ -110,8 +110,15 @@ function changeFor(
     // There is nothing to copy.
     const moved = afterMove(assignment);
     return {
-      ...{ kind: 'partitionChange', topicId: topic.id, partition, unclean: false },
-      ...{ assignment: moved, isr: moved.replicas, elr: [], offline: [], leader: undefined },
+      kind: 'partitionChange',
+      topicId: topic.id,
+      partition,
+      unclean: false,
+      assignment: moved,
+      isr: moved.replicas,
+      elr: [],
+      offline: [],
+      leader: undefined,
     };
   }
   return changePartition({

@@ -57,7 +57,9 @@ export function changeTiering(
       );
     }
     return pointers.map(([partition, pointer]) => ({
-      ...{ kind: 'pointerChange', topicId, partition },
+      kind: 'pointerChange',
+      topicId,
+      partition,
       pointer: { ...pointer, version: pointer.version + 1, isTiered: false },
     }));
   }

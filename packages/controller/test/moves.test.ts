@@ -327,7 +327,10 @@ describe('bad input changes nothing', () => {
 describe('another replication factor', () => {
   const factor = (replicationFactor: number, force = false): SetReplicationFactor => ({
     kind: 'setReplicationFactor',
-    ...{ topic: 't', replicationFactor, force, seed: 1 },
+    topic: 't',
+    replicationFactor,
+    force,
+    seed: 1,
   });
   const targets = (cluster: Cluster) => cluster.topic('t').partitions.map(targetOf);
   const counts = (cluster: Cluster): number[] =>

@@ -140,8 +140,11 @@ test('the topics of a consumer are known if its subscription has fewer fields th
   const coordinator = new Coordinator();
   for (const topic of ['orders', 'refunds']) coordinator.topics.set(topic, 1);
   const subscription = {
-    ...{ topics: ['orders'], userData: null, ownedPartitions: [] },
-    ...{ generationId: -1, rackId: null },
+    topics: ['orders'],
+    userData: null,
+    ownedPartitions: [],
+    generationId: -1,
+    rackId: null,
   };
   const metadata = ConsumerProtocolSubscriptionCodec.encodeAfter(1, subscription, 0);
   const member = new ClassicMember(coordinator, 'a', { protocolType: 'consumer' });
@@ -399,8 +402,12 @@ describe('what is refused', () => {
     follower?.sync();
     const written = coordinator.log.length;
     const asked = coordinator.ask('syncGroup', {
-      ...{ group: 'billing', memberId: leader?.id ?? '', memberEpoch: 1, instanceId: undefined },
-      ...{ protocolType: undefined, protocol: undefined },
+      group: 'billing',
+      memberId: leader?.id ?? '',
+      memberEpoch: 1,
+      instanceId: undefined,
+      protocolType: undefined,
+      protocol: undefined,
       assignments: [{ memberId: leader?.id ?? '', assignment: new Uint8Array(1_000_000) }],
     });
     expect(asked.outcome).toMatchObject({ refusal: { code: 'UNKNOWN_SERVER_ERROR' } });

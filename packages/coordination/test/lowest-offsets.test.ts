@@ -7,7 +7,9 @@ import { Coordinator } from './coordinator.ts';
 import { Member } from './member.ts';
 
 const topicOf = (name: string, partitionCount: number): CatalogTopic => ({
-  ...{ name, topicId: `id of ${name}`, partitionCount },
+  name,
+  topicId: `id of ${name}`,
+  partitionCount,
   racks: () => [],
 });
 const TOPICS = new Map(
@@ -70,7 +72,10 @@ test.each(['consumer', 'classic'])(
     coordinator.topics.set('orders', 2);
     coordinator.topics.set('others', 1);
     coordinator.call('commitOffsets', {
-      ...{ group: 'billing', memberId: '', memberEpoch: -1, instanceId: undefined },
+      group: 'billing',
+      memberId: '',
+      memberEpoch: -1,
+      instanceId: undefined,
       offsets: [{ topic: 'orders', partition: 0, offset: 7, leaderEpoch: -1, metadata: '' }],
     });
     const topics = new Set(['orders', 'others']);

@@ -18,13 +18,12 @@ beforeEach(() => {
 const begin = (round = 'first') => coordinator.call('beginOffsetRound', { mirror: 'old', round });
 const copy = (offset: number, { metadata = '', partition = 0, ...more } = {}) =>
   coordinator.call('copyOffsets', {
-    ...{
-      mirror: 'old',
-      round: 'first',
-      group: 'billing',
-      offsets: [{ partition, offset, metadata }],
-    },
-    ...{ topicId: coordinator.topics.find('orders')?.topicId ?? '', ...more },
+    mirror: 'old',
+    round: 'first',
+    group: 'billing',
+    offsets: [{ partition, offset, metadata }],
+    topicId: coordinator.topics.find('orders')?.topicId ?? '',
+    ...more,
   });
 const own = (offset: number, partition = 0) => ({
   ...CLAIM,

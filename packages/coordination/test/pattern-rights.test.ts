@@ -17,7 +17,11 @@ test('each member gets the matching topics that it may describe, also after a fa
   allow((user, topic) => topic.startsWith(user));
   for (const user of ['a', 'b']) {
     coordinator.call('consumerHeartbeat', {
-      ...{ group: 'g', memberId: user, memberEpoch: 0, rebalanceTimeoutMs: 1000, owned: [] },
+      group: 'g',
+      memberId: user,
+      memberEpoch: 0,
+      rebalanceTimeoutMs: 1000,
+      owned: [],
       subscription: { topics: [], topicPattern: '.*jobs' },
       caller: { clientId: '', host: '' },
       actor: { user, roles: [], isAdmin: false, host: '' },

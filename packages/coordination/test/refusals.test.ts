@@ -156,7 +156,10 @@ describe('what old versions of the Kafka protocol could not carry', () => {
     coordinator.topics.set('orders', 1);
     const metadata = '€'.repeat(11_000);
     const refusals = coordinator.call('commitOffsets', {
-      ...{ group: 'billing', memberId: '', memberEpoch: -1, instanceId: undefined },
+      group: 'billing',
+      memberId: '',
+      memberEpoch: -1,
+      instanceId: undefined,
       offsets: [{ topic: 'orders', partition: 0, offset: 1, leaderEpoch: -1, metadata }],
     });
     expect(refusals).toMatchObject([{ code: 'OFFSET_METADATA_TOO_LARGE' }]);

@@ -33,7 +33,10 @@ export async function consumerService(
     group === undefined
       ? relevo.consumer({ topics: [topic], from, signal })
       : relevo.consumer({
-          ...{ group, topics: [topic], from, signal },
+          group,
+          topics: [topic],
+          from,
+          signal,
           onAssigned: ({ partitions, reason }) =>
             print(`got ${partitions.map(({ partition }) => partition).join(' ')}: ${reason}`),
           onRevoked: ({ partitions, reason }) =>

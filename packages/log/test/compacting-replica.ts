@@ -34,8 +34,12 @@ export class Replica implements RepairPeer {
 
   constructor(segmentBytes: number, indexIntervalBytes = 200) {
     this.#settings = config({
-      ...{ segmentBytes, indexIntervalBytes, retentionMs: -1 },
-      ...{ isCompacted: true, minCleanableDirtyRatio: 0, deleteRetentionMs: DAY_MS },
+      segmentBytes,
+      indexIntervalBytes,
+      retentionMs: -1,
+      isCompacted: true,
+      minCleanableDirtyRatio: 0,
+      deleteRetentionMs: DAY_MS,
     });
     this.log = openLog(this.disk, { config: this.#settings }, STAYS);
   }

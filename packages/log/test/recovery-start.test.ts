@@ -264,7 +264,12 @@ describe('work in steps', () => {
     );
     let steps = 0;
     const judging = judgeTailSteps({
-      ...{ file, position: 0, fileBytes: size, expected: at(0), gaps: new Gaps(), crc32c },
+      file,
+      position: 0,
+      fileBytes: size,
+      expected: at(0),
+      gaps: new Gaps(),
+      crc32c,
     });
     for (let next = judging.next(); next.done !== true; next = judging.next()) {
       next.value.now();

@@ -104,7 +104,11 @@ export class LoadReporter {
     for (const [page, changes] of pages.entries()) {
       const hasMore = page < pages.length - 1;
       const { startOver } = await this.#deps.send({
-        ...{ brokerId, brokerEpoch, sequence: ++this.#sequence, ...space, hasMore },
+        brokerId,
+        brokerEpoch,
+        sequence: ++this.#sequence,
+        ...space,
+        hasMore,
         isFirst: last === undefined && page === 0,
         copies: hasMore ? [] : copies,
         topics: [...changes.values()],

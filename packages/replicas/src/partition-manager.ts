@@ -220,18 +220,33 @@ export class PartitionManager implements PartitionIo {
     this.#deletions = new RecordDeletions({ ...deps, table, localId, topicDefaults, archive });
     if (options.hasFollowerReads === true) {
       this.#followerReads = new FollowerReads({
-        ...{ ...deps, turn, table, localId, watchers: this.#watchers },
+        ...deps,
+        turn,
+        table,
+        localId,
+        watchers: this.#watchers,
         acknowledge: (followed) => this.#client.synced(followed),
         readableAt: (follower, led) => this.#server.readableAt(follower, led),
       });
     }
     const shared = {
-      ...{ ...deps, turn, metrics, table, localId, clusterId, image, reviewIsr, checks },
+      ...deps,
+      turn,
+      metrics,
+      table,
+      localId,
+      clusterId,
+      image,
+      reviewIsr,
+      checks,
       deletions: this.#deletions,
       followerReads: this.#followerReads,
       starts: new LogStarts(deps),
       latency: new ClientLatency(),
-      ...{ settingsOf, archive, remote: archive.reads, refills: archive.refills },
+      settingsOf,
+      archive,
+      remote: archive.reads,
+      refills: archive.refills,
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
     this.#appends = new Appends({
@@ -244,7 +259,8 @@ export class PartitionManager implements PartitionIo {
       sentTo: (target, led) => this.#server.sentTo(target, led),
     });
     this.#server = new ReplicationServer({
-      ...{ ...shared, brokerEpoch },
+      ...shared,
+      brokerEpoch,
       limitsOf: (led, follower) => this.newReplicas.limitsOf(led, follower),
     });
     const { space } = deps.directory;

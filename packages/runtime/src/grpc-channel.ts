@@ -3,8 +3,13 @@
  * otherwise grpc-js would reject calls until its backoff ends, even if the broker is up again. So each call
  * after a failure connects at once, and fails at once if nobody listens. The caller decides how often to retry.
  */
-import { Channel as GrpcChannel, Metadata, connectivityState, credentials } from '@grpc/grpc-js';
-import { status as grpcStatus } from '@grpc/grpc-js';
+import {
+  Channel as GrpcChannel,
+  Metadata,
+  connectivityState,
+  credentials,
+  status as grpcStatus,
+} from '@grpc/grpc-js';
 import type { CallCredentials, ChannelInterface, StatusObject } from '@grpc/grpc-js';
 import { messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';

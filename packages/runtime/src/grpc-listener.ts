@@ -5,8 +5,13 @@
 import { constants } from 'node:http2';
 import type { ServerHttp2Session } from 'node:http2';
 import type { Socket } from 'node:net';
-import { Metadata, Server, ServerCredentials, ServerInterceptingCall } from '@grpc/grpc-js';
-import { status as grpcStatus } from '@grpc/grpc-js';
+import {
+  Metadata,
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  status as grpcStatus,
+} from '@grpc/grpc-js';
 import type { ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';

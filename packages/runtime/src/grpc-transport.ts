@@ -37,7 +37,11 @@ export class GrpcTransport extends GrpcDialer implements Transport {
       ? [...routes, ...describingRoutes(routes, { ...describe, logger })]
       : routes;
     return GrpcListener.open({
-      ...{ address, routes: served, name, clients: this.#clients, logger },
+      address,
+      routes: served,
+      name,
+      clients: this.#clients,
+      logger,
       shared: listenPorts?.at(address),
     });
   }

@@ -11,8 +11,11 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 
 const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 const METHOD: Method<Uint8Array, Uint8Array, 'bidi'> = {
-  ...{ path: '/test.Large/Stream', kind: 'bidi', audience: 'client' },
-  ...{ request: RAW, response: RAW },
+  path: '/test.Large/Stream',
+  kind: 'bidi',
+  audience: 'client',
+  request: RAW,
+  response: RAW,
 };
 const IGNORE = { onMessage: () => undefined, onEnd: () => undefined };
 const GRPC = { 'content-type': 'application/grpc' };

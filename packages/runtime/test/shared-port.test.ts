@@ -36,13 +36,12 @@ async function served(): Promise<string> {
     onEnd: () => undefined,
   }));
   const http = await startHttpServer({
-    ...{
-      host: '127.0.0.1',
-      port: 0,
-      metrics: ports.metrics,
-      shared: ports.listenPorts.at(sharedAddress),
-    },
-    ...{ unhealthy: () => undefined, unready: () => undefined },
+    host: '127.0.0.1',
+    port: 0,
+    metrics: ports.metrics,
+    shared: ports.listenPorts.at(sharedAddress),
+    unhealthy: () => undefined,
+    unready: () => undefined,
   });
   closers.push(
     () => grpc.close(0),

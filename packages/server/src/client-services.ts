@@ -92,8 +92,20 @@ function environmentOf(node: ClientServicesDeps): Environment {
   const { clock, timers, random, disk, transport, sockets, logger, metrics, memory } = node;
   const { crc32c, hmacSha256, cryptography, codecs, image } = node;
   return {
-    ...{ clock, timers, random, disk, transport, sockets, logger, metrics, memory },
-    ...{ crc32c, hmacSha256, cryptography, codecs, image },
+    clock,
+    timers,
+    random,
+    disk,
+    transport,
+    sockets,
+    logger,
+    metrics,
+    memory,
+    crc32c,
+    hmacSha256,
+    cryptography,
+    codecs,
+    image,
   };
 }
 
@@ -116,7 +128,12 @@ export function clientServices(
     payloadChecks,
     ...registry
   } = createSchemas({
-    ...{ ...withLimitedLog(), nodeId, access, standing, controller, brokerCalls },
+    ...withLimitedLog(),
+    nodeId,
+    access,
+    standing,
+    controller,
+    brokerCalls,
   });
   const {
     component: recordComponent,
@@ -124,21 +141,36 @@ export function clientServices(
     ...records
   } = createRecordServices(config, {
     ...env,
-    ...{ access, fetchBudget, topics, partitions, lifecycle, client, controller },
+    access,
+    fetchBudget,
+    topics,
+    partitions,
+    lifecycle,
+    client,
+    controller,
     checkFor: (caller, topicId) => payloadChecks.forBatch(caller, topicId),
   });
   const { produces, producerIds } = records;
   const { relay, leaders } = createRelay({
     ...env,
     ...records,
-    ...{ brokerCalls, standing, access, fetchBudget, topicDefaults, payloadChecks },
+    brokerCalls,
+    standing,
+    access,
+    fetchBudget,
+    topicDefaults,
+    payloadChecks,
   });
   const offsets = new LogOffsets({ ...env, leaders });
 
   // Coordinators, and the services on top of them.
   const coordinatorDeps = { ...env, partitions, internalTopics, brokerCalls };
   const { groups, component: groupCoordinators } = createGroups(config, {
-    ...{ ...coordinatorDeps, lifecycle, standing, settings, topicDefaults },
+    ...coordinatorDeps,
+    lifecycle,
+    standing,
+    settings,
+    topicDefaults,
     mayDescribe: (actor, topic) => access.allows(callerFor(actor), 'joinGroup', 'topic', topic),
   });
   access.onChange(() => groups.rightsChanged());
@@ -149,11 +181,22 @@ export function clientServices(
   const transactionServices = createTransactionServices(config, {
     ...env,
     ...running,
-    ...{ access, groups, producerIds, standing, partitions, brokerCalls, produces },
+    access,
+    groups,
+    producerIds,
+    standing,
+    partitions,
+    brokerCalls,
+    produces,
   });
   const { transactions, transactionAdmin } = transactionServices;
   const { shares, component: sharePartitions } = createShares(config, {
-    ...{ ...coordinatorDeps, lifecycle, standing, settings, topicDefaults, producerIds },
+    ...coordinatorDeps,
+    lifecycle,
+    standing,
+    settings,
+    topicDefaults,
+    producerIds,
     readBytes: () => fetchBudget.responses.readBytes,
     mayWrite: (actor, topic) => !access.refusal(callerFor(actor), 'produce', 'topic', topic),
   });
@@ -165,44 +208,61 @@ export function clientServices(
   const sharesOfLeaders = new SharesOfLeaders({ ...env, nodeId, brokerCalls, shares, fetchBudget });
   const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {
     ...queueDeps,
-    ...{ fetchBudget, topics, sharesOfLeaders },
+    fetchBudget,
+    topics,
+    sharesOfLeaders,
   });
   const lagHistory = new LagHistory();
   const { component: groupComponent, ...groupServices } = createGroupServices(config, {
-    ...{ ...env, partitions, brokerCalls, access, groups, offsets, transactionAdmin },
+    ...env,
+    partitions,
+    brokerCalls,
+    access,
+    groups,
+    offsets,
+    transactionAdmin,
     deleteShareGroup: (caller, group) => queues.delete(caller, group, { keepsSettings: true }),
     lagHistory: config['http.api'] ? lagHistory : undefined,
   });
   const { groupService, groupMembers, groupAdmin } = groupServices;
   const groupConsumers = new GroupConsumers({
     ...env,
-    ...{ brokerCalls, access, standing, groupService, groupMembers, offsets, relay },
+    brokerCalls,
+    access,
+    standing,
+    groupService,
+    groupMembers,
+    offsets,
+    relay,
   });
 
   const { mirrors, component: mirrorHost } = createMirrors({
-    ...{
-      ...withLimitedLog(),
-      nodeId,
-      access,
-      admin,
-      standing,
-      controller,
-      brokerCalls,
-      partitions,
-    },
-    ...{
-      leaders,
-      offsets,
-      groups,
-      securityAdmin,
-      slices: registry.slices,
-      registryGet: node.registryGet,
-    },
+    ...withLimitedLog(),
+    nodeId,
+    access,
+    admin,
+    standing,
+    controller,
+    brokerCalls,
+    partitions,
+
+    leaders,
+    offsets,
+    groups,
+    securityAdmin,
+    slices: registry.slices,
+    registryGet: node.registryGet,
   });
 
   // HTTP, MQTT and the console.
   const { component: statelessComponent, ...stateless } = createStateless(config, {
-    ...{ ...coordinatorDeps, ...workerDeps, offsets, admin, sharesOfLeaders, relay, producerIds },
+    ...coordinatorDeps,
+    ...workerDeps,
+    offsets,
+    admin,
+    sharesOfLeaders,
+    relay,
+    producerIds,
     ...registry,
     localOffsets: records.offsets,
   });
@@ -212,34 +272,91 @@ export function clientServices(
     traffic,
     mqttClients,
   } = createMqtt(config, {
-    ...{ ...coordinatorDeps, ...withLimitedLog() },
-    ...{ nodeId, access, standing, admin, relay, leaders, offsets, producerIds },
+    ...coordinatorDeps,
+    ...withLimitedLog(),
+    nodeId,
+    access,
+    standing,
+    admin,
+    relay,
+    leaders,
+    offsets,
+    producerIds,
   });
   const inspection = createInspection({
-    ...{ ...env, nodeId, access, brokerCalls, publisher, standing, brokerSettings, logs },
-    ...{ produces, offsets, relay, leaders, pages: stateless.pages },
+    ...env,
+    nodeId,
+    access,
+    brokerCalls,
+    publisher,
+    standing,
+    brokerSettings,
+    logs,
+    produces,
+    offsets,
+    relay,
+    leaders,
+    pages: stateless.pages,
     recordCodec: stateless.recordCodec,
-    ...{ groups, groupService, groupAdmin, lagHistory, shares, queues },
-    ...{ transactions, transactionAdmin },
+    groups,
+    groupService,
+    groupAdmin,
+    lagHistory,
+    shares,
+    queues,
+    transactions,
+    transactionAdmin,
   });
 
   // Doors.
   const security = { logins, passwords, sessions, quotas, securityAdmin };
   const cluster = { topics, admin, moves, brokerSettings, logs };
   const http = overHttp({
-    ...{ ...withLimitedLog(), ...security, ...cluster, ...groupServices },
-    ...{ ...stateless, ...inspection, ...registry, backups: node.backups, mirrors },
-    ...{ config, balancing, undo, relay, fetchBudget, queues, transactionAdmin, mqttClients },
+    ...withLimitedLog(),
+    ...security,
+    ...cluster,
+    ...groupServices,
+    ...stateless,
+    ...inspection,
+    ...registry,
+    backups: node.backups,
+    mirrors,
+    config,
+    balancing,
+    undo,
+    relay,
+    fetchBudget,
+    queues,
+    transactionAdmin,
+    mqttClients,
   });
   const kafka = overKafka(config, {
-    ...{ ...withLimitedLog(), ...security, ...cluster, ...records, ...groupServices },
-    ...{ ...transactionServices, settings, fetchBudget, brokerCalls, queues, shareSessions },
+    ...withLimitedLog(),
+    ...security,
+    ...cluster,
+    ...records,
+    ...groupServices,
+    ...transactionServices,
+    settings,
+    fetchBudget,
+    brokerCalls,
+    queues,
+    shareSessions,
     routing: new Routing(nodeId, { ...env, access, topics, groups }),
   });
   const work = relayWork(workers, { ...workerDeps, brokerCalls });
   const extra = options.components?.({
-    ...{ image: env.image, partitions, controller, producerIds, relay, fetchBudget },
-    ...{ groupConsumers, shares, inspection, stateless, internalTopics },
+    image: env.image,
+    partitions,
+    controller,
+    producerIds,
+    relay,
+    fetchBudget,
+    groupConsumers,
+    shares,
+    inspection,
+    stateless,
+    internalTopics,
   });
   return [
     recordComponent,

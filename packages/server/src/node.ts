@@ -122,7 +122,10 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const node = { ...below, ...security, fetchBudget };
   const { component: clusterServices, ...cluster } = createClusterServices(config, {
     ...node,
-    ...{ defaults, partitions, lifecycle, health },
+    defaults,
+    partitions,
+    lifecycle,
+    health,
   });
   const services =
     lifecycle &&

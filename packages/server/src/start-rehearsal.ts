@@ -58,8 +58,11 @@ class Rehearsal {
       if (this.#isReportingLines) this.findings.push({ severity, path, message });
     };
     const logger: Logger = {
-      ...{ debug: () => undefined, info: () => undefined, child: () => logger },
-      ...{ warn: report('note'), error: report('damage') },
+      debug: () => undefined,
+      info: () => undefined,
+      child: () => logger,
+      warn: report('note'),
+      error: report('damage'),
     };
     this.#root = root;
     this.#deps = { ...deps, disk: new OverlayDisk(deps.disk, root), logger };
@@ -106,8 +109,15 @@ class Rehearsal {
     const { root, clusterId, directoryId } = directory;
     const voter = new VoterDirectory(
       {
-        ...{ root, clusterId, nodeId, directoryId, newDirectoryId: () => REHEARSAL_ID },
-        ...{ configured: [], isSole: false, acceptLoss: false, incarnation: undefined },
+        root,
+        clusterId,
+        nodeId,
+        directoryId,
+        newDirectoryId: () => REHEARSAL_ID,
+        configured: [],
+        isSole: false,
+        acceptLoss: false,
+        incarnation: undefined,
         hasPartitions: directory.partitions.length + directory.lost.length > 0,
       },
       this.#deps,

@@ -20,7 +20,10 @@ test('a topic that cannot be created until a broker is back does not hold up the
     await world.sleep(5_000);
     const ports = await new Promise<Ports>((resolve) => world.process('client').boot(resolve));
     const kafka = await KafkaLink.open({
-      ...{ ports, address: `${hostOf(0)}:9092`, clientId: 'producer', requestTimeoutMs: 500 },
+      ports,
+      address: `${hostOf(0)}:9092`,
+      clientId: 'producer',
+      requestTimeoutMs: 500,
       choose: (_, __, max) => max,
       onWrong: (error) => world.fail(error),
     });

@@ -145,11 +145,9 @@ function compare(
     },
   });
   const deps = {
-    ...{
-      crc32c,
-      codecs,
-      random: { float: () => 0, bytes: (size: number) => new Uint8Array(size) },
-    },
+    crc32c,
+    codecs,
+    random: { float: () => 0, bytes: (size: number) => new Uint8Array(size) },
     timers: { soon: setImmediate, after: () => expect.unreachable() },
   };
   const progress = { startOffset, endOffset, offset: 0, records: 0 };

@@ -18,7 +18,10 @@ const config = resolveConfig({
 
 test('contains its settings, its clock and its metadata state', () => {
   const state = {
-    ...{ clockMs: 1234, controllerId: 3, metadataIndex: 77, unready: undefined },
+    clockMs: 1234,
+    controllerId: 3,
+    metadataIndex: 77,
+    unready: undefined,
     voters: config['controller.quorum.voters'],
     membership: 'secret' as const,
     offline: [{ partition: 'orders-3', reason: 'the log is damaged' }],
@@ -54,7 +57,10 @@ test('contains its settings, its clock and its metadata state', () => {
 
 test('an unknown controller is -1', () => {
   const state = {
-    ...{ clockMs: 0, controllerId: undefined, metadataIndex: 0, unready: 'starting' },
+    clockMs: 0,
+    controllerId: undefined,
+    metadataIndex: 0,
+    unready: 'starting',
     voters: [],
     membership: 'none' as const,
     offline: [],

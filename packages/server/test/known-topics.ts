@@ -5,9 +5,14 @@ import { Topics } from '#compiled/services/core/topics';
 /** The topics of a node that is always up to date. */
 export const knownTopics = (image: () => ClusterImage, access: Access = new Access()): Topics =>
   new Topics({
-    ...{ clusterId: 'test', access, image, controllerId: () => undefined },
+    clusterId: 'test',
+    access,
+    image,
+    controllerId: () => undefined,
     standing: {
-      ...{ isInformed: true, isCurrent: true, assertInformed: () => undefined },
+      isInformed: true,
+      isCurrent: true,
+      assertInformed: () => undefined,
       untilCurrent: () => Promise.resolve(),
     },
   });

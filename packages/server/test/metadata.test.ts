@@ -89,8 +89,14 @@ const EXAMPLES: {
   ],
   partitionChange: [
     {
-      ...{ kind: 'partitionChange', topicId: TOPIC, partition: 0, unclean: false },
-      ...{ leader: undefined, isr: undefined, elr: undefined, offline: undefined },
+      kind: 'partitionChange',
+      topicId: TOPIC,
+      partition: 0,
+      unclean: false,
+      leader: undefined,
+      isr: undefined,
+      elr: undefined,
+      offline: undefined,
       assignment: {
         replicas: ids(1, 0),
         move: { from: ids(0), to: ids(1), reason: 'disk', bytesPerSecond: 2 ** 40, limitId: 'a' },

@@ -46,7 +46,10 @@ const scenario = (run: (scene: Scene) => Promise<void>) => (): Promise<void> => 
     const { topicId: secretId } = await client.admin.createTopic({ topic: 'secret' });
     const ports = await new Promise<Ports>((resolve) => world.process('plain').boot(resolve));
     const kafka = await KafkaLink.open({
-      ...{ ports, address: `${hostOf(0)}:9092`, clientId: 'tool', requestTimeoutMs: 10_000 },
+      ports,
+      address: `${hostOf(0)}:9092`,
+      clientId: 'tool',
+      requestTimeoutMs: 10_000,
       choose: (_, __, max) => max,
       onWrong: (error) => world.fail(error),
     });

@@ -15,8 +15,12 @@ import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { World } from '@relevo/simulation/world';
 
 const sound: Partial<PartitionMetadata> = {
-  ...{ partition: 0, leader: 1, leaderEpoch: 3, partitionEpoch: 7 },
-  ...{ replicas: [0, 1, 2], isr: [1, 2] },
+  partition: 0,
+  leader: 1,
+  leaderEpoch: 3,
+  partitionEpoch: 7,
+  replicas: [0, 1, 2],
+  isr: [1, 2],
 };
 
 /** The watcher's anomalies after brokers 0 and 1 publish these states, in this order. */

@@ -9,8 +9,12 @@ function rule(text: string) {
   const [user, action, type, name] = text.split(' ');
   const prefixed = /.\*$/.test(name);
   return {
-    ...{ principal: `User:${user}`, host: '*', type, prefixed },
-    ...{ deny: action[0] === '!', action: action.replace('!', '') },
+    principal: `User:${user}`,
+    host: '*',
+    type,
+    prefixed,
+    deny: action[0] === '!',
+    action: action.replace('!', ''),
     name: prefixed ? name.slice(0, -1) : name,
   } as never;
 }

@@ -26,8 +26,10 @@ test('a wide gap holds up neither a read of the newest records nor retention', (
       return next(scan);
     };
     const page = await inspection.newestRecords.read(CLUSTER, {
-      ...{ topic: image().topicsByName.get('t'), ends: new Map([[0, Infinity]]) },
-      ...{ limit: 100, claim: fetchBudget.responses.claim() },
+      topic: image().topicsByName.get('t'),
+      ends: new Map([[0, Infinity]]),
+      limit: 100,
+      claim: fetchBudget.responses.claim(),
     });
     expect(page.records.map(({ offset }) => offset).reverse()).toEqual([
       ...numbers(0, 5),
@@ -82,7 +84,10 @@ test('the lag of a paused mirror includes new partitions and topics', () =>
     await source.admin.deleteRecords({ topic: 'u', before: 5 });
     await world.sleep(8000);
     expect(await mirrors.status('old')).toMatchObject({
-      ...{ lag: 321, timeLeftMs: -1, problems: [], topics: [{ name: 't', lag: 21 }] },
+      lag: 321,
+      timeLeftMs: -1,
+      problems: [],
+      topics: [{ name: 't', lag: 21 }],
       warnings: [expect.stringMatching(/no copy here yet.*: t, u$/)],
     });
     expect(stage.metric('lag_offsets')).toBe(321);
@@ -114,7 +119,8 @@ test('a pattern that matches nothing is reported', () =>
     await source.create(topic, {});
     await commit(source, 'billing', 0);
     const definition = stage.definition({
-      ...{ topics: [topic, 'shpo.*', 'bills'], excludedTopics: ['tmp.*'] },
+      topics: [topic, 'shpo.*', 'bills'],
+      excludedTopics: ['tmp.*'],
       groups: ['bill.*', 'mial.*'],
     });
     const { warnings } = await mirrors.create('old', definition, { validateOnly: true });

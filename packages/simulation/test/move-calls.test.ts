@@ -24,8 +24,11 @@ function withCluster(
     await relevo.producer().send({ topic: 't', value: 'before' });
     await cluster.stop(3);
     const link = await KafkaLink.open({
-      ...{ ports: await world.boot('kafka'), address: `${cluster.hosts[2]}:9092` },
-      ...{ clientId: 'test', requestTimeoutMs: 20_000, choose: (_key, _min, max) => max },
+      ports: await world.boot('kafka'),
+      address: `${cluster.hosts[2]}:9092`,
+      clientId: 'test',
+      requestTimeoutMs: 20_000,
+      choose: (_key, _min, max) => max,
       onWrong: (error) => world.fail(error),
     });
     const alter = async (replicas: number[] | null, allowReplicationFactorChange = true) => {

@@ -17,7 +17,11 @@ test('the ordinary swarm draws transactions, queues and HTTP together', () => {
 test('they share a cluster that loses power', async () => {
   const swarmPlan = {
     ...drawSwarmPlan(1, 'services'),
-    ...{ nodes: 3, brokers: 3, voters: 3, durationMs: 1_000, topics: [] },
+    nodes: 3,
+    brokers: 3,
+    voters: 3,
+    durationMs: 1_000,
+    topics: [],
     steps: [{ kind: 'powerCutAll', atMs: 600, lastsMs: 50, node: 0, seed: 1 }],
   };
   expect(swarmPlan.workloads).toEqual(TOGETHER);
@@ -55,8 +59,14 @@ test.each([
 });
 
 const take = (records, askedMs, commitMs = Infinity, coordinatorEpoch = 0) => ({
-  ...{ id: `t${askedMs}`, records, askedMs, answeredMs: askedMs + 1, leaseMs: 100 },
-  ...{ coordinatorEpoch, commitSentMs: commitMs, commitConfirmedMs: commitMs + 1 },
+  id: `t${askedMs}`,
+  records,
+  askedMs,
+  answeredMs: askedMs + 1,
+  leaseMs: 100,
+  coordinatorEpoch,
+  commitSentMs: commitMs,
+  commitConfirmedMs: commitMs + 1,
 });
 
 test.each([

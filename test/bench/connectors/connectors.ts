@@ -166,15 +166,19 @@ async function postgresIn({ relevo, name, records, start }: Run): Promise<Figure
   const worker = start(
     { source: { kind: 'postgres', url: server.url, tables: 'orders', copy: false } },
     {
-      ...{
-        'connector.class': 'io.debezium.connector.postgresql.PostgresConnector',
-        'plugin.name': 'pgoutput',
-      },
-      ...{ 'database.hostname': '127.0.0.1', 'database.port': server.port },
-      ...{ 'database.user': 'postgres', 'database.dbname': 'postgres' },
-      ...{ 'topic.prefix': name, 'snapshot.mode': 'no_data', 'poll.interval.ms': 10 },
-      ...{ 'key.converter': json, 'key.converter.schemas.enable': false },
-      ...{ 'value.converter': json, 'value.converter.schemas.enable': false },
+      'connector.class': 'io.debezium.connector.postgresql.PostgresConnector',
+      'plugin.name': 'pgoutput',
+      'database.hostname': '127.0.0.1',
+      'database.port': server.port,
+      'database.user': 'postgres',
+      'database.dbname': 'postgres',
+      'topic.prefix': name,
+      'snapshot.mode': 'no_data',
+      'poll.interval.ms': 10,
+      'key.converter': json,
+      'key.converter.schemas.enable': false,
+      'value.converter': json,
+      'value.converter.schemas.enable': false,
     },
   );
   await until('the first change', async () => (await insert(1), (await endOf(relevo, topic)) > 0), {

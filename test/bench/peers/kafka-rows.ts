@@ -66,8 +66,11 @@ export const KAFKA_ROWS: Plan = {
     ]),
   'produce-300-partitions': (stage) =>
     produceWithJava(stage, {
-      ...{ records: 600_000, recordBytes: 200, replicas: 3 },
-      ...{ partitions: 300, settings: [ROUND_ROBIN] },
+      records: 600_000,
+      recordBytes: 200,
+      replicas: 3,
+      partitions: 300,
+      settings: [ROUND_ROBIN],
     }),
   consume: async (stage) => {
     const { sdk, java } = await started(stage);

@@ -34,7 +34,10 @@ export class RelevoSystem implements System {
     const knowsUndo = existsSync(join(root, 'packages/controller/src/purge-policy.ts'));
     const kafka: string[] = [];
     const cluster = await TestCluster.start({
-      ...{ brokers, cli, ownSessions: true, listeners: ['kafka'] },
+      brokers,
+      cli,
+      ownSessions: true,
+      listeners: ['kafka'],
       // Kafka's clients cannot purge, and the topics of earlier rounds must not fill the disk.
       settings: knowsUndo ? { 'deleted.topic.retention.ms': 0 } : {},
       // TestCluster opens this listener only for brokers of its own version.

@@ -31,7 +31,11 @@ function folder(settings = {}) {
     return batch.records.map(({ value, error }) => error?.replace(/^.*?, /, '') ?? text(value));
   };
   return {
-    ...{ at, source, connector, positions, records },
+    at,
+    source,
+    connector,
+    positions,
+    records,
     append: (content, name = 'app.log') => fs.appendFileSync(at(name), content),
     warnings: () => stage.lines.filter((line) => line.includes(root)).join('\n'),
     /** A writer like the shell's `>`. */

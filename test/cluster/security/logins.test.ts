@@ -31,13 +31,11 @@ beforeAll(async () => {
     secret: false,
     listeners: ['SSL', 'SASL_PLAINTEXT', 'kafka', 'kafka-plain'],
     settings: {
-      ...{
-        ...files.settings,
-        ...ONE_BROKER,
-        ...PATIENT,
-        'log.level': 'debug',
-        'offsets.topic.num.partitions': 1,
-      },
+      ...files.settings,
+      ...ONE_BROKER,
+      ...PATIENT,
+      'log.level': 'debug',
+      'offsets.topic.num.partitions': 1,
       'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',
       'cluster.node.subjects': BROKER.subject,
       'ssl.client.auth': 'required',

@@ -76,7 +76,10 @@ test('a mirror logs in to Kafka, or says why it cannot', { timeout: 600_000 }, a
   await kafka.start(1);
   const connection = await KafkaConnection.open(plain);
   const upsertions = [256, 512].map((bits, at) => ({
-    ...{ name: 'ann', mechanism: at + 1, iterations: 4096, salt: Buffer.from('salt') },
+    name: 'ann',
+    mechanism: at + 1,
+    iterations: 4096,
+    salt: Buffer.from('salt'),
     saltedPassword: pbkdf2Sync(PASSWORD, 'salt', 4096, bits / 8, `sha${bits}`),
   }));
   for (const one of upsertions)

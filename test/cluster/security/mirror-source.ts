@@ -93,7 +93,15 @@ export async function mirrorStage(sourceCa?: string) {
     });
   };
   return {
-    ...{ files, identity, target, directory, admin, shown, run, create, copied },
+    files,
+    identity,
+    target,
+    directory,
+    admin,
+    shown,
+    run,
+    create,
+    copied,
     refuses: async (why: RegExp, ...what: Parameters<typeof create>) => {
       const { exitCode, text } = await create(...what);
       expect.soft(text.match(new RegExp(why, 'g')), `${why} in ${text}`).toHaveLength(1);
@@ -123,8 +131,13 @@ export async function fill(source: KafkaConnection): Promise<void> {
   });
   const creations = rights.flatMap(([resourceName, operations]) =>
     operations.map((operation) => ({
-      ...{ resourceType: 2, resourceName, resourcePatternType: 3 },
-      ...{ principal: 'User:ann', host: '*', operation, permissionType: 3 },
+      resourceType: 2,
+      resourceName,
+      resourcePatternType: 3,
+      principal: 'User:ann',
+      host: '*',
+      operation,
+      permissionType: 3,
     })),
   );
   creations.push({ ...creations[0], resourceType: 3, resourceName: 'billing' });

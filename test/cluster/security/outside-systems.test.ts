@@ -50,7 +50,9 @@ beforeAll(async () => {
     brokers: 1,
     listeners: ['SSL'],
     settings: {
-      ...{ ...files.settings, ...ONE_BROKER, ...PATIENT },
+      ...files.settings,
+      ...ONE_BROKER,
+      ...PATIENT,
       'cluster.secret.file': secret,
       'log.disk.reserve.bytes': 2 ** 50,
       'ssl.client.auth': 'required',

@@ -23,7 +23,10 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     brokers: 1,
     settings: {
-      ...{ ...files.settings, ...ONE_BROKER, ...PATIENT, ...API },
+      ...files.settings,
+      ...ONE_BROKER,
+      ...PATIENT,
+      ...API,
       'sasl.plaintext.secrets.allowed': true,
       'security.transition': 'accept',
       'metrics.record.keys': true,

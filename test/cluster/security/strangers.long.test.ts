@@ -36,15 +36,19 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     listeners: ['direct', 'proxy'],
     settings: {
-      ...{ ...files.settings, ...PATIENT, 'balancer.mode': 'off' },
-      ...{ 'offsets.topic.num.partitions': 1, 'transaction.state.log.num.partitions': 1 },
+      ...files.settings,
+      ...PATIENT,
+      'balancer.mode': 'off',
+      'offsets.topic.num.partitions': 1,
+      'transaction.state.log.num.partitions': 1,
       // Thousands of handshakes would take most of the time.
       'listener.security.protocol.map':
         'default:SASL_SSL,direct:SASL_PLAINTEXT,proxy:SASL_PLAINTEXT',
       'sasl.plaintext.secrets.allowed': true,
       'connection.failed.authentication.delay.ms': 0,
       'sasl.oauthbearer.jwks.endpoint.url': `file://${files.write('keys.json', '{"keys":[]}')}`,
-      ...{ 'sasl.oauthbearer.expected.issuer': 'any', 'sasl.oauthbearer.expected.audience': 'any' },
+      'sasl.oauthbearer.expected.issuer': 'any',
+      'sasl.oauthbearer.expected.audience': 'any',
     },
     settingsOf: (id, at) => {
       kafkaAddresses.push(at(id, 'direct'), at(id, 'proxy'));

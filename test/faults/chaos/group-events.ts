@@ -21,9 +21,14 @@ export function eventsOf(instance: string, text: string): GroupEvent[] {
   return lines.map((line) => {
     const [what = '', atMs, partition, offset, key = '', number, epoch] = line.split(' ');
     return {
-      ...{ instance, what, key },
-      ...{ atMs: Number(atMs), partition: Number(partition), offset: Number(offset) },
-      ...{ number: Number(number), epoch: Number(epoch) },
+      instance,
+      what,
+      key,
+      atMs: Number(atMs),
+      partition: Number(partition),
+      offset: Number(offset),
+      number: Number(number),
+      epoch: Number(epoch),
     };
   });
 }
@@ -61,7 +66,10 @@ export function judgeEvents(events: readonly GroupEvent[], abrupt: ReadonlySet<s
     ledger.processed(event);
   }
   return {
-    ...{ wrong, processed, repeated, repeatedInVain },
+    wrong,
+    processed,
+    repeated,
+    repeatedInVain,
     doneBelow: (partition) => ledger.doneBelow(partition),
   };
 }

@@ -19,7 +19,9 @@ const tell = (what: string, ...numbers: readonly (number | string)[]): void => {
 
 const relevo = await Relevo.connect({ bootstrap: brokers, logLevel: 'warn' });
 const consumer = relevo.consumer({
-  ...{ group, topics: [topic], from: 'earliest' },
+  group,
+  topics: [topic],
+  from: 'earliest',
   serializers: { key: serializers.string, value: serializers.string },
   onAssigned: ({ partitions, memberEpoch }: AssignmentChange) => {
     for (const { partition } of partitions) {

@@ -17,8 +17,15 @@ const PARTITIONS = 3;
 /** Until `age`, compaction also removes tombstones and transaction markers. */
 const COMPACTED = { 'cleanup.policy': 'compact', 'segment.ms': '2000', 'delete.retention.ms': '1' };
 const TOPICS: Record<string, Record<string, string>> = {
-  ...{ none: {}, gzip: {}, snappy: {}, lz4: {}, zstd: {}, orders: {} },
-  ...{ 'by-java': {}, 'by-librdkafka': {}, 'by-streams': {} },
+  none: {},
+  gzip: {},
+  snappy: {},
+  lz4: {},
+  zstd: {},
+  orders: {},
+  'by-java': {},
+  'by-librdkafka': {},
+  'by-streams': {},
   trimmed: { 'message.timestamp.type': 'LogAppendTime' },
   prices: { ...COMPACTED, 'min.cleanable.dirty.ratio': '0.01' },
   stock: { ...COMPACTED, 'min.cleanable.dirty.ratio': '0.01' },

@@ -39,8 +39,12 @@ const KAFKA_SETTINGS = Object.entries({
 }).map((pair) => pair.join('='));
 
 export const MIRROR_BARS: Bars = {
-  ...{ committedDifferences: 0, uncommittedDifferences: 0, lostAfterPromotion: 0 },
-  ...{ abortedOrders: SOME, tombstones: SOME, logStart: SOME },
+  committedDifferences: 0,
+  uncommittedDifferences: 0,
+  lostAfterPromotion: 0,
+  abortedOrders: SOME,
+  tombstones: SOME,
+  logStart: SOME,
   ...Object.fromEntries(
     APPLICATIONS.flatMap((name) => [
       ...['Lost', 'Duplicated', 'Reordered', 'Foreign'].map((kind) => [name + kind, 0] as const),

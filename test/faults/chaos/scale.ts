@@ -46,9 +46,18 @@ export const scaleSettings = (partitions: number): Record<string, string | numbe
 
 const OWN_BARS: Bars = {
   ...bars,
-  ...{ bulkFailed: 0, bulkLost: 0, bulkDuplicated: 0, bulkReordered: 0, bulkForeign: 0 },
-  ...{ grownReplicaSpread: 1, grownLeaderSpread: 1, leftOnFirstBrokers: 0, underReplicated: 0 },
-  ...{ sourceKills: { least: 1 }, targetKills: { least: 1 }, controllerKills: { least: 1 } },
+  bulkFailed: 0,
+  bulkLost: 0,
+  bulkDuplicated: 0,
+  bulkReordered: 0,
+  bulkForeign: 0,
+  grownReplicaSpread: 1,
+  grownLeaderSpread: 1,
+  leftOnFirstBrokers: 0,
+  underReplicated: 0,
+  sourceKills: { least: 1 },
+  targetKills: { least: 1 },
+  controllerKills: { least: 1 },
 };
 
 export const SCALE_BARS: Bars = {

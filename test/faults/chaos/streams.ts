@@ -53,7 +53,9 @@ export async function streams(context: Context, options: Options): Promise<Figur
   const hits = { faultsAtWork: 0, faultsAtRest: 0 };
   try {
     await sendUnderFaults(context, {
-      ...{ faults, fleet, finished },
+      faults,
+      fleet,
+      finished,
       input: shopInput(records, seed),
       instanceFault: (turn) => instanceFault(context, fleet, turn, hits),
       roles: {

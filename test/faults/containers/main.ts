@@ -68,7 +68,11 @@ async function runFaults(setting: Setting, kinds: readonly FaultKind[]): Promise
   const drawn = chosen.filter((kind) => kind.setting !== 'previous');
   const seconds = minutes === undefined ? Infinity : (minutes * 60 * kinds.length) / drawn.length;
   const result = await chaos({
-    ...{ brokers, seconds, setting, previousImage: values.previous, keepLogs: values.logs },
+    brokers,
+    seconds,
+    setting,
+    previousImage: values.previous,
+    keepLogs: values.logs,
     plan: minutes === undefined ? fixedPlan(kinds) : randomPlan(values.seed, kinds),
     say: (line) => console.log(`  ${line}`),
   });

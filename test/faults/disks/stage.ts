@@ -51,9 +51,15 @@ export class Stage {
       const topic = `copies-${replicationFactor}`;
       await this.relevo.admin.createTopic({ topic, partitions: PARTITIONS, replicationFactor });
       const load = new RecordedLoad({
-        ...{ bootstrap, topic, partitions: PARTITIONS, producers: 2, consumers: 1 },
+        bootstrap,
+        topic,
+        partitions: PARTITIONS,
+        producers: 2,
+        consumers: 1,
         // Each batch spans several sectors, so it can be torn.
-        ...{ ratePerSecond: 20, fillerBytes: 1000, endsEveryMs: 100 },
+        ratePerSecond: 20,
+        fillerBytes: 1000,
+        endsEveryMs: 100,
         logLevel: 'error',
         historyPath: join(directory, `${topic}.jsonl`),
       });

@@ -1,8 +1,7 @@
 /** Thousands of idle streams and connections from one client, under load. */
 import { once } from 'node:events';
 import { connect, type ClientHttp2Session } from 'node:http2';
-import type { RpcError } from '@relevo/base/ports';
-import type { Channel, MessageStream, Transport } from '@relevo/base/ports';
+import type { Channel, MessageStream, RpcError, Transport } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { FetchService, consumeRequest, type ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { MetadataService, watchMetadataRequest } from '@relevo/rpc/gen/client/metadata';

@@ -211,7 +211,10 @@ async function announcedBy(address: string): Promise<readonly AnnouncedApi[]> {
 
 const ping = (correlationId: number): Uint8Array =>
   requestFrame(ApiVersionsRequestCodec, apiVersionsRequest(), {
-    ...{ apiKey: API_VERSIONS, version: 0, correlationId, clientId: 'ping' },
+    apiKey: API_VERSIONS,
+    version: 0,
+    correlationId,
+    clientId: 'ping',
   });
 
 /** Sends a request one byte at a time. */
@@ -357,7 +360,10 @@ class HealthyClients {
   constructor(ports: Ports, bootstrap: readonly string[], prng: Prng) {
     const make = (clientId: string): KafkaClient =>
       new KafkaClient({
-        ...{ ports, bootstrap, clientId, prng: prng.split(clientId) },
+        ports,
+        bootstrap,
+        clientId,
+        prng: prng.split(clientId),
         onWrong: (error) => {
           console.log('  a well-behaved client:', error);
           this.#wrong.push(error);

@@ -119,7 +119,9 @@ const SCENARIOS: Readonly<
     }),
   'fuzz-kafka': (cluster, relevo) =>
     fuzzKafka(cluster, relevo, {
-      ...{ requests: quickly(values.messages, 20_000), seed: values.seed, ports },
+      requests: quickly(values.messages, 20_000),
+      seed: values.seed,
+      ports,
     }),
 };
 

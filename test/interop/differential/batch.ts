@@ -46,10 +46,16 @@ export function batch(
   );
   const bytes = Buffer.concat([Buffer.alloc(HEADER_BYTES), body]);
   const fields: Header = {
-    ...{ length: bytes.length - 12, leaderEpoch: -1, magic: 2 },
-    ...{ lastOffsetDelta: records.length - 1, count: records.length },
-    ...{ baseTimestamp, maxTimestamp: times.reduce((a, b) => (a > b ? a : b), baseTimestamp) },
-    ...{ producerId: -1, producerEpoch: -1, baseSequence: -1 },
+    length: bytes.length - 12,
+    leaderEpoch: -1,
+    magic: 2,
+    lastOffsetDelta: records.length - 1,
+    count: records.length,
+    baseTimestamp,
+    maxTimestamp: times.reduce((a, b) => (a > b ? a : b), baseTimestamp),
+    producerId: -1,
+    producerEpoch: -1,
+    baseSequence: -1,
     ...header,
   };
   for (const [name, [at, size]] of Object.entries(HEADER)) {

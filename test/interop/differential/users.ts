@@ -6,8 +6,17 @@ import type { Scene } from './scene.ts';
 /** Kafka's numbers. */
 const TYPES = { topic: 2, group: 3, cluster: 4, transaction: 5 };
 const ACTIONS = {
-  ...{ all: 2, read: 3, write: 4, create: 5, delete: 6, alter: 7, describe: 8 },
-  ...{ clusterAction: 9, describeConfigs: 10, alterConfigs: 11, idempotentWrite: 12 },
+  all: 2,
+  read: 3,
+  write: 4,
+  create: 5,
+  delete: 6,
+  alter: 7,
+  describe: 8,
+  clusterAction: 9,
+  describeConfigs: 10,
+  alterConfigs: 11,
+  idempotentWrite: 12,
 };
 const SEEDS = 16;
 const RULES_PER_TYPE = 6;
@@ -114,13 +123,13 @@ export async function createUser(
       '* as a prefix': ['*'],
     };
     return (type === TYPES.cluster ? ['kafka-cluster'] : names[pattern]).map((resourceName) => ({
-      ...{
-        resourceType: type,
-        resourceName,
-        resourcePatternType: pattern.endsWith('prefix') ? 4 : 3,
-      },
-      ...{ principal: rule.principal ?? `User:${name}`, host: rule.host ?? '*' },
-      ...{ operation: rule.action, permissionType: rule.denies === true ? 2 : 3 },
+      resourceType: type,
+      resourceName,
+      resourcePatternType: pattern.endsWith('prefix') ? 4 : 3,
+      principal: rule.principal ?? `User:${name}`,
+      host: rule.host ?? '*',
+      operation: rule.action,
+      permissionType: rule.denies === true ? 2 : 3,
     }));
   });
   await admin.must('CreateAcls', { creations });

@@ -122,8 +122,11 @@ function variationsOf(
 
 /** For the form of requests, before there is a broker. Its values are none of those that are tried. */
 const BLANK = Object.assign(new Scene({ address: '', name: '', topics: new Map() }, 'blank'), {
-  ...{ topic: 'blank', memberId: 'blank' },
-  ...{ epoch: 9, producerId: 9, sessionId: 9 },
+  topic: 'blank',
+  memberId: 'blank',
+  epoch: 9,
+  producerId: 9,
+  sessionId: 9,
 });
 
 const SHARED_NAME = /(group(Id|s|Ids|sNames)|resourceName)=\[?empty/;

@@ -66,7 +66,10 @@ const mqttJs: Client = {
 };
 
 const optionsOf = ({ port, version, webSocket, login, session, will }: Target): IClientOptions => ({
-  ...{ host: '127.0.0.1', port, protocolVersion: version, reconnectPeriod: 0 },
+  host: '127.0.0.1',
+  port,
+  protocolVersion: version,
+  reconnectPeriod: 0,
   protocol: `${webSocket ? 'ws' : 'mqtt'}${login ? 's' : ''}`,
   ...(login && { ...login, ca: readFileSync(login.caFile) }),
   ...(session && { clientId: session, clean: false, properties: { sessionExpiryInterval: 3600 } }),

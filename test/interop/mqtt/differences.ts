@@ -4,7 +4,9 @@ import type { Step } from './script.ts';
 
 const who = 'c';
 const connect = (hello: object = {}): Step => ({
-  ...{ who, does: 'connect', broker: 0 },
+  who,
+  does: 'connect',
+  broker: 0,
   hello: { protocolVersion: 5, clean: false, properties: { sessionExpiryInterval: 60 }, ...hello },
 });
 const subscribe = (topic: string, qos: QoS, rap = false): Step => ({

@@ -93,7 +93,8 @@ class Player {
       case 'subscribe': {
         const { subscription, identifier } = step;
         const { granted } = await client.answer('suback', {
-          ...{ cmd: 'subscribe', subscriptions: [subscription] },
+          cmd: 'subscribe',
+          subscriptions: [subscription],
           ...(identifier !== undefined && { properties: { subscriptionIdentifier: identifier } }),
         });
         return [`granted ${JSON.stringify(granted)}`];
@@ -114,7 +115,8 @@ class Player {
         return [];
       case 'disconnect':
         client.connection.send({
-          ...{ cmd: 'disconnect', reasonCode: step.reasonCode ?? 0 },
+          cmd: 'disconnect',
+          reasonCode: step.reasonCode ?? 0,
           ...(step.expiry !== undefined && { properties: { sessionExpiryInterval: step.expiry } }),
         });
         break;

@@ -100,7 +100,8 @@ class Author {
       receiveMaximum: isNarrow ? 2 : 1000,
     };
     const hello = {
-      ...{ protocolVersion: version, clean },
+      protocolVersion: version,
+      clean,
       ...(version === 5 && { properties }),
       ...(hasWill && {
         will: { ...this.#message(actor), payload: `${willOf(who)}${this.#steps.length}` },
@@ -141,7 +142,8 @@ class Author {
     const isEmpty = this.#draw() < 0.15 && !this.#emptied.has(message.topic);
     if (isEmpty) this.#emptied.add(message.topic);
     this.#steps.push({
-      ...{ who: actor.who, does: 'publish' },
+      who: actor.who,
+      does: 'publish',
       message: isEmpty ? { ...message, payload: '', retain: true } : message,
       ...(actor.version === 5 && this.#draw() < 0.7 && { alias: 1 + (message.topic.length % 4) }),
     });
@@ -172,8 +174,10 @@ class Author {
       userProperties: this.#pick([{ z: ['2', '1'], a: '' }, { 'mqtt-qos': '0' }, { ü: 'ß' }]),
     }).filter(() => this.#draw() < 0.25);
     return {
-      ...{ topic: this.#pick(NAMES), payload: `m${this.#steps.length}` },
-      ...{ qos: this.#pick(QOS), retain: this.#draw() < 0.4 },
+      topic: this.#pick(NAMES),
+      payload: `m${this.#steps.length}`,
+      qos: this.#pick(QOS),
+      retain: this.#draw() < 0.4,
       ...(version === 5 && { properties: Object.fromEntries(properties) }),
     };
   }

@@ -55,8 +55,11 @@ async function producerOf(idempotent) {
 }
 
 const recordOf = (partition, { offset, timestamp, key, value, headers = {} }) => ({
-  ...{ partition, offset: Number(offset), timestamp: Number(timestamp) },
-  ...{ key: textOf(key), value: textOf(value) },
+  partition,
+  offset: Number(offset),
+  timestamp: Number(timestamp),
+  key: textOf(key),
+  value: textOf(value),
   headers: Object.entries(headers).map(([name, header]) => [name, textOf(header)]),
 });
 
@@ -70,7 +73,9 @@ async function produce({ topic, records, compression = 'none', idempotent = fals
   const send = async (partition) => {
     const its = [...records.entries()].filter(([, record]) => record.partition === partition);
     const messages = its.map(([, { key, value, headers = [], timestamp }]) => ({
-      ...{ partition, key: bytesOf(key), value: bytesOf(value) },
+      partition,
+      key: bytesOf(key),
+      value: bytesOf(value),
       headers: Object.fromEntries(headers.map(([name, header]) => [name, bytesOf(header)])),
       ...(timestamp !== undefined && { timestamp: String(timestamp) }),
     }));
@@ -179,8 +184,10 @@ void serve({
   createTopic: async ({ topic, partitions, replicas, config = {} }) => {
     const configEntries = Object.entries(config).map(([name, value]) => ({ name, value }));
     const made = {
-      ...{ topic, configEntries },
-      ...{ numPartitions: partitions, replicationFactor: replicas },
+      topic,
+      configEntries,
+      numPartitions: partitions,
+      replicationFactor: replicas,
     };
     await (await admin()).createTopics({ topics: [made] });
   },

@@ -127,7 +127,8 @@ void serve({
   describeTopic: async ({ topic }) => {
     const { topics } = JSON.parse(await kcat('-L', '-J', '-t', topic));
     return topics[0].partitions.map(({ partition, leader, replicas }) => ({
-      ...{ partition, leader },
+      partition,
+      leader,
       replicas: replicas.map(({ id }) => id),
     }));
   },

@@ -14,8 +14,11 @@ const admin = new Admin(common);
 const producers = new Map();
 
 const recordOf = ({ partition, offset, timestamp, key, value, headers }) => ({
-  ...{ partition, offset: Number(offset), timestamp: Number(timestamp) },
-  ...{ key: textOf(key), value: textOf(value) },
+  partition,
+  offset: Number(offset),
+  timestamp: Number(timestamp),
+  key: textOf(key),
+  value: textOf(value),
   headers: [...headers].map(([name, header]) => [textOf(name), textOf(header)]),
 });
 
@@ -23,7 +26,9 @@ async function produce({ topic, records, compression = 'none', idempotent = fals
   const producer = producers.get(idempotent) ?? new Producer({ ...common, idempotent });
   producers.set(idempotent, producer);
   const messages = records.map(({ partition, key, value, headers = [], timestamp }) => ({
-    ...{ topic, partition, value: bytesOf(value) },
+    topic,
+    partition,
+    value: bytesOf(value),
     ...(key !== null && { key: bytesOf(key) }),
     headers: new Map(headers.map(([name, header]) => [bytesOf(name), bytesOf(header)])),
     ...(timestamp !== undefined && { timestamp: BigInt(timestamp) }),
@@ -83,7 +88,9 @@ async function read({ topic, partition, offset, count }) {
   const consumer = new Consumer({ ...common, groupId: `reader-${process.pid}-${readers++}` });
   const { partitions } = (await admin.metadata({ topics: [topic] })).topics.get(topic);
   const offsets = partitions.map((_, at) => ({
-    ...{ topic, partition: at, offset: BigInt(at === partition ? offset : 0) },
+    topic,
+    partition: at,
+    offset: BigInt(at === partition ? offset : 0),
   }));
   const from = { topics: [topic], mode: 'manual', offsets, autocommit: false, maxWaitTime: 200 };
   const records = [];
@@ -98,7 +105,10 @@ async function read({ topic, partition, offset, count }) {
 let member;
 async function join({ group, topic, protocol }) {
   const consumer = new Consumer({
-    ...{ ...common, groupId: group, autocommit: false, maxWaitTime: 200 },
+    ...common,
+    groupId: group,
+    autocommit: false,
+    maxWaitTime: 200,
     ...(protocol === 'consumer'
       ? { groupProtocol: 'consumer' }
       : { sessionTimeout: 6000, heartbeatInterval: 500 }),
@@ -147,7 +157,9 @@ void serve({
   describeTopic: async ({ topic }) => {
     const { topics } = await admin.metadata({ topics: [topic], forceUpdate: true });
     return topics.get(topic).partitions.map(({ leader, replicas }, partition) => ({
-      ...{ partition, leader, replicas },
+      partition,
+      leader,
+      replicas,
     }));
   },
   topics: () => admin.listTopics(),
@@ -155,7 +167,9 @@ void serve({
     admin.createPartitions({ topics: [{ name: topic, count: partitions, assignments: [] }] }),
   setConfig: ({ topic, config }) => {
     const configs = Object.entries(config).map(([name, value]) => ({
-      ...{ name, value, configOperation: IncrementalAlterConfigOperationTypes.SET },
+      name,
+      value,
+      configOperation: IncrementalAlterConfigOperationTypes.SET,
     }));
     return admin.incrementalAlterConfigs({ resources: [{ ...resource(topic), configs }] });
   },

@@ -74,10 +74,15 @@ export async function startPostgres(
     own(join(data, name));
   }
   const flags = Object.entries({
-    ...{ port, listen_addresses: '127.0.0.1', unix_socket_directories: '' },
-    ...{ wal_level: 'logical', max_replication_slots: 50, max_wal_senders: 30 },
+    port,
+    listen_addresses: '127.0.0.1',
+    unix_socket_directories: '',
+    wal_level: 'logical',
+    max_replication_slots: 50,
+    max_wal_senders: 30,
     // Only processes are killed, so the page cache survives.
-    ...{ shared_buffers: '32MB', fsync: 'off' },
+    shared_buffers: '32MB',
+    fsync: 'off',
     ...settings,
   }).map(([name, value]) => `--${name}=${value}`);
 

@@ -240,7 +240,11 @@ async function share(
   // A group can wait for a topic that does not exist yet, but the name is more likely to be wrong.
   await relevo.admin.describeTopic(topic);
   const consumer = relevo.consumer({
-    ...{ group, topics: [topic], from, isolation, autoCommit: false },
+    group,
+    topics: [topic],
+    from,
+    isolation,
+    autoCommit: false,
     onGap: (gap) => context.out.note(gapText(gap)),
     onStalled: (stall) => context.out.note(stallText(stall)),
     signal: stopSignal(context),

@@ -88,7 +88,10 @@ function brokerJson(asked: Answer): object {
   if (answer === undefined) return { id, address, error: whyMissing(asked) };
   const { directory, freeBytes } = answer;
   return {
-    ...{ id, address, directory, freeBytes },
+    id,
+    address,
+    directory,
+    freeBytes,
     sizeBytes: sizeOf(answer),
     replicas: replicasOf(answer),
   };

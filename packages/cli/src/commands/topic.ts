@@ -239,7 +239,10 @@ async function keptForGroups(admin: Admin, topic: string): Promise<readonly Kept
     .flatMap(({ logs }) => logs)
     .filter(({ keptBytes }) => keptBytes > 0)
     .map(({ partition, keptBytes, keptFor, logStartOffset }) => ({
-      ...{ partition, bytes: keptBytes, from: logStartOffset, group: keptFor },
+      partition,
+      bytes: keptBytes,
+      from: logStartOffset,
+      group: keptFor,
     }))
     .toSorted((a, b) => b.bytes - a.bytes);
 }

@@ -264,7 +264,11 @@ export interface GroupLag {
 export function lagOf({ group, state, members, partitions }: DescribedGroup): GroupLag {
   const { stalls: stalledPartitions, ...total } = totalLag(partitions);
   return {
-    ...{ group, state, members: members.length, ...total, stalledPartitions },
+    group,
+    state,
+    members: members.length,
+    ...total,
+    stalledPartitions,
     unknownPartitions: partitions.filter(({ lag }) => lag === undefined).length,
     blockedBy: blockers(partitions).map(
       (open) => open.transactionalId ?? `(producer ${open.producerId})`,

@@ -81,8 +81,13 @@ function rowsOf(text: string): readonly Row[] {
 
 function rowsWith(text: string, delimiter: string): readonly Row[] {
   const parsed = parse(text, {
-    ...{ delimiter, record_delimiter: ['\r\n', '\n', '\r'], info: true, raw: true },
-    ...{ trim: true, relax_quotes: true, relax_column_count: true },
+    delimiter,
+    record_delimiter: ['\r\n', '\n', '\r'],
+    info: true,
+    raw: true,
+    trim: true,
+    relax_quotes: true,
+    relax_column_count: true,
   }) as unknown as readonly { record: string[]; raw: string; info: { lines: number } }[];
   return parsed
     .map(({ record, raw, info }) => ({

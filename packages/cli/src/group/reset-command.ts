@@ -59,7 +59,9 @@ export function showReset(out: Output, resets: readonly Reset[], execute: boolea
   );
   const failed = all.filter(({ error }) => error !== undefined);
   const json = all.map(({ error, before = null, after = null, ...offset }) => ({
-    ...{ ...offset, before, after },
+    ...offset,
+    before,
+    after,
     error: error === undefined ? null : { code: error.code, message: error.message },
   }));
   out.result({ executed: execute, offsets: json }, () => {

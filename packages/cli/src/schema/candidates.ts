@@ -69,7 +69,9 @@ export async function candidatesIn(
     { text, references }: SchemaDefinition,
   ): Candidate =>
     add({
-      ...{ subject, type, text },
+      subject,
+      type,
+      text,
       references: references.map((each) => ({
         name: each.name,
         to: addDefined(each.subject, type, each.definition),

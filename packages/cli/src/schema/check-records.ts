@@ -48,7 +48,10 @@ export async function checkRecords(
   const writers = new WriterSchemas((query) => admin.schemas.get(query));
   const stalled = new AbortController();
   const consumer = relevo.consumer({
-    ...{ partitions, from: 'earliest', onOutOfRange: 'earliest', signal: stalled.signal },
+    partitions,
+    from: 'earliest',
+    onOutOfRange: 'earliest',
+    signal: stalled.signal,
     onStalled: ({ partition, message }) =>
       stalled.abort(new CommandError(`cannot read ${topic}-${partition}: ${message}`)),
   });

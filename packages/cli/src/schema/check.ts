@@ -156,7 +156,9 @@ const requestOf = (
   { subject, type, text, references }: Candidate,
   verdicts: Verdicts,
 ): NewSchema => ({
-  ...{ subject, type, text },
+  subject,
+  type,
+  text,
   references: references.map(({ name, to }) => ({
     name,
     subject: to.subject,

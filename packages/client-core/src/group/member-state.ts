@@ -109,7 +109,10 @@ export class MemberState {
     const owned = isFirst || !this.isMember || this.hasNews;
     if (owned) this.#reported = new Set(claims.keys());
     return {
-      ...{ group, memberId, memberEpoch: this.#epoch, instanceId },
+      group,
+      memberId,
+      memberEpoch: this.#epoch,
+      instanceId,
       ...(isFirst || !this.isMember ? facts : {}),
       ...(owned ? { owned: assignmentOf(claims.values()) } : {}),
     };

@@ -39,13 +39,20 @@ describe('a member', () => {
   test('joins with everything, and then says only what has changed', () => {
     const state = new MemberState(FACTS);
     expect(state.heartbeat(true)).toMatchObject({
-      ...{ memberEpoch: 0, rebalanceTimeoutMs: 60_000, assignor: 'uniform', rack: 'a' },
-      ...{ subscription: FACTS.subscription, owned: { topics: [] } },
+      memberEpoch: 0,
+      rebalanceTimeoutMs: 60_000,
+      assignor: 'uniform',
+      rack: 'a',
+      subscription: FACTS.subscription,
+      owned: { topics: [] },
     });
     state.answered(answer(1, [0, 1]), 0);
     expect(steps(state)).toEqual(['take 0,1']);
     expect(state.heartbeat(false)).toEqual({
-      ...{ group: 'billing', memberId: 'm1', memberEpoch: 1, instanceId: '' },
+      group: 'billing',
+      memberId: 'm1',
+      memberEpoch: 1,
+      instanceId: '',
       owned: { topics: [{ topicId: 't', topic: 'orders', partitions: [0, 1] }] },
     });
     expect(state.heartbeat(false).owned).toBeUndefined();

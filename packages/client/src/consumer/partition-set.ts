@@ -469,7 +469,9 @@ export class PartitionSet<Key, Value> {
     reader.divergence = divergence;
     const truncation = { topic, partition, position, divergence };
     this.#deps.ports.logger.warn('records that were read are no longer in the log', {
-      ...{ partition: name, position, divergence },
+      partition: name,
+      position,
+      divergence,
     });
     this.#options.onTruncated?.(truncation);
     if (this.#settings.onTruncation === 'seek') {

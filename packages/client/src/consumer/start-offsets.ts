@@ -53,7 +53,9 @@ export class StartOffsets {
     /** The log has no record that is recent enough. */
     const late: PartitionReader[] = [];
     const options = {
-      ...{ timeoutMs: Infinity, signal, ask: listingOf(this.#isolation) },
+      timeoutMs: Infinity,
+      signal,
+      ask: listingOf(this.#isolation),
       onRefused: (query: OffsetQuery, code: ErrorCode, message: string): void => {
         const reader = open.get(query);
         if (reader?.start !== undefined && !signal.aborted) {

@@ -157,7 +157,9 @@ export class Assignments<Key, Value> {
     if (news.length === 0) return;
     await this.offsets.commit(
       news.map(({ claim: { topicId, topic, partition }, reached }) => ({
-        ...{ topicId, topic, partition },
+        topicId,
+        topic,
+        partition,
         ...reached,
       })),
     );
@@ -277,7 +279,10 @@ export class Assignments<Key, Value> {
       const ours = starts.filter(({ claim: { isOpen } }) => isOpen);
       return this.offsets.commit(
         ours.map(({ claim: { topicId, topic, partition }, offset }) => ({
-          ...{ topicId, topic, partition, offset },
+          topicId,
+          topic,
+          partition,
+          offset,
         })),
       );
     };

@@ -295,7 +295,10 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   async committed(): Promise<readonly GroupOffset[]> {
     const found = await this.#assignments.offsets.fetch(this.#assignments.claims);
     return found.map(({ topic, partition, offset, leaderEpoch, metadata }) => ({
-      ...{ topic, partition, offset, metadata },
+      topic,
+      partition,
+      offset,
+      metadata,
       ...(leaderEpoch === undefined ? {} : { leaderEpoch }),
     }));
   }

@@ -115,7 +115,9 @@ export class GroupOffsets {
   ): Promise<MemberResponse> {
     const { memberId, link } = this.#membership;
     const value = {
-      ...{ group: this.#group, memberId, memberEpoch },
+      group: this.#group,
+      memberId,
+      memberEpoch,
       offsets: offsets.map((offset) => committedOffset(offset)),
     };
     const answered = deferred<MemberResponse>();

@@ -1,8 +1,7 @@
 /** Finds the replicas of receipts, asks each of them directly, and combines their answers. */
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
-import { isTopicName } from '@relevo/base/topic-name';
-import { ABSENT_TOPIC } from '@relevo/base/topic-name';
+import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import type { ReceiptFinding } from '@relevo/rpc/gen/client/admin';

@@ -85,9 +85,14 @@ export class GroupWorld {
         for (const { partition } of partitions) this.owners.set(partition, name);
       };
     const consumer = client.consumer({
-      ...{ group: 'billing', topics: ['orders'], from: 'earliest' },
-      ...{ key: serializers.string, value: serializers.string },
-      ...{ onAssigned: tell('assigned'), onRevoked: tell('revoked'), onLost: tell('lost') },
+      group: 'billing',
+      topics: ['orders'],
+      from: 'earliest',
+      key: serializers.string,
+      value: serializers.string,
+      onAssigned: tell('assigned'),
+      onRevoked: tell('revoked'),
+      onLost: tell('lost'),
       ...options,
     });
     return { name, client, consumer, process, sleep, compute, told };
@@ -138,8 +143,10 @@ export class GroupWorld {
   async write(from: number, to: number, partitions = 4): Promise<void> {
     const producer = this.admin.producer();
     const records = Array.from({ length: to - from }, (_, index) => ({
-      ...{ topic: 'orders', partition: (from + index) % partitions },
-      ...{ key: `k${(from + index) % 10}`, value: String(from + index) },
+      topic: 'orders',
+      partition: (from + index) % partitions,
+      key: `k${(from + index) % 10}`,
+      value: String(from + index),
     }));
     await producer.send(records);
     await producer.close();

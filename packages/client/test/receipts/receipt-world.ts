@@ -41,7 +41,10 @@ export const scenario =
       const producer = client.producer({ receiptTokens: true });
       const { dataDir } = defined(cluster.replicas()[0], 'a broker');
       await run({
-        ...{ world, cluster, client, admin },
+        world,
+        cluster,
+        client,
+        admin,
         channel: ports.transport.dial(addressOf(0)),
         segment: `${dataDir}/${topic}-0/${'0'.repeat(20)}.log`,
         write: (...keys) => producer.send(keys.map((key) => ({ topic, key, value: 'v' }))),

@@ -208,7 +208,10 @@ function redacting(logger: ClientLogger, { redact }: Secrets): PipelineLogger {
       made.lastProblem = { message, atMs: Date.now() };
     };
   const made: PipelineLogger = {
-    ...{ debug: write('debug'), info: write('info'), warn: write('warn'), error: write('error') },
+    debug: write('debug'),
+    info: write('info'),
+    warn: write('warn'),
+    error: write('error'),
     describe: (error) => redact(reasonOf(error)),
   };
   return made;

@@ -74,7 +74,11 @@ export class SinkTask {
     if (!isTableSink(connector)) return { converter, writer: await connector.open(from) };
     const writer = await connector.open(from);
     const table = new TableDelivery(connector.tableOptions, {
-      ...{ relevo, pipeline, task, writer, converter },
+      relevo,
+      pipeline,
+      task,
+      writer,
+      converter,
       convert: async (records) =>
         (await this.#convert(newConverter(), records)).filter(converter.isChange),
       refuse: (record, error) => this.#refuse(record, error),

@@ -23,7 +23,9 @@ export class StatusWriter {
     const { topic, partition, lag } = task.partition;
     const isSink = direction === 'sink';
     const facts: Omit<TaskStatus, 'atMs'> = {
-      ...{ direction, kind, ...task.report },
+      direction,
+      kind,
+      ...task.report,
       ...(isSink && lag !== undefined && { lag: { amount: lag, unit: 'records' } }),
       task: isSink ? `${topic}-${partition}` : 'source',
       worker: `${hostname()}/${process.pid}`,

@@ -267,7 +267,12 @@ function* movesOf(layout: Layout): Steps<PlannedMove[]> {
     );
     if (to[0] === current[0] && to.every((id) => current.includes(id))) continue;
     (reason === 'balance' ? others : urgent).push({
-      ...{ topicId: topic.id, topic: topic.name, partition: number, from: current, to, reason },
+      topicId: topic.id,
+      topic: topic.name,
+      partition: number,
+      from: current,
+      to,
+      reason,
       bytes: bytes * to.filter((id) => !from.includes(id)).length,
     });
   }

@@ -75,8 +75,15 @@ export interface ArchivePointer {
 export type ArchiveRecord = ArchiveChange | PointChange | PointerChange;
 
 export const NO_POINTER: ArchivePointer = {
-  ...{ version: 0, manifest: undefined, startOffset: 0, endOffset: 0, lastEpoch: -1, bytes: 0 },
-  ...{ isTiered: false, seed: undefined, pausedUntilMs: 0 },
+  version: 0,
+  manifest: undefined,
+  startOffset: 0,
+  endOffset: 0,
+  lastEpoch: -1,
+  bytes: 0,
+  isTiered: false,
+  seed: undefined,
+  pausedUntilMs: 0,
 };
 
 export const pointerOf = (state: ArchiveState, topicId: Uuid, partition: number): ArchivePointer =>
@@ -95,7 +102,9 @@ export const ARCHIVE_FIELDS: FieldDefinitions<ArchiveState, ArchiveRecord> = {
       sortedByKey(pointers).flatMap(([topicId, ofTopic]) =>
         sortedByKey(ofTopic).map(([partition, pointer]) => ({
           kind: 'pointerChange',
-          ...{ topicId, partition, pointer },
+          topicId,
+          partition,
+          pointer,
         })),
       ),
   },

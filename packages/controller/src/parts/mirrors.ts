@@ -92,9 +92,19 @@ export interface MirrorCheckpoint {
 export type MirrorRecord = MirrorEntry | MirroredTopic | MirroredPartition;
 
 const NO_CHECKPOINT: MirrorCheckpoint = {
-  ...{ version: 0, startOffset: -1, skipped: 0, epochs: [], caughtUpMs: 0, tombstonesUntilMs: 0 },
-  ...{ sourceEndOffset: -1, sourceSeenMs: -1, stopReason: '', isAtGap: false },
-  ...{ finalOffset: -1, aborted: [], isSealed: false },
+  version: 0,
+  startOffset: -1,
+  skipped: 0,
+  epochs: [],
+  caughtUpMs: 0,
+  tombstonesUntilMs: 0,
+  sourceEndOffset: -1,
+  sourceSeenMs: -1,
+  stopReason: '',
+  isAtGap: false,
+  finalOffset: -1,
+  aborted: [],
+  isSealed: false,
 };
 
 export const checkpointOf = (state: MirrorsState, id: Uuid, partition: number): MirrorCheckpoint =>
@@ -128,7 +138,9 @@ export const MIRROR_FIELDS: FieldDefinitions<MirrorsState, MirrorRecord> = {
       sortedByKey(state.mirrorCheckpoints).flatMap(([topicId, ofTopic]) =>
         sortedByKey(ofTopic).map(([partition, checkpoint]) => ({
           kind: 'mirroredPartition',
-          ...{ topicId, partition, checkpoint },
+          topicId,
+          partition,
+          checkpoint,
         })),
       ),
   },

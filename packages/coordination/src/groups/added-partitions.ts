@@ -83,6 +83,10 @@ const startOf = (
   now: Now,
 ): CoordinatorRecord =>
   recordOf(offsetCommitRecord, key, {
-    ...{ offset: 0, leaderEpoch: -1, metadata: '', topicId },
-    ...{ commitTimestamp: now.wallMs, expireTimestamp: -1 },
+    offset: 0,
+    leaderEpoch: -1,
+    metadata: '',
+    topicId,
+    commitTimestamp: now.wallMs,
+    expireTimestamp: -1,
   });

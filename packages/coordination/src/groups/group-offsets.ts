@@ -78,7 +78,9 @@ export class GroupOffsets {
     this.#topics = deps.topics;
     this.#deps = deps;
     this.mirrored = new MirroredOffsets({
-      ...{ ...deps, committed: this.committed, pending: this.#pending },
+      ...deps,
+      committed: this.committed,
+      pending: this.#pending,
       refusalOf: (offset) => this.#refusalOf(offset, () => undefined),
     });
   }

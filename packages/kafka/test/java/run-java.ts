@@ -11,7 +11,9 @@ export function runJava(
     'java',
     ['-cp', classPath, join(import.meta.dirname, program)],
     {
-      ...{ input: lines.join('\n'), encoding: 'utf8', stdio: ['pipe', 'pipe', 'inherit'] },
+      input: lines.join('\n'),
+      encoding: 'utf8',
+      stdio: ['pipe', 'pipe', 'inherit'],
       maxBuffer: 64 * 1024 * 1024,
     },
   );

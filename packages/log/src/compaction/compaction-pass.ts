@@ -190,7 +190,12 @@ export class CompactionPass {
     const { deleteRetentionMs, segmentBytes } = this.#host.config();
     let firstHorizonMs = Infinity;
     const rules: CompactionRules = {
-      ...{ map: this.#map, from, upTo, nowMs, deleteRetentionMs, dropsTombstones },
+      map: this.#map,
+      from,
+      upTo,
+      nowMs,
+      deleteRetentionMs,
+      dropsTombstones,
       onTombstonesKept: (horizonMs) => {
         firstHorizonMs = Math.min(firstHorizonMs, horizonMs);
       },

@@ -25,8 +25,7 @@
  * can tell the controller. That draft is in the page cache, like the data that it warns of. So its
  * `failed` lines count too.
  */
-import { uuid } from '@relevo/base/ids';
-import { partitionName } from '@relevo/base/ids';
+import { partitionName, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, Logger } from '@relevo/base/ports';

@@ -193,9 +193,16 @@ export class LogDirectory {
     const names = new Set(found.map(({ name }) => name));
     this.#offsets = new DirectoryOffsets(disk, root, names, deps.logger);
     const parts: DirectoryParts = {
-      ...{ root, disk, names: this.names, logs: this.#logs, opening: this.#opening },
-      ...{ journal: this.#journal, durableLogs: this.#durableLogs, failedLogs: this.#failedLogs },
-      ...{ offsets: this.#offsets, unclean: this.#unclean },
+      root,
+      disk,
+      names: this.names,
+      logs: this.#logs,
+      opening: this.#opening,
+      journal: this.#journal,
+      durableLogs: this.#durableLogs,
+      failedLogs: this.#failedLogs,
+      offsets: this.#offsets,
+      unclean: this.#unclean,
       pathOf: (name) => this.pathOf(name),
     };
     this.#journalCheckpoints = new JournalCheckpoints(parts);

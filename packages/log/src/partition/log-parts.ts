@@ -86,13 +86,20 @@ export class LogParts {
     });
     const { health, durability } = this;
     this.segments = new SegmentList(recovered.segments, {
-      ...{ disk, directory, durability },
+      disk,
+      directory,
+      durability,
       newSegment: (baseOffset) =>
         new Segment({ disk, directory, baseOffset, indexIntervalBytes, cache, gaps }),
     });
     if (!recovered.hasNoFiles && !recovered.isDurable) durability.created();
     this.files = new LogFiles({
-      ...{ directory, topicId, topic, deps, health, durability },
+      directory,
+      topicId,
+      topic,
+      deps,
+      health,
+      durability,
       segments: this.segments,
       isMade: !recovered.hasNoFiles,
     });

@@ -117,7 +117,13 @@ export class PartitionLog {
     const { health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment } = parts;
     const rewrites: CompactionHost = {
       ...host,
-      ...{ health, durability, gapsFile, producers, starts, recoveryPoint, syncedSegment },
+      health,
+      durability,
+      gapsFile,
+      producers,
+      starts,
+      recoveryPoint,
+      syncedSegment,
       config: () => parts.config,
       sync: () => parts.commit.request(),
       roll: () => this.#writer.roll(),

@@ -207,7 +207,12 @@ export class LogRepair {
     const generation = this.#host.generation();
     const isChangeable = (): boolean => segment.nextOffset <= this.#compaction.changeableBelow;
     const copy = new SegmentCopy({
-      ...{ segment, peers, file, space, isCurrent, isChangeable },
+      segment,
+      peers,
+      file,
+      space,
+      isCurrent,
+      isChangeable,
       earlier: this.#host.segments.all.filter(({ baseOffset }) => baseOffset < segment.baseOffset),
       check: this.#check,
     });

@@ -218,13 +218,17 @@ export class PointUploads {
     marks.delete(partition);
 
     const backup: PartitionBackup = {
-      ...{ topicId, partition: partition.number, leaderEpoch, startOffset, endOffset: end, tail },
-      ...{
-        manifest,
-        manifestEnd,
-        manifestBytes: uploaded.bytes,
-        manifestEpoch: uploaded.lastEpoch,
-      },
+      topicId,
+      partition: partition.number,
+      leaderEpoch,
+      startOffset,
+      endOffset: end,
+      tail,
+
+      manifest,
+      manifestEnd,
+      manifestBytes: uploaded.bytes,
+      manifestEpoch: uploaded.lastEpoch,
       gapsBelow: log.gapsBelow,
       isCompacted: log.config.isCompacted && !partition.pointer.isTiered,
     };

@@ -191,7 +191,9 @@ export class Uploader {
       const pointer = { ...current, ...changed, version: current.version + 1 };
       this.#isTiering = pointer.isTiered;
       await this.#parts.propose({
-        ...{ topicId: partition.topicId, partition: partition.number, pointer },
+        topicId: partition.topicId,
+        partition: partition.number,
+        pointer,
         leaderEpoch: this.#role.replica.leaderEpoch,
         generation: (scope ?? this.#scope).generation,
         round: scope?.round,
@@ -268,7 +270,11 @@ export class Uploader {
 }
 
 const nothingAt = (offset: number): Uploaded => ({
-  ...{ manifest: undefined, startOffset: offset, endOffset: offset, lastEpoch: -1, bytes: 0 },
+  manifest: undefined,
+  startOffset: offset,
+  endOffset: offset,
+  lastEpoch: -1,
+  bytes: 0,
 });
 
 /** Without the records below `offset`. The size is corrected by the next look of retention. */

@@ -73,7 +73,10 @@ export class NewReplicas {
       const isActive = end !== before?.end || (sent === end && !partition.isDamagedInPart);
       const remainingBytes = bytesFrom(partition, end);
       const seen = {
-        ...{ atMs, end, remainingBytes, firstMs: before?.firstMs ?? atMs },
+        atMs,
+        end,
+        remainingBytes,
+        firstMs: before?.firstMs ?? atMs,
         activeMs: isActive ? atMs : before.activeMs,
         leastBytes: Math.min(remainingBytes, before?.leastBytes ?? Infinity),
         bytesPerSecond: before === undefined ? 0 : rateAfter(before, remainingBytes, atMs),

@@ -80,9 +80,17 @@ const NAME_LENGTH_MAX = 2000;
 const TYPE_MASKS = new Map<Json, number>(Object.entries(TYPES));
 const FIRST_DRAFTS = new Map(
   Object.entries({
-    ...{ const: 6, contains: 6, propertyNames: 6, if: 7, minContains: 2019, maxContains: 2019 },
-    ...{ dependentRequired: 2019, dependentSchemas: 2019, unevaluatedItems: 2019 },
-    ...{ unevaluatedProperties: 2019, prefixItems: 2020 },
+    const: 6,
+    contains: 6,
+    propertyNames: 6,
+    if: 7,
+    minContains: 2019,
+    maxContains: 2019,
+    dependentRequired: 2019,
+    dependentSchemas: 2019,
+    unevaluatedItems: 2019,
+    unevaluatedProperties: 2019,
+    prefixItems: 2020,
   }),
 );
 const SIZES = { Length: TYPES.string, Items: TYPES.array, Properties: TYPES.object };

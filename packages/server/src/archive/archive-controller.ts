@@ -191,7 +191,10 @@ export class ArchiveController implements Component {
       const pointers = [...(image.pointers.get(topic.id)?.values() ?? [])];
       const pausedUntilMs = Math.max(0, ...pointers.map((one) => one.pausedUntilMs));
       return {
-        ...{ topic: topic.name, localBytes: 0, uploadLagBytes: 0, ...sums.get(topic.id) },
+        topic: topic.name,
+        localBytes: 0,
+        uploadLagBytes: 0,
+        ...sums.get(topic.id),
         isTiered: isTiered(image, topic, topicSettings(topic.config, topicDefaults)),
         remoteBytes: bytesOf(pointers),
         partitions: topic.partitions.length,
@@ -200,7 +203,9 @@ export class ArchiveController implements Component {
       };
     });
     return {
-      ...{ store: objects.location, problems, topics },
+      store: objects.location,
+      problems,
+      topics,
       generation: archive?.generation ?? '',
       restoredFrom: archive?.restoredFrom ?? '',
       pointIntervalMs: settings.current['backup.interval.ms'],

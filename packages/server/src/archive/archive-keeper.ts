@@ -237,8 +237,13 @@ export class ArchiveKeeper {
     const generation = randomHex(random, 8);
     await catalog.register(generation, clusterId);
     const record: ArchiveChange = {
-      ...{ kind: 'archiveChange', restoredFrom: '', pausedUntilMs: 0, ...scope },
-      ...{ generation, round: 0, roundMs: clock.wallMs() },
+      kind: 'archiveChange',
+      restoredFrom: '',
+      pausedUntilMs: 0,
+      ...scope,
+      generation,
+      round: 0,
+      roundMs: clock.wallMs(),
     };
     await controller.execute({ kind: 'changeArchive', scope, record });
     logger.info('the cluster has a new folder in the store', {

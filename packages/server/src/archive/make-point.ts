@@ -54,7 +54,11 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
   const names = new Map(all.map((topic) => [topic.id, topic.name]));
   const head: Head = {
     point: {
-      ...{ id, timeMs, generation, isRequested, clusterId: image.clusterId ?? '' },
+      id,
+      timeMs,
+      generation,
+      isRequested,
+      clusterId: image.clusterId ?? '',
       isEncrypted: cipher !== undefined,
       topics: topics.length,
       partitions: topics.reduce((sum, { partitions }) => sum + partitions.length, 0),

@@ -106,7 +106,9 @@ export async function restoreCluster(
   }
   const ownUsers = ownUsersOf(image, source);
   return {
-    ...{ point, topics, warnings },
+    point,
+    topics,
+    warnings,
     users: [...usersOf(source)].filter((user) => !ownUsers.has(user)).sort(),
     acls: [...source.acls.values()],
     roles: [...source.roleMembers.values()],
@@ -191,15 +193,24 @@ class Restore {
       bytes += manifestBytes + bytesOf(backup.tail);
       const seed = PartitionSeedCodec.encode({ backup, outcomes });
       return {
-        ...{ version: 0, manifest, startOffset, endOffset: manifestEnd },
-        ...{ lastEpoch: manifestEpoch, bytes: manifestBytes, pausedUntilMs: this.#pausedUntilMs },
+        version: 0,
+        manifest,
+        startOffset,
+        endOffset: manifestEnd,
+        lastEpoch: manifestEpoch,
+        bytes: manifestBytes,
+        pausedUntilMs: this.#pausedUntilMs,
         isTiered: manifest !== undefined && !backup.isCompacted,
         seed: backup.endOffset === 0 ? undefined : this.#seeds.add(seed),
       };
     });
     this.#topics.push({ source, topicId, name, pointers });
     return {
-      ...{ topic: name, topicId, bytes, point: this.#pointId, isInternal: source.internal },
+      topic: name,
+      topicId,
+      bytes,
+      point: this.#pointId,
+      isInternal: source.internal,
       partitions: pointers.length,
       replicationFactor: restoredFactor(this.#deps.image(), source),
     };

@@ -152,7 +152,8 @@ export class FloorSender {
     const offsets = await lowestOffsets(new Set(protectedTopics.map(({ name }) => name)));
     if (offsets.length === 0 || this.#closed) return;
     const common = {
-      ...{ brokerId: localId, brokerEpoch: epoch },
+      brokerId: localId,
+      brokerEpoch: epoch,
       isOfShareGroups: this.#deps.isOfShareGroups === true,
       coordinators: offsets.map(({ partition, leaderEpoch }) =>
         coordinatorEpoch({ partition, leaderEpoch }),

@@ -24,7 +24,11 @@ export interface ClusterTotals {
 /** One pass over all partitions. */
 export function clusterTotals(image: ClusterImage, topicDefaults: TopicSettings): ClusterTotals {
   const total = {
-    ...{ partitions: 0, underReplicated: 0, offline: 0, underMinIsr: 0, notPreferred: 0 },
+    partitions: 0,
+    underReplicated: 0,
+    offline: 0,
+    underMinIsr: 0,
+    notPreferred: 0,
     offlineReplicas: 0,
   };
   for (const topic of image.topicsById.values()) {

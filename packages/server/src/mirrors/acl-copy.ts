@@ -219,8 +219,13 @@ const refusal = (code: string): string =>
 
 async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string }> {
   const { errorCode, resources } = await source.call('any', DescribeAclsApi, () => ({
-    ...{ resourceTypeFilter: ANY, patternTypeFilter: ANY, operation: ANY, permissionType: ANY },
-    ...{ resourceNameFilter: null, principalFilter: null, hostFilter: null },
+    resourceTypeFilter: ANY,
+    patternTypeFilter: ANY,
+    operation: ANY,
+    permissionType: ANY,
+    resourceNameFilter: null,
+    principalFilter: null,
+    hostFilter: null,
   }));
   const rules = resources.flatMap(({ acls, patternType, ...resource }) =>
     acls.map((acl) => aclOf({ ...acl, ...resource, resourcePatternType: patternType })),

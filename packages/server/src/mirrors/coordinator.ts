@@ -177,7 +177,9 @@ export class Coordinator {
     }
     const [view, last] = [{ link, mirror, metadata }, this.#outcome];
     this.#outcome = {
-      ...{ ...last, problems, warnings },
+      ...last,
+      problems,
+      warnings,
       waiting: (await waitingOffsets(image(), view).catch(note)) ?? last.waiting,
       stranded: (await strandedOffsets(image(), view).catch(note)) ?? last.stranded,
       ...(await strandedGroups(image(), view, groupOffsets).catch(note)),

@@ -48,7 +48,9 @@ export function openLink(
 ): Link {
   const { topics, excludedTopics, groups, excludedGroups, followLogStart } = options;
   return {
-    ...{ name, registry, options },
+    name,
+    registry,
+    options,
     selectsTopic: selectionOf(topics, excludedTopics),
     selectsGroup: selectionOf(groups.length === 0 ? ['*'] : groups, excludedGroups),
     followsLogStart: selectionOf(followLogStart),

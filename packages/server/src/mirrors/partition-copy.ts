@@ -92,7 +92,10 @@ export class PartitionCopy {
     const shortage =
       led?.hasEnoughInSync === false ? 'too few of its replicas here are in sync' : '';
     return {
-      ...{ ...this.#at, sourceEndOffset, sourceSeenMs, isChecked: this.isChecked },
+      ...this.#at,
+      sourceEndOffset,
+      sourceSeenMs,
+      isChecked: this.isChecked,
       startOffset: led?.logStartOffset ?? -1,
       endOffset: led?.highWatermark ?? -1,
       problem: led?.shortage?.message ?? (shortage || this.problem),
@@ -187,7 +190,9 @@ export class PartitionCopy {
     await this.#commit({
       startOffset: source.start,
       skipped: skipped + source.start - offset,
-      ...{ epochs: [], stopReason: '', isAtGap: false },
+      epochs: [],
+      stopReason: '',
+      isAtGap: false,
     });
     this.#deps.logger.warn('a mirrored partition has skipped records', this.#facts(gap));
   }

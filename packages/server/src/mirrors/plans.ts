@@ -61,13 +61,14 @@ export async function planDefinition(
   const [widest] = added.toSorted((a, b) => b.partitions.length - a.partitions.length);
   if (widest !== undefined && blockers.length === 0) {
     await deps.controller.createTopic({
-      ...{
-        name: widest.name,
-        topicId: uuidFromBytes(deps.random.bytes(16)),
-        config: settings(widest.name).config,
-      },
-      ...{ partitions: widest.partitions.length, replicationFactor: options.replicationFactor },
-      ...{ assignment: [], internal: false, validateOnly: true },
+      name: widest.name,
+      topicId: uuidFromBytes(deps.random.bytes(16)),
+      config: settings(widest.name).config,
+      partitions: widest.partitions.length,
+      replicationFactor: options.replicationFactor,
+      assignment: [],
+      internal: false,
+      validateOnly: true,
     });
   }
   const names = new Set(topics.map(({ name }) => name));
@@ -79,10 +80,13 @@ export async function planDefinition(
   const groups = blockers.length > 0 ? [] : await deps.groupOffsets.read(link, names);
   return {
     topics: added.map(({ name, partitions }) => ({
-      ...{ name, partitions: partitions.length },
+      name,
+      partitions: partitions.length,
       lag: sum(ends.get(name)) - sum(starts.get(name)),
     })),
-    ...{ groups: groups.map(({ group }) => group), warnings, blockers },
+    groups: groups.map(({ group }) => group),
+    warnings,
+    blockers,
   };
 }
 

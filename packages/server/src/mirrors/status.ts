@@ -63,7 +63,12 @@ export function statusOf(
   if (open.some((one) => one.state === 'promoting')) state = 'promoting';
   else if (open.length === 0 && topics.some((one) => one.state === 'promoted')) state = 'promoted';
   return {
-    ...{ name, sourceClusterId, state, lag, topics, definition: redacted(definitionOf(mirror)) },
+    name,
+    sourceClusterId,
+    state,
+    lag,
+    topics,
+    definition: redacted(definitionOf(mirror)),
     problems: [
       ...reports.flatMap(({ problems }) => problems),
       ...[...stranded].map(
@@ -128,7 +133,13 @@ function partitionStatus(
   const isStopped = stopReason !== '' && !isFinal;
   const failure = isFinal ? '' : (progress?.problem ?? '');
   return {
-    ...{ startOffset, endOffset, sourceEndOffset, sourceSeenMs, skipped, aborted, isStopped },
+    startOffset,
+    endOffset,
+    sourceEndOffset,
+    sourceSeenMs,
+    skipped,
+    aborted,
+    isStopped,
     lag: lagOf({ endOffset, sourceEndOffset }, checkpoint),
     problem: isStopped ? resyncAdvice(mirror, stopReason) : failure,
   };

@@ -272,7 +272,10 @@ class Verification {
         const common = { maxBytes: partitionMaxBytes, lastEpoch: undefined, damaged: false };
         const partitions = led.map(
           ({ entry: { topicId }, report: { partition, startOffset } }) => ({
-            ...{ topicId, partition, offset: from ?? startOffset, ...common },
+            topicId,
+            partition,
+            offset: from ?? startOffset,
+            ...common,
           }),
         );
         const answers = await leaders.fetch(brokerId(node), {

@@ -33,7 +33,11 @@ function requestOf({ correlationId, heartbeat, commit }: MemberCall): MemberRequ
   const { group, memberId, memberEpoch, subscription: wanted, owned } = heartbeat;
   const { instanceId = '', rebalanceTimeoutMs = 0 } = heartbeat;
   const value = groupHeartbeat({
-    ...{ group, memberId, memberEpoch, instanceId, rebalanceTimeoutMs },
+    group,
+    memberId,
+    memberEpoch,
+    instanceId,
+    rebalanceTimeoutMs,
     subscription: wanted && {
       topics: wanted.topics ?? [],
       topicPattern: wanted.topicPattern ?? '',

@@ -66,7 +66,9 @@ class Member {
 
   async heartbeat(more: Partial<GroupHeartbeat> = {}): Promise<MemberResponse> {
     const value = groupHeartbeat({
-      ...{ group: 'billing', memberId: this.id, memberEpoch: this.epoch },
+      group: 'billing',
+      memberId: this.id,
+      memberEpoch: this.epoch,
       ...more,
     });
     const response = await this.ask({ case: 'heartbeat', value });

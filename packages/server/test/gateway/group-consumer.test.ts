@@ -39,7 +39,11 @@ class Caller {
         oldGroupCall(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
     };
     const deps = {
-      ...{ ...ports, brokerCalls, image, access: new Access(), standing: { isCurrent: false } },
+      ...ports,
+      brokerCalls,
+      image,
+      access: new Access(),
+      standing: { isCurrent: false },
       groupService: new GroupService({ access: new Access(), groups }),
       offsets: { find: () => new Promise<number>((resolve) => this.lookUps.push(resolve)) },
       relay: {

@@ -9,13 +9,26 @@ import { expect, test } from 'vitest';
 type Ends = readonly [committed: number, start: number | undefined];
 
 const statusOf = (group: string, partitions: readonly Ends[]): GroupStatus => ({
-  ...{ group, type: 'consumer', state: 'Empty', memberCount: 0, protocolType: 'consumer' },
-  ...{ epoch: 1, assignor: 'uniform', rebalances: [], members: [] },
+  group,
+  type: 'consumer',
+  state: 'Empty',
+  memberCount: 0,
+  protocolType: 'consumer',
+  epoch: 1,
+  assignor: 'uniform',
+  rebalances: [],
+  members: [],
   partitions: partitions.map(([offset, logStartOffset], partition) => ({
-    ...{ topic: 'orders', partition, memberId: undefined, assignedMs: 0, reason: '' },
+    topic: 'orders',
+    partition,
+    memberId: undefined,
+    assignedMs: 0,
+    reason: '',
     committed: { offset, leaderEpoch: 0, metadata: '', committedMs: 0, movedMs: 0 },
     log: logStartOffset === undefined ? undefined : { logStartOffset, highWatermark: 1000 },
-    ...{ lag: undefined, lagMs: undefined, stall: undefined },
+    lag: undefined,
+    lagMs: undefined,
+    stall: undefined,
   })),
 });
 

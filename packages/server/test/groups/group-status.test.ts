@@ -17,9 +17,17 @@ import { withOrders } from '../gateway/plain-world.ts';
 
 const STALL_MS = 60_000;
 const MEMBER: MemberDescription = {
-  ...{ memberId: 'm1', instanceId: undefined, caller: { clientId: 'c', host: 'h' } },
-  ...{ rack: undefined, memberEpoch: 1, subscription: { topics: ['orders'], topicPattern: '' } },
-  ...{ owned: [], target: [], joinedMs: 0, silentMs: 100, isDisconnected: false },
+  memberId: 'm1',
+  instanceId: undefined,
+  caller: { clientId: 'c', host: 'h' },
+  rack: undefined,
+  memberEpoch: 1,
+  subscription: { topics: ['orders'], topicPattern: '' },
+  owned: [],
+  target: [],
+  joinedMs: 0,
+  silentMs: 100,
+  isDisconnected: false,
   classic: undefined,
 };
 
@@ -31,8 +39,14 @@ function groupAt(
 ): GroupDescription {
   const committed = { offset, leaderEpoch: 0, metadata: '', committedMs: 0, movedMs: movedMs ?? 0 };
   return {
-    ...{ group: 'billing', type: 'consumer', state: 'Stable', memberCount: 1 },
-    ...{ protocolType: 'consumer', epoch: 1, assignor: 'uniform', rebalances: [] },
+    group: 'billing',
+    type: 'consumer',
+    state: 'Stable',
+    memberCount: 1,
+    protocolType: 'consumer',
+    epoch: 1,
+    assignor: 'uniform',
+    rebalances: [],
     members: [{ ...MEMBER, ...more }],
     partitions: [
       { topic: 'orders', partition: 0, memberId: 'm1', assignedMs: 0, reason: '', committed },
@@ -159,7 +173,9 @@ test('a leader that does not answer leaves the lag unknown, and is not waited fo
     await world.kill(1);
     const startMs = client.ports.clock.monotonicMs();
     expect(await statusOf(world, client, groupAt(0))).toMatchObject({
-      ...{ log: undefined, lag: undefined, stall: undefined },
+      log: undefined,
+      lag: undefined,
+      stall: undefined,
     });
     expect(client.ports.clock.monotonicMs() - startMs).toBeLessThan(5_000);
   }));
@@ -170,10 +186,12 @@ test('a reset stays within the log, and says so', () => {
   expect(planReset({ kind: 'time', timestampMs: 1 }, 20, bounds)).toEqual({ after: 30, note: '' });
   expect(planReset({ kind: 'shift', by: -5 }, 20, bounds)).toEqual({ after: 15, note: '' });
   expect(planReset({ kind: 'shift', by: -15 }, 20, bounds)).toEqual({
-    ...{ after: 10, note: 'the log starts at 10, not 5' },
+    after: 10,
+    note: 'the log starts at 10, not 5',
   });
   expect(planReset({ kind: 'offset', offset: 99 }, undefined, bounds)).toEqual({
-    ...{ after: 50, note: 'the log ends at 50, not 99' },
+    after: 50,
+    note: 'the log ends at 50, not 99',
   });
   const late = planReset({ kind: 'time', timestampMs: 1 }, 20, { ...bounds, atTime: -1 });
   expect(late).toMatchObject({ after: 50 });

@@ -78,7 +78,10 @@ class Door {
     const open = { access: new Access(), topics: { refusal: () => undefined } };
     this.#produces = new Produces({ ...open, clock, metrics, partitions, inHandBytesMax });
     this.#api = apiWithCallback({
-      ...{ key: 12, request: HeartbeatRequestCodec, response: HeartbeatResponseCodec, isPipelined },
+      key: 12,
+      request: HeartbeatRequestCodec,
+      response: HeartbeatResponseCodec,
+      isPipelined,
       serve: (_, __, respond) => {
         const answered = this.#produces.passOn(BATCH_BYTES);
         this.running.push((response) => {
@@ -101,7 +104,9 @@ class Door {
       clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
       timers: { soon: silent, after: () => ({ cancel: silent }) },
       memory: { take: (length) => new Uint8Array(length), give: silent },
-      ...{ logger, arrivals: this.arrivals, fetchBudget: this.fetchBudget },
+      logger,
+      arrivals: this.arrivals,
+      fetchBudget: this.fetchBudget,
       metrics: { answered: silent },
       apis: new Map([[12, api]]),
       requestBytesMax: 100 * MIB,
@@ -272,7 +277,9 @@ test.each([
   const door = new Door();
   const { socket, connection } = door.connect(
     apiWithCallback({
-      ...{ key: 12, request: HeartbeatRequestCodec, response: DescribeGroupsResponseCodec },
+      key: 12,
+      request: HeartbeatRequestCodec,
+      response: DescribeGroupsResponseCodec,
       serve: (_request, _call, respond) => respond(describeGroupsResponse({ groups })),
     }),
   );

@@ -130,8 +130,14 @@ export class DoorWorld {
     await sockets.listen(ADDRESS, (socket) => {
       const connection = new Connection(socket, PLAINTEXT, {
         ...withoutSecurity(),
-        ...{ clock, timers, memory, logger, apis, requestBytesMax: REQUEST_BYTES_MAX },
-        ...{ arrivals: this.#arrivals, fetchBudget },
+        clock,
+        timers,
+        memory,
+        logger,
+        apis,
+        requestBytesMax: REQUEST_BYTES_MAX,
+        arrivals: this.#arrivals,
+        fetchBudget,
         metrics: { answered: () => undefined },
         onEnded: () => void this.ended++,
       });
@@ -142,7 +148,9 @@ export class DoorWorld {
 
   #produce(): KafkaApi {
     return apiWithCallback({
-      ...{ key: PRODUCE, request: ProduceRequestCodec, response: ProduceResponseCodec },
+      key: PRODUCE,
+      request: ProduceRequestCodec,
+      response: ProduceResponseCodec,
       isPipelined: true,
       serve: ({ topicData }: ProduceRequest, call, respond) => {
         this.#serve(topicData[0]?.name ?? '', call, respond, produceResponse());
@@ -153,7 +161,9 @@ export class DoorWorld {
   /** A group id `throws` makes it fail. */
   #heartbeat(): KafkaApi {
     return apiWithCallback({
-      ...{ key: HEARTBEAT, request: HeartbeatRequestCodec, response: HeartbeatResponseCodec },
+      key: HEARTBEAT,
+      request: HeartbeatRequestCodec,
+      response: HeartbeatResponseCodec,
       serve: ({ groupId: name, generationId }: HeartbeatRequest, call, respond) => {
         if (name === 'throws') throw new Error('the handler has a bug');
         // A number that does not fit cannot be encoded.
@@ -169,7 +179,10 @@ export class DoorWorld {
     response: Response,
   ): void {
     const served: Served = {
-      ...{ name, call, isAnswered: false, finish: () => respond(undefined) },
+      name,
+      call,
+      isAnswered: false,
+      finish: () => respond(undefined),
       answer: ({ onSent } = {}) => {
         served.isAnswered = true;
         respond(response, onSent);

@@ -15,7 +15,10 @@ type Settings = Readonly<Record<string, string>>;
 const configOf = (id: number, settings: Settings): NodeConfig =>
   resolveConfig({
     file: {
-      ...{ 'cluster.id': 'test', 'node.id': id, 'process.roles': 'broker', 'log.dir': 'data' },
+      'cluster.id': 'test',
+      'node.id': id,
+      'process.roles': 'broker',
+      'log.dir': 'data',
       'controller.quorum.voters': '9@10.0.0.9:9093',
       ...settings,
     },
@@ -42,8 +45,12 @@ function told(
     usesDialedHost: usesDialedHost(first),
   });
   const client: KafkaClient = {
-    ...{ listener: `kafka:${listener}`, peer: '10.0.0.7:1', local, isProxied },
-    ...{ onlyBroker: undefined, close: () => undefined },
+    listener: `kafka:${listener}`,
+    peer: '10.0.0.7:1',
+    local,
+    isProxied,
+    onlyBroker: undefined,
+    close: () => undefined,
   };
   return endpoints.all(client).map(({ host, port }) => `${host} ${port}`);
 }

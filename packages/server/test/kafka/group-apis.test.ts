@@ -46,7 +46,9 @@ const commit = async (
     world.api(OFFSET_COMMIT),
     version,
     offsetCommitRequest({
-      ...{ groupId: 'billing', generationIdOrMemberEpoch: generation, memberId },
+      groupId: 'billing',
+      generationIdOrMemberEpoch: generation,
+      memberId,
       topics: [
         {
           ...topicIn(world, version, topic),
@@ -65,7 +67,9 @@ async function fetched(world: GroupWorld, version: number, all = false): Promise
     offsetFetch(world.deps),
     version,
     offsetFetchRequest({
-      ...{ groupId: 'billing', topics, requireStable: version >= 7 },
+      groupId: 'billing',
+      topics,
+      requireStable: version >= 7,
       groups: [{ groupId: 'billing', memberId: null, memberEpoch: -1, topics }],
     }),
   );
@@ -119,10 +123,12 @@ describe('offsets', () => {
   test('expire when an old client says so', async () => {
     const world = new GroupWorld();
     const request = offsetCommitRequest({
-      ...{ groupId: 'billing', retentionTimeMs: 60_000 },
+      groupId: 'billing',
+      retentionTimeMs: 60_000,
       topics: [
         {
-          ...{ name: 'orders', topicId: '' },
+          name: 'orders',
+          topicId: '',
           partitions: [
             {
               partitionIndex: 2,
@@ -162,10 +168,12 @@ test('a group, topic or partition that a request repeats is in the response once
   expect(await askFor(null, null, null)).toEqual([[[2]]]);
   const ids = ['billing', 'gone', 'billing'];
   const classic = await ask<DescribeGroupsResponse>(describeGroups(world.deps), 5, {
-    ...{ groups: ids, includeAuthorizedOperations: false },
+    groups: ids,
+    includeAuthorizedOperations: false,
   });
   const consumer = await ask<ConsumerGroupDescribeResponse>(consumerGroupDescribe(world.deps), 1, {
-    ...{ groupIds: ids, includeAuthorizedOperations: false },
+    groupIds: ids,
+    includeAuthorizedOperations: false,
   });
   for (const { groups } of [classic, consumer]) {
     expect(groups.map(({ groupId }) => groupId)).toEqual(['billing', 'gone']);
@@ -173,7 +181,10 @@ test('a group, topic or partition that a request repeats is in the response once
 });
 
 const join = {
-  ...{ groupId: 'billing', memberId: 'a', memberEpoch: 0, rebalanceTimeoutMs: 60_000 },
+  groupId: 'billing',
+  memberId: 'a',
+  memberEpoch: 0,
+  rebalanceTimeoutMs: 60_000,
   topicPartitions: [],
 };
 
@@ -231,14 +242,16 @@ test('tools list, describe and delete groups', async () => {
 
   const describeClassic = (version: number): Promise<DescribeGroupsResponse> =>
     ask(describeGroups(world.deps), version, {
-      ...{ groups: ['billing'], includeAuthorizedOperations: true },
+      groups: ['billing'],
+      includeAuthorizedOperations: true,
     });
   expect((await describeClassic(5)).groups).toMatchObject([
     { errorCode: 0, groupState: 'Dead', authorizedOperations: 0b1101_0100_1000 },
   ]);
   expect((await describeClassic(6)).groups).toMatchObject([
     {
-      ...{ errorCode: code('GROUP_ID_NOT_FOUND'), groupState: 'Dead' },
+      errorCode: code('GROUP_ID_NOT_FOUND'),
+      groupState: 'Dead',
       authorizedOperations: NOT_ASKED,
     },
   ]);
@@ -248,10 +261,16 @@ test('tools list, describe and delete groups', async () => {
   });
   expect(described.groups).toMatchObject([
     {
-      ...{ errorCode: 0, groupState: 'Stable', groupEpoch: 1, assignmentEpoch: 1 },
+      errorCode: 0,
+      groupState: 'Stable',
+      groupEpoch: 1,
+      assignmentEpoch: 1,
       members: [
         {
-          ...{ memberId: 'a', clientId: 'tool', clientHost: '/10.0.0.7', memberType: 1 },
+          memberId: 'a',
+          clientId: 'tool',
+          clientHost: '/10.0.0.7',
+          memberType: 1,
           assignment: {
             topicPartitions: [{ topicName: 'orders', partitions: [0, 1, 2, 3, 4, 5] }],
           },

@@ -59,7 +59,11 @@ export async function ask<Response>(
 ): Promise<Response> {
   const { request, response } = api;
   const client = {
-    ...{ listener: '', peer: '10.0.0.7:5000', local: '', isProxied: false, onlyBroker: undefined },
+    listener: '',
+    peer: '10.0.0.7:5000',
+    local: '',
+    isProxied: false,
+    onlyBroker: undefined,
     close: () => undefined,
   };
   const call: KafkaCall = {

@@ -84,8 +84,10 @@ describe('a fetch session', () => {
       expect(first.sessionId).toBeGreaterThan(0);
       const nothing = [] as const;
       expect(await newsOf(first)).toEqual({
-        ...{ 'orders-0': nothing, 'orders-1': nothing },
-        ...{ 'bills-0': nothing, 'bills-1': nothing },
+        'orders-0': nothing,
+        'orders-1': nothing,
+        'bills-0': nothing,
+        'bills-1': nothing,
       });
       const next = session(kafka, first);
       expect((await next({})).responses).toEqual([]);

@@ -15,7 +15,10 @@ import { ask } from './group-world.ts';
 const ID = 'A'.repeat(22) as Uuid;
 const BROKER = 1 as BrokerId;
 const ORDERS = {
-  ...{ id: ID, name: 'orders', internal: false, config: new Map() },
+  id: ID,
+  name: 'orders',
+  internal: false,
+  config: new Map(),
   partitions: [neverLed([BROKER]), neverLed([BROKER])],
 };
 const IMAGE: ClusterImage = {

@@ -70,7 +70,11 @@ class Cluster {
   constructor() {
     const onlyBroker = { nodeId: 1, host: 'localhost', port: 9092, rack: null, isFenced: false };
     this.client = {
-      ...{ listener: 'kafka:default', peer: '10.0.0.7:1', local: '', isProxied: false, onlyBroker },
+      listener: 'kafka:default',
+      peer: '10.0.0.7:1',
+      local: '',
+      isProxied: false,
+      onlyBroker,
       close: () => {
         this.isOpen = false;
       },
@@ -108,7 +112,8 @@ class Cluster {
         logger,
         fetchBudget: this.fetchBudget,
         routing: new Routing(1 as BrokerId, {
-          ...{ access: new Access(), image: () => this.#image() },
+          access: new Access(),
+          image: () => this.#image(),
           topics: { refusal: () => undefined },
           groups: { locate: () => Promise.reject(new Error('no groups here')) },
         }),
@@ -157,7 +162,9 @@ class Cluster {
 
 const batches = (partitions: readonly number[], acks = -1): ProduceRequest =>
   produceRequest({
-    ...{ transactionalId: null, acks, timeoutMs: 1000 },
+    transactionalId: null,
+    acks,
+    timeoutMs: 1000,
     topicData: [
       topicProduceData({
         name: 'orders',
@@ -278,7 +285,9 @@ test.each([
 // --------------------------------------------------------------------------------------------- Fetch
 
 const wanted = fetchRequest({
-  ...{ maxWaitMs: 500, minBytes: 1, maxBytes: 1000 },
+  maxWaitMs: 500,
+  minBytes: 1,
+  maxBytes: 1000,
   topics: [
     fetchTopic({
       topic: 'orders',

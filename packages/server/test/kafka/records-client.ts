@@ -70,8 +70,11 @@ export class RecordsClient {
     const api = this.#apisOf(this.#world.broker(id)).get(asked.key);
     if (api === undefined) throw new Error(`no API ${asked.key}`);
     const client = {
-      ...{ listener: 'kafka', peer: 'client:1', local: `broker-${id}:9092` },
-      ...{ isProxied: false, onlyBroker: undefined },
+      listener: 'kafka',
+      peer: 'client:1',
+      local: `broker-${id}:9092`,
+      isProxied: false,
+      onlyBroker: undefined,
       close: (reason = '') => this.closed.push(reason),
     };
     const caller = kafkaCaller(client, 'test');

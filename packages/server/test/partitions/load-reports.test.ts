@@ -22,7 +22,10 @@ async function reporting(world: PartitionWorld, partitions: number) {
   const image = (): ClusterImage => ({ ...world.image, term: term(controller.term) });
   const load = new LoadReports(image);
   new LoadReporter({
-    ...{ ...ports, directory, image, localId: ONE },
+    ...ports,
+    directory,
+    image,
+    localId: ONE,
     brokerEpoch: () => epoch,
     replicas: () => manager.replicas(),
     copies: () => [],

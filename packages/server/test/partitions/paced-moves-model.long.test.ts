@@ -47,7 +47,9 @@ async function move({ world }: Stage, bytesPerSecond = 0): Promise<number> {
   world.decide({
     kind: 'alterMoves',
     partitions: all().map(({ replicas }, partition) => ({
-      ...{ topic: 'moved', partition, reason: 'user' as const },
+      topic: 'moved',
+      partition,
+      reason: 'user' as const,
       replicas: [...replicas, brokerId(3)],
     })),
     limit: { id: 'limit', bytesPerSecond },

@@ -74,8 +74,14 @@ export class History {
     const sequence = this.#sequences.get(key) ?? 0;
     this.#sequences.set(key, sequence + 1);
     const sent: Sent = {
-      ...{ producer, partition, sequence, value },
-      ...{ outcome: 'pending', offset: -1, leaderEpoch: -1, reason: '' },
+      producer,
+      partition,
+      sequence,
+      value,
+      outcome: 'pending',
+      offset: -1,
+      leaderEpoch: -1,
+      reason: '',
     };
     this.#sent.set(value, sent);
     return sent;

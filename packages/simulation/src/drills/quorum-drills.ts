@@ -73,13 +73,14 @@ async function slowFirstCommit(drill: Drill): Promise<void> {
   const [old, one, other] = drill.roles();
   const create = (id: number, validateOnly: boolean): Promise<unknown> =>
     drill.parts(id).controller.createTopic({
-      ...{
-        name: 'late',
-        internal: false,
-        topicId: uuidFromBytes(drill.prng.bytes(16)),
-        validateOnly,
-      },
-      ...{ partitions: 1, replicationFactor: 1, assignment: [], config: new Map() },
+      name: 'late',
+      internal: false,
+      topicId: uuidFromBytes(drill.prng.bytes(16)),
+      validateOnly,
+      partitions: 1,
+      replicationFactor: 1,
+      assignment: [],
+      config: new Map(),
     });
   void Promise.allSettled([create(old, false)]);
   await drill.until('the topic is committed', () =>

@@ -100,7 +100,10 @@ class FailoverRun {
     const client = await connectClient(world, 'client', cluster.addresses);
     const { speaksKafka = false, hasProxies = false } = this.#options;
     const topics = new Topics({
-      ...{ world, client, prng: world.prng.split('workload'), mayBeDamaged: () => false },
+      world,
+      client,
+      prng: world.prng.split('workload'),
+      mayBeDamaged: () => false,
       plan: { ...this.#plan, oldestMs: 0, follows: true },
       kafka: speaksKafka ? { producers: 2, follows: true, hasProxies } : undefined,
       onAck: (_, sent) => this.#onAck(sent),

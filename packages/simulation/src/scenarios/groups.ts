@@ -34,8 +34,14 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
         settings: () => ({ ...SETTINGS, ...(speaksKafka && KAFKA_SETTINGS) }),
       });
       const group = new GroupWorkload(world, prng, {
-        ...{ topic: 'orders', group: 'billing', brokers: cluster.addresses, keys: 10 },
-        ...{ partitions, isGentle, speaksKafka, workMs: prng.pick([1, 20, 200]) },
+        topic: 'orders',
+        group: 'billing',
+        brokers: cluster.addresses,
+        keys: 10,
+        partitions,
+        isGentle,
+        speaksKafka,
+        workMs: prng.pick([1, 20, 200]),
       });
       /** The members that are frozen or cut off at the moment. */
       const hurt = new Set<string>();

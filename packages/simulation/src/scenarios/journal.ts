@@ -50,8 +50,13 @@ interface Model {
 }
 
 const newModel = (partition: number, topicId: Uuid): Model => ({
-  ...{ name: `orders-${partition}`, partition, topicId },
-  ...{ values: [], before: [], synced: 0, acknowledged: 0 },
+  name: `orders-${partition}`,
+  partition,
+  topicId,
+  values: [],
+  before: [],
+  synced: 0,
+  acknowledged: 0,
 });
 
 type Action = (log: PartitionLog, model: Model) => unknown;

@@ -177,7 +177,10 @@ class Caller {
         () => `${this.name}/${this.#values++}`,
       );
       const request = this.#request(values, ageMs, {
-        ...{ partition, sequence, producerId, producerEpoch },
+        partition,
+        sequence,
+        producerId,
+        producerEpoch,
       });
       const receipts = await this.#retry(request);
       written.push({ partition, values, receipts });

@@ -34,7 +34,10 @@ export function mutationRows(page: string): MutationRow[] {
       throw new Error(`MUTATIONS.md: this row is malformed, or has an unknown name: ${line}`);
     }
     return {
-      ...{ mutation, scenario, profile, seed: Number(seed) },
+      mutation,
+      scenario,
+      profile,
+      seed: Number(seed),
       mistakes: (numbers.match(/\d+/g) ?? []).map(Number),
       says: new RegExp(says.replaceAll('\\|', '|')),
     };

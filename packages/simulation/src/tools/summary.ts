@@ -26,8 +26,16 @@ export interface Summary {
 
 export class Totals {
   readonly #sums = {
-    ...{ seeds: 0, failedSeeds: 0, repeatedSeeds: 0, acked: 0, unknown: 0, failed: 0 },
-    ...{ elections: 0, events: 0, virtualSeconds: 0, cpuSeconds: 0 },
+    seeds: 0,
+    failedSeeds: 0,
+    repeatedSeeds: 0,
+    acked: 0,
+    unknown: 0,
+    failed: 0,
+    elections: 0,
+    events: 0,
+    virtualSeconds: 0,
+    cpuSeconds: 0,
   };
   readonly #failoverMs: number[] = [];
   readonly #wholeMs: number[] = [];

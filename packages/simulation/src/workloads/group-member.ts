@@ -104,7 +104,11 @@ export class GroupMember implements GroupInstance {
     const style = this.#prng.pick(this.#options.isGentle ? STYLES.slice(0, 2) : STYLES);
     const consumer = client.consumer({
       ...this.#world.drawRack(),
-      ...{ group, topics: [topic], from: 'earliest', serializers: TEXT, maxWaitMs: 200 },
+      group,
+      topics: [topic],
+      from: 'earliest',
+      serializers: TEXT,
+      maxWaitMs: 200,
       autoCommit: style !== 'commits itself',
       autoCommitIntervalMs: this.#prng.integer(10, 2_000),
       ...(isStatic && { instanceId: this.name }),

@@ -23,7 +23,9 @@ export interface Stage {
 }
 
 export const stageOf = (world: World, brokers: readonly string[]): Stage => ({
-  ...{ world, brokers, phase: 'calm' },
+  world,
+  brokers,
+  phase: 'calm',
   count: (what) => {
     world.count(what);
     world.note('count', 'scenario', what);

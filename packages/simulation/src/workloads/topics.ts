@@ -87,7 +87,11 @@ export class Topics {
     });
     await this.#attempt('create', creating, ({ topicId }) => {
       const topic: Topic = {
-        ...{ name, topicId, partitions, isBeingDeleted: false, followers: [] },
+        name,
+        topicId,
+        partitions,
+        isBeingDeleted: false,
+        followers: [],
         history: new History(),
         retained: {
           bytes: 'retention.bytes' in config,

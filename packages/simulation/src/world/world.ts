@@ -106,8 +106,12 @@ export class World {
   readonly network: SimulatedNetwork;
   readonly logListeners: Set<(line: LogLine) => void> = new Set();
   readonly tally: Tally = {
-    ...{ acknowledged: 0, unknown: 0, failed: 0, elections: 0 },
-    ...{ failoverMs: [], wholeMs: [] },
+    acknowledged: 0,
+    unknown: 0,
+    failed: 0,
+    elections: 0,
+    failoverMs: [],
+    wholeMs: [],
   };
   /** How often each fault was injected and each state was reached. */
   readonly coverage: Record<string, number> = {};

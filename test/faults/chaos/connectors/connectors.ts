@@ -51,7 +51,9 @@ export async function connector(context: Context, options: Options): Promise<Fig
   const killsCopy = subject.hasFirstCopy === true && records * FIRST_SHARE > 2 * COPIED_ROWS;
   const firstFiles = killsCopy ? [stallingFile(directory, pipeline)] : [];
   const fleet = new Fleet({
-    ...{ name: 'worker', size: 0, directory: cluster.directory },
+    name: 'worker',
+    size: 0,
+    directory: cluster.directory,
     command: () => [
       process.execPath,
       CLI,

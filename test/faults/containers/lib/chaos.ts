@@ -120,8 +120,12 @@ class Run {
     await untilServing(relevo, this.#options.brokers);
     await relevo.admin.createTopic({ topic: TOPIC, partitions, replicationFactor: 3 });
     const load = new RecordedLoad({
-      ...{ bootstrap, topic: TOPIC, partitions },
-      ...{ producers: 2, consumers: 2, ratePerSecond: 150 },
+      bootstrap,
+      topic: TOPIC,
+      partitions,
+      producers: 2,
+      consumers: 2,
+      ratePerSecond: 150,
       historyPath: join(this.#directory, 'history.jsonl'),
     });
     await load.start();

@@ -203,8 +203,12 @@ export const FAULTS: readonly FaultKind[] = [
   { ...plain, name: 'restart-leader', role: 'leader', inject: restart, lastsMs: 500 },
   { ...plain, name: 'empty-volume', role: 'leader', inject: restartEmpty, lastsMs: 1_000 },
   {
-    ...{ setting: 'plain', name: 'kill-all', role: 'all', inject: killAll },
-    ...{ lastsMs: 1_000, ackWithinMs: ALL_ACK_WITHIN_MS },
+    setting: 'plain',
+    name: 'kill-all',
+    role: 'all',
+    inject: killAll,
+    lastsMs: 1_000,
+    ackWithinMs: ALL_ACK_WITHIN_MS,
   },
   { ...laboratory, name: 'disk-full-leader', role: 'leader', inject: fillDisk },
   { ...laboratory, name: 'disk-full-follower', role: 'follower', inject: fillDisk },
@@ -213,8 +217,12 @@ export const FAULTS: readonly FaultKind[] = [
   { ...laboratory, name: 'clock-behind', role: 'leader', inject: setClock(-HOUR_S) },
   { ...laboratory, name: 'clock-of-controller', role: 'controller', inject: setClock(HOUR_S) },
   {
-    ...{ setting: 'previous', name: 'rolling-upgrade', role: 'all', inject: upgrade },
-    ...{ lastsMs: 0, ackWithinMs: 3_000 },
+    setting: 'previous',
+    name: 'rolling-upgrade',
+    role: 'all',
+    inject: upgrade,
+    lastsMs: 0,
+    ackWithinMs: 3_000,
   },
 ];
 

@@ -107,7 +107,8 @@ export const CLUSTER: readonly Base[] = [
     api: 'DescribeTopicPartitions',
     title: 'second page',
     request: ({ topic }) => ({
-      ...{ topics: [{ name: topic }], responsePartitionLimit: 1 },
+      topics: [{ name: topic }],
+      responsePartitionLimit: 1,
       cursor: { topicName: topic, partitionIndex: 1 },
     }),
     except: /topics=\[\]/,
@@ -242,7 +243,10 @@ export const CLUSTER: readonly Base[] = [
     api: 'AddRaftVoter',
     runsAlone: true,
     request: () => ({
-      ...{ clusterId: null, timeoutMs, voterId: 1, voterDirectoryId: DIRECTORY_ID },
+      clusterId: null,
+      timeoutMs,
+      voterId: 1,
+      voterDirectoryId: DIRECTORY_ID,
       listeners: [{ name: 'CONTROLLER', host: '127.0.0.1', port: 1 }],
     }),
     // Kafka would connect to a node that is not a voter. Relevo does not use the listeners.

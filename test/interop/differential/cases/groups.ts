@@ -17,14 +17,21 @@ const join = ({ group, topic, memberId }: Scene): Message => {
   };
   const metadata = ConsumerProtocolSubscriptionCodec.encodeAfter(0, subscription, 0);
   return {
-    ...{ groupId: group, memberId, sessionTimeoutMs: 60_000, rebalanceTimeoutMs: 60_000 },
-    ...{ protocolType: 'consumer', protocols: [{ name: 'range', metadata }] },
+    groupId: group,
+    memberId,
+    sessionTimeoutMs: 60_000,
+    rebalanceTimeoutMs: 60_000,
+    protocolType: 'consumer',
+    protocols: [{ name: 'range', metadata }],
   };
 };
 
 const member = ({ group, memberId, epoch }: Scene): Message => ({
-  ...{ groupId: group, memberId },
-  ...{ generationId: epoch, generationIdOrMemberEpoch: epoch, memberEpoch: epoch },
+  groupId: group,
+  memberId,
+  generationId: epoch,
+  generationIdOrMemberEpoch: epoch,
+  memberEpoch: epoch,
 });
 
 const sync = (scene: Scene): Message => {
@@ -46,8 +53,12 @@ export async function stable(scene: Scene): Promise<void> {
 }
 
 const firstHeartbeat = ({ group, topic, name }: Scene): Message => ({
-  ...{ groupId: group, memberId: `${name}-member`, memberEpoch: 0, rebalanceTimeoutMs: 60_000 },
-  ...{ subscribedTopicNames: [topic], topicPartitions: [] },
+  groupId: group,
+  memberId: `${name}-member`,
+  memberEpoch: 0,
+  rebalanceTimeoutMs: 60_000,
+  subscribedTopicNames: [topic],
+  topicPartitions: [],
 });
 
 const heartbeat = (scene: Scene): Message => ({

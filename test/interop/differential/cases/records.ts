@@ -6,7 +6,9 @@ import { asked } from '../variations.ts';
 import type { Base } from '../variations.ts';
 
 export const fetchOf = ({ topic, topicId }: Scene, more: Message = {}): Message => ({
-  ...{ maxWaitMs: 0, minBytes: 1, maxBytes: 2 ** 26 },
+  maxWaitMs: 0,
+  minBytes: 1,
+  maxBytes: 2 ** 26,
   topics: [{ topic, topicId, partitions: [{ partitionMaxBytes: 2 ** 26 }] }],
   ...more,
 });
@@ -27,7 +29,8 @@ export const stored = (scene: Scene): Promise<string> =>
   });
 
 export const offsetAt = ({ topic }: Scene, timestamp: number): Message => ({
-  ...{ replicaId: -1, timeoutMs: 30_000 },
+  replicaId: -1,
+  timeoutMs: 30_000,
   topics: [{ name: topic, partitions: [{ timestamp }] }],
 });
 
@@ -101,7 +104,8 @@ export const RECORDS: readonly Base[] = [
     },
     request: (scene) =>
       fetchOf(scene, {
-        ...{ sessionId: scene.sessionId, sessionEpoch: 1 },
+        sessionId: scene.sessionId,
+        sessionEpoch: 1,
         forgottenTopicsData: [{ topic: scene.topic, topicId: scene.topicId, partitions: [1] }],
       }),
     except: /^(replicaId|rackId|sessionId=\+1)/,

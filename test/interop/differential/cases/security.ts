@@ -11,12 +11,20 @@ const [ANY, LITERAL, PREFIXED] = [1, 3, 4];
 const ALLOW_READ = { operation: 3, permissionType: 3 };
 
 const acl = ({ name }: Scene): Message => ({
-  ...{ resourceType: TOPIC, resourceName: `${name}-a`, resourcePatternType: LITERAL },
-  ...{ principal: `User:${name}`, host: '*', ...ALLOW_READ },
+  resourceType: TOPIC,
+  resourceName: `${name}-a`,
+  resourcePatternType: LITERAL,
+  principal: `User:${name}`,
+  host: '*',
+  ...ALLOW_READ,
 });
 const filter = ({ name }: Scene): Message => ({
-  ...{ resourceTypeFilter: TOPIC, resourceNameFilter: `${name}-a`, patternTypeFilter: LITERAL },
-  ...{ principalFilter: `User:${name}`, hostFilter: '*', ...ALLOW_READ },
+  resourceTypeFilter: TOPIC,
+  resourceNameFilter: `${name}-a`,
+  patternTypeFilter: LITERAL,
+  principalFilter: `User:${name}`,
+  hostFilter: '*',
+  ...ALLOW_READ,
 });
 const OTHER_FILTERS = {
   resourceTypeFilter: [ANY],
@@ -61,7 +69,10 @@ const withAcls = after('CreateAcls', (scene) => ({
 }));
 const withPassword = after('AlterUserScramCredentials', password);
 const acls = shown('DescribeAcls', ({ name }) => ({
-  ...{ resourceTypeFilter: ANY, patternTypeFilter: ANY, operation: ANY, permissionType: ANY },
+  resourceTypeFilter: ANY,
+  patternTypeFilter: ANY,
+  operation: ANY,
+  permissionType: ANY,
   principalFilter: `User:${name}`,
 }));
 const users = ({ name }: Scene): Message => ({ users: [{ name }] });

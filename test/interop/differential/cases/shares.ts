@@ -22,7 +22,10 @@ const created = (scene: Scene): Promise<Message> =>
   scene.must('AlterShareGroupOffsets', startAt(scene, 0));
 
 const join = ({ group, topic }: Scene): Message => ({
-  ...{ groupId: group, memberId: MEMBER, memberEpoch: 0, subscribedTopicNames: [topic] },
+  groupId: group,
+  memberId: MEMBER,
+  memberEpoch: 0,
+  subscribedTopicNames: [topic],
 });
 const MEMBER = 'c2hhcmUtY29uc3VtZXItMQ';
 
@@ -39,8 +42,14 @@ const session = (
   shareSessionEpoch: number,
   acknowledgementBatches: readonly Message[],
 ): Message => ({
-  ...{ groupId: group, memberId: MEMBER, shareSessionEpoch },
-  ...{ maxWaitMs: 500, minBytes: 1, maxBytes: 2 ** 20, maxRecords: 10, batchSize: 10 },
+  groupId: group,
+  memberId: MEMBER,
+  shareSessionEpoch,
+  maxWaitMs: 500,
+  minBytes: 1,
+  maxBytes: 2 ** 20,
+  maxRecords: 10,
+  batchSize: 10,
   topics: [{ topicId, partitions: [{ acknowledgementBatches }] }],
 });
 

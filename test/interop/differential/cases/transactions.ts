@@ -83,7 +83,9 @@ export const TRANSACTIONS: readonly Base[] = [
     },
     request: (scene) => ({
       ...producer(scene),
-      ...{ groupId: scene.group, memberId: scene.memberId, generationId: scene.epoch },
+      groupId: scene.group,
+      memberId: scene.memberId,
+      generationId: scene.epoch,
       topics: offsetsOf(scene),
     }),
     async effect(scene) {

@@ -101,7 +101,11 @@ export class KnownFiles {
   ): Promise<void> {
     const { size, modifiedMs } = await content.state();
     await this.follow(file.id, content, {
-      ...{ inode: file.inode, bornMs: file.bornMs, createdMs: createdMs(file), size, modifiedMs },
+      inode: file.inode,
+      bornMs: file.bornMs,
+      createdMs: createdMs(file),
+      size,
+      modifiedMs,
       sequence: ++this.#sequence,
       ...given,
     });
@@ -113,7 +117,11 @@ export class KnownFiles {
     const { cursor, knownUntilMs = 0 } = position;
     await this.follow(heir.id, content, {
       ...position,
-      ...{ inode: heir.inode, bornMs: heir.bornMs, size, modifiedMs, knownUntilMs },
+      inode: heir.inode,
+      bornMs: heir.bornMs,
+      size,
+      modifiedMs,
+      knownUntilMs,
       createdMs: createdMs(heir),
       isCopy: isInPlace(member) || position.isCopy === true,
       cursor: cursor && cursor.offset > size ? { ...cursor, ...(await content.end()) } : cursor,

@@ -45,7 +45,9 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
   }),
   route(methods.createPartitions, ({ topic, partitions, assignment }, context) =>
     admin.createPartitions(grpcCaller(context), {
-      ...{ topic, partitions, validateOnly: false },
+      topic,
+      partitions,
+      validateOnly: false,
       assignment: assignment.map(({ replicas }) => replicas),
     }),
   ),

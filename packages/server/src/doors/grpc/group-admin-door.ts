@@ -49,7 +49,9 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
     const group = await groupAdmin.describe(grpcCaller(context), name);
     const { epoch, assignor, members, partitions, rebalances } = group;
     return describeGroupResponse({
-      ...{ group: listed(group), epoch, assignor },
+      group: listed(group),
+      epoch,
+      assignor,
       members: members.map(memberMessage),
       partitions: partitions.map(partitionMessage),
       rebalances: rebalances.map(rebalanceMessage),
@@ -105,7 +107,12 @@ const memberMessage = ({
   ...member
 }: MemberDescription): GroupMember =>
   groupMember({
-    ...{ ...member, clientId, host, instanceId, rack, disconnected },
+    ...member,
+    clientId,
+    host,
+    instanceId,
+    rack,
+    disconnected,
     // Whole milliseconds on the wire.
     silentMs: Math.round(silentMs),
     subscription: groupSubscription(subscription),
@@ -123,7 +130,8 @@ const partitionMessage = ({
   ...partition
 }: PartitionStatus): GroupPartition =>
   groupPartition({
-    ...{ ...partition, memberId },
+    ...partition,
+    memberId,
     ...(committed !== undefined && {
       committedOffset: committed.offset,
       committedMs: committed.committedMs,
@@ -161,7 +169,8 @@ function targetOf({ to }: ResetOffsetsRequest): ResetTarget {
       return {
         kind: 'exact',
         offsets: to.value.offsets.map(({ leaderEpoch = -1, ...offset }) => ({
-          ...{ ...offset, leaderEpoch },
+          ...offset,
+          leaderEpoch,
         })),
       };
     case undefined:

@@ -84,7 +84,9 @@ export class KafkaListeners {
       };
       const listener = await sockets.listen(address, (socket) => {
         const connection: Connection = new Connection(socket, options, {
-          ...{ ...this.#deps, metrics: this.#metrics, apis },
+          ...this.#deps,
+          metrics: this.#metrics,
+          apis,
           arrivals: this.#arrivals,
           requestBytesMax: this.#config['socket.request.max.bytes'],
           onEnded: () => {

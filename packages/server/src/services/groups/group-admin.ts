@@ -100,7 +100,8 @@ export class GroupAdmin {
       throw new ApiError('INVALID_REQUEST', 'name the topics whose offsets should be deleted');
     }
     const partitions = topics.map(({ topic, partitions: given }) => ({
-      ...{ topic, partitions: given.length > 0 ? given : this.#planner.allOf(topic) },
+      topic,
+      partitions: given.length > 0 ? given : this.#planner.allOf(topic),
     }));
     return this.#deps.access.audited(
       caller,

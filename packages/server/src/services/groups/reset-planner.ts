@@ -93,7 +93,8 @@ export class ResetPlanner {
   ): readonly { readonly topic: string; readonly partition: number }[] {
     const chosen = topics.flatMap(({ topic, partitions }) =>
       (partitions.length > 0 ? [...new Set(partitions)] : this.allOf(topic)).map((partition) => ({
-        ...{ topic, partition },
+        topic,
+        partition,
       })),
     );
     if (to.kind === 'exact') {

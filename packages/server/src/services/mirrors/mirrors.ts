@@ -359,5 +359,8 @@ export class Mirrors {
 }
 
 const audited = ({ source, registry, options }: api.MirrorDefinition): object => ({
-  ...{ from: source?.bootstrap, username: source?.username, registry: registry?.url, options },
+  from: source?.bootstrap,
+  username: source?.username,
+  registry: registry?.url,
+  options,
 });

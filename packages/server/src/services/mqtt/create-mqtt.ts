@@ -95,7 +95,12 @@ export function createMqtt(
     devices: () => connections.devices,
   });
   const deps: Deps & ConnectionsDeps = {
-    ...{ ...node, coordinators, mapping, logs, retainedMessages, status },
+    ...node,
+    coordinators,
+    mapping,
+    logs,
+    retainedMessages,
+    status,
     writes: new JointWrites(node),
     stalls: new Stalls(node),
     rights: new MqttRights(node),

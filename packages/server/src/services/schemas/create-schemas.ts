@@ -25,7 +25,9 @@ export function createSchemas(
   const schemas = new Schemas(deps);
   const violations = new Violations(deps);
   return {
-    ...{ schemas, violations, slices },
+    schemas,
+    violations,
+    slices,
     schemaChanges: new SchemaChanges({ ...deps, schemas }),
     payloadChecks: new PayloadChecks({ ...deps, violations }),
     component: { name: 'schemas', routes: () => [violationsRoute((id) => violations.local(id))] },

@@ -208,7 +208,11 @@ export class KafkaClient {
   #open(address: string): Promise<KafkaLink> {
     const { ports, clientId, account } = this.#options;
     return KafkaLink.open({
-      ...{ ports, address, clientId, account, requestTimeoutMs: this.#requestTimeoutMs },
+      ports,
+      address,
+      clientId,
+      account,
+      requestTimeoutMs: this.#requestTimeoutMs,
       choose: (apiKey, oldest, newest) => {
         const [from, to] = this.#options.versions?.get(apiKey) ?? [oldest, newest];
         const [min, max] = [Math.max(from, oldest), Math.min(to, newest)];

@@ -42,7 +42,9 @@ export class KafkaClients {
     options: Pick<KafkaClientOptions, 'requestTimeoutsMs' | 'versions'> = {},
   ): KafkaClient {
     return new KafkaClient({
-      ...{ ports: this.#ports, bootstrap: BOOTSTRAP, clientId },
+      ports: this.#ports,
+      bootstrap: BOOTSTRAP,
+      clientId,
       // On a slow network, the records of all leaders take longer than a second.
       requestTimeoutsMs: this.#hasProxies ? [5_000, 30_000] : undefined,
       onWrong: (error) => this.#world.fail(error),

@@ -111,7 +111,9 @@ export class KafkaFetches {
     const leaders = this.#client.leaders(topic);
     const partitions = [...wanted].map(([partition, { offset, epoch }]) =>
       fetchPartition({
-        ...{ partition, fetchOffset: offset, lastFetchedEpoch: epoch },
+        partition,
+        fetchOffset: offset,
+        lastFetchedEpoch: epoch,
         currentLeaderEpoch: leaders.get(partition)?.epoch ?? -1,
         partitionMaxBytes: 2 ** 20,
       }),
@@ -129,7 +131,9 @@ export class KafkaFetches {
     for (const each of changed) known.set(each.partition, each);
     for (const partition of forgotten) known.delete(partition);
     return fetchRequest({
-      ...{ ...facts, sessionId: id, sessionEpoch: epoch },
+      ...facts,
+      sessionId: id,
+      sessionEpoch: epoch,
       topics: changed.length === 0 ? [] : [fetchTopic({ ...names, partitions: changed })],
       forgottenTopicsData:
         forgotten.length === 0 ? [] : [forgottenTopic({ ...names, partitions: forgotten })],

@@ -100,8 +100,11 @@ export class KafkaGroup {
     const joined = await this.#ask(
       JoinGroupApi,
       joinGroupRequest({
-        ...{ groupId, sessionTimeoutMs, rebalanceTimeoutMs, memberId: this.#memberId },
-        ...{ protocolType: PROTOCOL_TYPE },
+        groupId,
+        sessionTimeoutMs,
+        rebalanceTimeoutMs,
+        memberId: this.#memberId,
+        protocolType: PROTOCOL_TYPE,
         protocols: [joinGroupRequestProtocol({ name: ASSIGNOR, metadata })],
       }),
     );
@@ -119,7 +122,8 @@ export class KafkaGroup {
       SyncGroupApi,
       syncGroupRequest({
         ...this.identity(),
-        ...{ protocolType: PROTOCOL_TYPE, protocolName: joined.protocolName ?? ASSIGNOR },
+        protocolType: PROTOCOL_TYPE,
+        protocolName: joined.protocolName ?? ASSIGNOR,
         assignments: this.#assign(joined),
       }),
     );
@@ -179,7 +183,9 @@ export class KafkaGroup {
     const answer = await this.#ask(
       OffsetCommitApi,
       offsetCommitRequest({
-        ...{ groupId, memberId, generationIdOrMemberEpoch: generationId },
+        groupId,
+        memberId,
+        generationIdOrMemberEpoch: generationId,
         topics: [
           offsetCommitRequestTopic({ name, topicId: this.#client.topicId(name), partitions }),
         ],

@@ -65,7 +65,9 @@ export class KafkaMember implements GroupInstance {
     // On a connection of their own, heartbeats do not wait for records.
     const coordination = clients.connect(`${name}/group`);
     const member = new KafkaGroup(coordination, {
-      ...{ group, topic, sessionTimeoutMs: SESSION_TIMEOUT_MS },
+      group,
+      topic,
+      sessionTimeoutMs: SESSION_TIMEOUT_MS,
       rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS,
     });
     while (!this.#isStopping) {

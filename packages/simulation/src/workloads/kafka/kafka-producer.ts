@@ -215,8 +215,12 @@ export class KafkaProducer implements RecordSender {
     if (queue.isUnsure || isFull || queue.waiting.length === 0) return undefined;
     const records = queue.waiting.splice(0, BATCH_RECORDS_MAX);
     const batch: Batch = {
-      ...{ records, bytes: this.#encode(queue, records), sends: 0, retryAtMs: 0 },
-      ...{ isUnderWay: false, wasFirst: false },
+      records,
+      bytes: this.#encode(queue, records),
+      sends: 0,
+      retryAtMs: 0,
+      isUnderWay: false,
+      wasFirst: false,
     };
     queue.sequence += records.length;
     queue.batches.push(batch);
@@ -248,7 +252,8 @@ export class KafkaProducer implements RecordSender {
     }
     const topicData = [...topics].map(([name, parts]) =>
       topicProduceData({
-        ...{ name, topicId: this.#client.topicId(name) },
+        name,
+        topicId: this.#client.topicId(name),
         partitionData: parts.map(({ queue, batch }) =>
           partitionProduceData({ index: queue.partition, records: batch.bytes }),
         ),

@@ -108,7 +108,9 @@ function consumeOverKafka(user: User): Promise<void> {
 async function tryLogin(user: User, broker: number): Promise<void> {
   const stamp = user.stamp();
   const link = await KafkaLink.open({
-    ...{ ports: user.ports, account: user.account, clientId: user.name },
+    ports: user.ports,
+    account: user.account,
+    clientId: user.name,
     address: kafkaAddressOf(broker),
     requestTimeoutMs: REQUEST_TIMEOUT_MS,
     choose: (_, __, newest) => newest,
@@ -121,7 +123,10 @@ async function tryLogin(user: User, broker: number): Promise<void> {
 
 const kafkaClientOf = ({ ports, prng, name, account, stage }: User): KafkaClient =>
   new KafkaClient({
-    ...{ ports, prng, account, clientId: name },
+    ports,
+    prng,
+    account,
+    clientId: name,
     bootstrap: stage.brokers.map((_, id) => kafkaAddressOf(id)),
     requestTimeoutsMs: [REQUEST_TIMEOUT_MS],
     onWrong: (error) => stage.world.fail(error),

@@ -209,7 +209,10 @@ const described = ({
   ruleSet,
   deleted,
 }: VersionedSchema): object => ({
-  ...{ subject, version, id, guid },
+  subject,
+  version,
+  id,
+  guid,
   ...(type !== 'AVRO' && { schemaType: type }),
   ...(references.length > 0 && { references }),
   ...(metadata !== '' && { metadata: JSON.parse(metadata) as unknown }),

@@ -20,8 +20,16 @@ const object = z
   .default('');
 
 const QUERY = z.strictObject({
-  ...{ deleted: flag, deletedOnly: flag, permanent: flag, latestOnly: flag, normalize: flag },
-  ...{ verbose: flag, defaultToGlobal: flag, force: flag, aliases: flag, deletedAsNegative: flag },
+  deleted: flag,
+  deletedOnly: flag,
+  permanent: flag,
+  latestOnly: flag,
+  normalize: flag,
+  verbose: flag,
+  defaultToGlobal: flag,
+  force: flag,
+  aliases: flag,
+  deletedAsNegative: flag,
   // With one context, a qualified reference is the plain one.
   referenceFormat: z.string().optional(),
   contextPrefix: z.string().default(''),
@@ -135,7 +143,10 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
   if (!/^-?\d{1,10}$/.test(id))
     throw new RegistryError('noSchema', 'Schema not found: an id is a number');
   return {
-    ...{ ...query, body, guid, id: Number(id) },
+    ...query,
+    body,
+    guid,
+    id: Number(id),
     subject: withoutContext(subject),
     version: version === undefined ? 0 : versionOf(version),
     deleted: query.deleted || query.deletedOnly || query.deletedAsNegative,
@@ -185,7 +196,11 @@ export function newSchemaOf(input: Input): NewSchema {
     ...rest
   } = checked(SCHEMA, bodyOf(input), 422);
   return {
-    ...{ ...rest, text, type, id: Math.max(id, 0), guid: guid.toLowerCase() },
+    ...rest,
+    text,
+    type,
+    id: Math.max(id, 0),
+    guid: guid.toLowerCase(),
     references: references.map((to) => ({ ...to, subject: withoutContext(to.subject) })),
     subject: input.subject,
     normalize: input.normalize,

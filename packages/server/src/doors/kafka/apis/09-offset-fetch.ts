@@ -130,7 +130,10 @@ async function fetchGroup(
   const { groupId, memberId, memberEpoch } = group;
   try {
     const asked = groupService.fetchOffsetsHere(caller, {
-      ...{ group: groupId, memberId: memberId ?? '', memberEpoch, instanceId: undefined },
+      group: groupId,
+      memberId: memberId ?? '',
+      memberEpoch,
+      instanceId: undefined,
       requireStable,
       topics: group.topics?.flatMap((topic) => {
         const name = find(topic);

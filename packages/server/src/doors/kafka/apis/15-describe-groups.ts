@@ -56,7 +56,9 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
   if (type === 'consumer') throw notClassic(groupId);
   const isStable = groupState === 'Stable';
   return {
-    ...{ groupId, groupState, protocolType },
+    groupId,
+    groupState,
+    protocolType,
     protocolData: isStable ? assignor : '',
     members: description.members.map(({ memberId, instanceId, caller, classic }) =>
       describedGroupMember({

@@ -49,7 +49,9 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
   },
   answer: ({ memberId, memberEpoch, heartbeatIntervalMs, assignment: assigned }) =>
     consumerGroupHeartbeatResponse({
-      ...{ memberId, memberEpoch, heartbeatIntervalMs },
+      memberId,
+      memberEpoch,
+      heartbeatIntervalMs,
       assignment:
         assigned === undefined
           ? null

@@ -62,9 +62,12 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
     throw new ApiError('GROUP_ID_NOT_FOUND', message);
   }
   return {
-    ...{ groupId, groupState, assignorName: assignor },
+    groupId,
+    groupState,
+    assignorName: assignor,
     // Each change of the group comes with its assignment.
-    ...{ groupEpoch: epoch, assignmentEpoch: epoch },
+    groupEpoch: epoch,
+    assignmentEpoch: epoch,
     members: members.map(memberOf),
   };
 }

@@ -50,7 +50,10 @@ export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
         }
         const { id: topicId, internal: isInternal, partitions } = topic;
         return describeTopicPartitionsResponseTopic({
-          ...{ name, topicId, isInternal, topicAuthorizedOperations },
+          name,
+          topicId,
+          isInternal,
+          topicAuthorizedOperations,
           partitions: partitions.slice(from, to).map((partition, index) =>
             describeTopicPartitionsResponsePartition({
               ...viewOf(partition, from + index),

@@ -276,7 +276,8 @@ function foundIn(answer: Answer<FetchResponse>, { topics }: FetchRequest): Found
   const errorCode = errorNumber('NOT_LEADER_OR_FOLLOWER');
   const lost = topics.map(({ topic, topicId, partitions }): FetchableTopicResponse =>
     fetchableTopicResponse({
-      ...{ topic, topicId },
+      topic,
+      topicId,
       partitions: partitions.map(({ partition: partitionIndex }) =>
         partitionData({ partitionIndex, errorCode, highWatermark: -1, records: NO_BYTES }),
       ),

@@ -152,7 +152,11 @@ export class Forwarding {
       if (api === undefined) throw new RangeError(`API ${apiKey} is not known here`);
       const request = api.request.decode(message, version);
       const client: KafkaClient = {
-        ...{ listener: '', peer: clientAddress, local: '', isProxied: true, onlyBroker: undefined },
+        listener: '',
+        peer: clientAddress,
+        local: '',
+        isProxied: true,
+        onlyBroker: undefined,
         close,
         onSilence: () => undefined,
       };

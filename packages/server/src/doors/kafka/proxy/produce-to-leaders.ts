@@ -193,10 +193,14 @@ const refused = (
 ): readonly TopicProduceResponse[] =>
   topics.map(({ name, topicId, partitionData }) =>
     topicProduceResponse({
-      ...{ name, topicId },
+      name,
+      topicId,
       partitionResponses: partitionData.map(({ index }) =>
         partitionProduceResponse({
-          ...{ index, errorCode: errorNumber(code), errorMessage, baseOffset: -1 },
+          index,
+          errorCode: errorNumber(code),
+          errorMessage,
+          baseOffset: -1,
         }),
       ),
     }),

@@ -191,9 +191,16 @@ export class GroupMember {
   async #heartbeat(told: Heartbeat): Promise<HeartbeatAnswer> {
     const { group, memberId, memberEpoch, rebalanceTimeoutMs, subscription } = told;
     const request = {
-      ...{ group, memberId, memberEpoch, rebalanceTimeoutMs, subscription },
-      ...{ instanceId: this.#state.facts.instanceId, rack: undefined, assignor: undefined },
-      ...{ owned: told.owned?.topics, caller: clientOf(this.#caller) },
+      group,
+      memberId,
+      memberEpoch,
+      rebalanceTimeoutMs,
+      subscription,
+      instanceId: this.#state.facts.instanceId,
+      rack: undefined,
+      assignor: undefined,
+      owned: told.owned?.topics,
+      caller: clientOf(this.#caller),
     };
     const answer = await this.#deps.groupService.callWith(
       this.#caller,
