@@ -265,3 +265,12 @@ export function patchProducer(
 export function writeCrc(bytes: Uint8Array, at: number, size: number, crc32c: Crc32c): void {
   setInt32(bytes, at + CRC_AT, crc32c(bytes.subarray(at + ATTRIBUTES_AT, at + size)));
 }
+
+/**
+ * Whether `sequence` comes before `other`. Sequences wrap after 2^31-1, so it must be less than
+ * half the range away.
+ */
+export function isSequenceBefore(sequence: number, other: number): boolean {
+  const distance = (other - sequence + SEQUENCE_MAX + 1) % (SEQUENCE_MAX + 1);
+  return distance > 0 && distance <= SEQUENCE_MAX / 2;
+}

@@ -15,7 +15,6 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
@@ -23,7 +22,7 @@ import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
-import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
+import { isRepeated } from '@relevo/log/producers/batch-decision';
 import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
 import { LogError } from '@relevo/log/files/log-error';
 import type { AppendResult } from '@relevo/log/segment/log-types';
@@ -51,10 +50,9 @@ import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { RemoteReads } from './archive/remote-reads.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { ReturningProducers } from './returning-producers.ts';
+import { ProducerChecks } from './producer-checks.ts';
 import { InvalidRecords, refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
-import { returnsAfterRestore } from './restored-producers.ts';
 
 /**
  * The shortest timeout without `acks=all`, as long as clients usually wait. The timeout of a request is about the other
@@ -101,11 +99,12 @@ interface Wait extends Pick<AppendOptions, 'acks'> {
 export class Appends {
   readonly #deps: AppendsDeps;
   readonly #lanes: DecompressionLanes<CheckedAppend>;
-  readonly #returning = new ReturningProducers();
+  readonly #producers: ProducerChecks;
   #stopping = false;
 
   constructor(deps: AppendsDeps) {
     this.#deps = deps;
+    this.#producers = new ProducerChecks(deps);
     this.#lanes = new DecompressionLanes({ ...deps, ready: this.#checked });
   }
 
@@ -129,14 +128,14 @@ export class Appends {
       const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
       checkKind(header, options, this.#deps.image());
-      this.#checkProducer(header, options);
-      this.#checkInSync(partition, options, header);
+      const decision = this.#producers.decide(partition, header, options.producerKind);
+      if (!isRepeated(decision)) this.#checkInSync(partition, options, header);
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-      const mayGoOn = !needsWork(header, options) && partition.log.takes(batch.length);
-      if (mayGoOn && !this.#lanes.isBusy(partition)) {
-        this.#checkReturning(partition, options, header);
+      const isReady = !needsWork(header, options) && partition.log.takes(batch.length);
+      if (isReady && !this.#lanes.isBusy(partition)) {
+        this.#producers.enforce(partition, roleOf(partition).replica.leaderEpoch, header, decision);
         this.#append(partition, batch, header, options, deadlineMs, done);
         return;
       }
@@ -184,7 +183,8 @@ export class Appends {
       const batch = encodeMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
       checkKind(header, options, image());
-      this.#checkProducer(header, options);
+      // A marker has no sequence, so only its producer id can be refused here.
+      this.#producers.decide(partition, header);
       const { log } = partition;
       const { guards, replica } = roleOf(partition);
       const repeat = log.producers.checkMarker(marker);
@@ -238,8 +238,9 @@ export class Appends {
       if (failure !== undefined) throw failure;
       // Meanwhile the replica may have lost its leadership, or have been removed.
       const led = this.#led(at, options);
-      this.#checkInSync(led, options, header);
-      this.#checkReturning(led, options, header);
+      const decision = this.#producers.decide(led, header, options.producerKind);
+      if (!isRepeated(decision)) this.#checkInSync(led, options, header);
+      this.#producers.enforce(led, roleOf(led).replica.leaderEpoch, header, decision);
       if (objection !== undefined) this.#checkObjection(led, options, header, objection);
       // What the leader has added to a batch does not count, as long as all brokers can take it.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
@@ -307,25 +308,6 @@ export class Appends {
     throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
   }
 
-  /**
-   * Refuses ids that were never issued. If such an id were accepted, the first batch of its later
-   * owner would look like a duplicate: acknowledged and lost (I0). Kafka's clients never give up an id, not even one of
-   * a cluster that this one has replaced. They rely on the random bits of new ids, which make such a clash unlikely.
-   */
-  #checkProducer({ producerId }: BatchHeader, { goesOn }: AppendOptions): void {
-    if (goesOn === true && producerId >= 0) return;
-    if (producerId === NO_PRODUCER_ID || isMutated('producer-id-to-come-taken')) return;
-    const image = this.#deps.image();
-    if (isProducerIdIssued(image, producerId)) return;
-    // Another broker may have issued it a moment ago.
-    const isToCome = serialOf(producerId) >= image.nextProducerId;
-    throw new ApiError(
-      isToCome ? 'LEADER_NOT_AVAILABLE' : 'UNKNOWN_PRODUCER_ID',
-      `nothing was written: this broker does not know producer id ${producerId}. Get an id from ` +
-        `InitProducerId${isToCome ? '. If you just got this one there, try again shortly' : ''}`,
-    );
-  }
-
   #append(
     partition: Partition,
     batch: Uint8Array,
@@ -385,32 +367,10 @@ export class Appends {
     }
   }
 
-  /** Throws if the producer must begin again, or send earlier batches first. See `returning-producers.ts`. */
-  #checkReturning(partition: Partition, options: AppendOptions, header: BatchHeader): void {
-    const { name, log } = partition;
-    const { producerId, baseSequence } = header;
-    if (producerId === NO_PRODUCER_ID) return;
-    const isForgotten =
-      options.goesOn === true &&
-      baseSequence > 0 &&
-      (!log.producers.knows(producerId) ||
-        (options.keepsEpoch === true && log.producers.hasOnlyMarker(header)));
-    if (!isForgotten && !returnsAfterRestore(partition, header, options, this.#deps.remote)) return;
-    const nowMs = this.#deps.clock.monotonicMs();
-    const { leaderEpoch } = roleOf(partition).replica;
-    if (baseSequence > 0 && !this.#returning.mayGoOn(name, leaderEpoch, header, nowMs)) {
-      const message =
-        `${name} does not know producer ${producerId} any more: nothing was written; send the ` +
-        'batch again, after all earlier ones';
-      throw new ApiError('LEADER_NOT_AVAILABLE', message);
-    }
-    log.producers.admit(header);
-  }
-
   /** A repeat passes, and a batch that is out of order gets that error instead. */
   #checkObjection(
     partition: Partition,
-    { goesOn }: AppendOptions,
+    { producerKind }: AppendOptions,
     header: BatchHeader,
     objection: Objection,
   ): void {
@@ -420,28 +380,23 @@ export class Appends {
     if (refusal === undefined) return;
     // The producer sends the valid records with new numbers, so no later leader may have the batch (I2).
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
-    if (refusal.retriable && goesOn === true && header.producerId !== NO_PRODUCER_ID)
-      this.#returning.refused(name, replica.leaderEpoch, header, this.#deps.clock.monotonicMs());
+    if (refusal.retriable)
+      this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
     throw refusal;
   }
 
-  /** A repeat is still answered: the producer must learn that the batch is in the log. */
+  /**
+   * Throws if too few replicas are in sync for a new batch. Callers skip this for a repeat, because
+   * its producer must learn that the batch is in the log.
+   */
   #checkInSync(partition: Partition, options: AppendOptions, header: BatchHeader): void {
-    const { acks, goesOn } = options;
-    const { name, log } = partition;
+    const { acks, producerKind } = options;
+    const { name } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const hasFullFollowers = shortage !== undefined && !hasFullDisk;
     const isTooFew = acks === -1 && (!replica.hasEnoughInSync || hasFullFollowers);
     if (!isTooFew && partition.mayAppend) return;
-    if (
-      !log.producers.isNew(header) &&
-      !returnsAfterRestore(partition, header, options, this.#deps.remote)
-    )
-      return;
-    if (goesOn === true && header.producerId !== NO_PRODUCER_ID) {
-      const nowMs = this.#deps.clock.monotonicMs();
-      this.#returning.refused(name, replica.leaderEpoch, header, nowMs);
-    }
+    this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
     if (!isTooFew) throw new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (shortage !== undefined) throw new ApiError('NOT_ENOUGH_REPLICAS', shortage.message);
     const { isr, minIsr, replicas, racks } = replica;

@@ -1,7 +1,7 @@
 /** Describes the producers and open transactions of partitions to operators (KIP-664). */
 import type { Clock } from '@relevo/base/ports';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
-import type { ProducerEntry } from '@relevo/log/producers/producer-state';
+import type { ProducerEntry } from '@relevo/log/producers/producer-entry';
 import { NO_SEQUENCE, NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { KnownProducer, OpenTransaction } from './partition-io.ts';
 import type { Partition } from './partition.ts';

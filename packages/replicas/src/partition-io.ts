@@ -6,6 +6,7 @@ import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { Allocate } from '@relevo/base/ports';
 import type { EpochEnd } from '@relevo/broker/divergence';
+import type { ProducerKind } from '@relevo/log/producers/batch-decision';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { RecordCursor } from '@relevo/record/records';
 import type { ReportFloorsRequest } from '@relevo/rpc/gen/cluster/group-floors';
@@ -100,15 +101,8 @@ export interface AppendOptions {
    * somebody else has written, and this one is refused too. Default: any offset.
    */
   readonly baseOffset?: Offset;
-  /**
-   * A producer that the log has forgotten may go on with its next sequence number, instead of beginning a new epoch. It
-   * must repeat refused batches in their order. Default: false.
-   */
-  readonly goesOn?: boolean;
-  /** The producer's epoch and sequences continue after a marker (transaction.version 1). Default: false. */
-  readonly keepsEpoch?: boolean;
-  /** The writer never uses its numbers for another batch, not even after the topic was deleted. Default: false. */
-  readonly keepsSequences?: boolean;
+  /** Selects the rules for the batch's sequence numbers; see `decideBatch`. Default: `sdk`. */
+  readonly producerKind?: ProducerKind | undefined;
   /** The size limit of the batch, within `sizeLimits`. Default: `max.message.bytes` of the topic. */
   readonly maxBytes?: number | undefined;
   /**

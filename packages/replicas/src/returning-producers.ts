@@ -10,7 +10,7 @@
  * Clients repeat their oldest open batch first, and send later ones only when it is done.
  */
 import type { LeaderEpoch } from '@relevo/base/ids';
-import { SEQUENCE_MAX } from '@relevo/record/batch-header';
+import { isSequenceBefore } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 
 /** How long earlier batches have to show up. Some clients give up after three retries, 100 ms apart. */
@@ -33,8 +33,8 @@ export class ReturningProducers {
   /** By partition and producer id. */
   readonly #seen = new Map<string, Seen>();
 
-  /** Whether the producer may go on with this batch. Call it only if the log does not know the producer. */
-  mayGoOn(
+  /** Whether a batch that `decideBatch` calls `resumed` may be appended now. If not, it is noted as refused. */
+  mayResume(
     partition: string,
     leaderEpoch: LeaderEpoch,
     header: BatchHeader,
@@ -56,7 +56,7 @@ export class ReturningProducers {
       seen?.producerEpoch === producerEpoch &&
       seen.leaderEpoch === leaderEpoch &&
       nowMs - seen.lastMs < FORGET_MS &&
-      !isBefore(sequence, seen.sequence)
+      !isSequenceBefore(sequence, seen.sequence)
     ) {
       seen.lastMs = nowMs;
       return seen;
@@ -76,9 +76,3 @@ export class ReturningProducers {
 
 const keyOf = (partition: string, { producerId }: BatchHeader): string =>
   `${partition} ${producerId}`;
-
-/** Sequences wrap, so `sequence` must be less than half the range away. */
-const isBefore = (sequence: number, other: number): boolean => {
-  const distance = (other - sequence + SEQUENCE_MAX + 1) % (SEQUENCE_MAX + 1);
-  return distance > 0 && distance <= SEQUENCE_MAX / 2;
-};

@@ -256,7 +256,7 @@ test('a restored topic knows the repeat of a batch that has left the disk', () =
       acks: -1,
       leaderEpoch: -1,
       timeoutMs: 1000,
-      goesOn: true,
+      producerKind: 'kafka',
     } as const;
     const outcome = await new Promise((done) => io.append(at, batches, options, done));
     expect(outcome).toMatchObject({ kind: 'appended', baseOffset: 5 });

@@ -54,7 +54,7 @@ describe('bugs of other systems (X1 to X3)', () => {
         acks: -1,
         leaderEpoch: -1,
         timeoutMs: 1000,
-        goesOn: true,
+        producerKind: 'kafka',
       };
       expect(await new Promise((done) => io.append(at, batch, options, done))).toMatchObject({
         kind: 'appended',

@@ -160,7 +160,7 @@ test.each([
         acks: -1,
         leaderEpoch: -1,
         timeoutMs: 1000,
-        goesOn: client === 'kafka',
+        producerKind: client === 'kafka' ? 'kafka' : 'sdk',
       } as const;
       const outcome = await new Promise<AppendOutcome>((done) =>
         partitions.append(at, builder.build(numbers, crc32c), options, done),

@@ -6,7 +6,8 @@
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { REMEMBERED_BATCHES, hasSequence } from '../producers/producer-state.ts';
+import { hasSequence } from '../producers/producer-entry.ts';
+import { REMEMBERED_BATCHES } from '../producers/producer-state.ts';
 import type { ProducerState } from '../producers/producer-state.ts';
 
 type Batch = Pick<BatchHeader, 'producerId' | 'isControl' | 'lastOffset' | 'baseSequence'>;

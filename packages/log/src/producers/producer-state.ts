@@ -11,16 +11,19 @@
  * Markers count as batches, and a producer with an open transaction never expires.
  */
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
-import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
+import type { Offset, ProducerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import { NO_SEQUENCE, SEQUENCE_MAX, sequenceAfter } from '@relevo/record/batch-header';
-import type { BatchHeader } from '@relevo/record/batch-header';
+import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
 import type { Duplicate } from '../segment/log-types.ts';
 import { EPOCH_BUMP_VERSION, NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
 import type { LastMarker, NewMarker } from '../segment/markers.ts';
 import { PAUSE, runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
+import { decideBatch, isRepeated } from './batch-decision.ts';
+import type { BatchDecision, RefusalReason } from './batch-decision.ts';
+import { hasSequence } from './producer-entry.ts';
+import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 import { TransactionState } from './transaction-state.ts';
 import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
 
@@ -35,24 +38,6 @@ const OPEN_TRANSACTIONS_MAX = 20_000;
 
 /** Entries between two pauses of a restore: about a millisecond. */
 const PAUSE_ENTRIES = 5_000;
-
-export interface ProducerBatch {
-  readonly firstSequence: number;
-  readonly lastSequence: number;
-  readonly firstOffset: Offset;
-  readonly lastOffset: Offset;
-  readonly timestamp: number;
-}
-
-export interface ProducerEntry {
-  readonly producerId: ProducerId;
-  readonly epoch: ProducerEpoch;
-  /** Oldest first, up to five. Only those of this epoch that have sequence numbers. */
-  readonly batches: ProducerBatch[];
-  marker?: LastMarker | undefined;
-  /** When this replica received the last batch, on the monotonic clock. */
-  receivedMs: number;
-}
 
 /** A producer as a snapshot stores it. */
 export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
@@ -71,20 +56,7 @@ export type LogProducers = Pick<
   | 'check'
   | 'isNew'
   | 'knows'
-  | 'hasOnlyMarker'
->;
-
-export type ProducerBatchHeader = Pick<
-  BatchHeader,
-  | 'producerId'
-  | 'producerEpoch'
-  | 'baseSequence'
-  | 'lastSequence'
-  | 'baseOffset'
-  | 'lastOffset'
-  | 'maxTimestamp'
-  | 'isControl'
-  | 'isTransactional'
+  | 'isAdmitted'
 >;
 
 /** From which offsets on the batches must be replayed after a snapshot was restored. */
@@ -150,12 +122,6 @@ export class ProducerState {
     return this.#live(producerId, this.#monotonicMs()) !== undefined;
   }
 
-  /** Whether only a marker is known of this epoch. Its batches may have expired before the marker came. */
-  hasOnlyMarker({ producerId, producerEpoch }: ProducerBatchHeader): boolean {
-    const entry = this.#live(producerId, this.#monotonicMs());
-    return entry?.epoch === producerEpoch && entry.batches.length === 0;
-  }
-
   /** From a snapshot; in the order that `entries` gave. */
   restore(entries: readonly SnapshotEntry[]): void {
     runNow(this.restoreSteps(entries, []));
@@ -191,12 +157,12 @@ export class ProducerState {
   check(batch: ProducerBatchHeader): ProducerBatch | undefined {
     if (batch.producerId === NO_PRODUCER_ID || batch.isControl || !hasSequence(batch))
       return undefined;
-    const entry = this.#live(batch.producerId, this.#monotonicMs());
-    if (entry !== undefined && batch.producerEpoch < entry.epoch)
-      throw oldEpoch(nameOf(batch), entry);
-    const repeat = this.#checkOrder(batch, entry);
-    if (repeat === undefined) this.#checkTransaction(batch, entry);
-    return repeat;
+    const entry = this.entryOf(batch.producerId);
+    const decision = this.#decide(batch, entry);
+    if (decision.kind === 'refused') throw errorFor(decision.reason, batch, entry);
+    if (decision.kind === 'repeat') return decision.original;
+    this.#checkTransaction(batch, entry);
+    return undefined;
   }
 
   /**
@@ -242,38 +208,25 @@ export class ProducerState {
       : new LogError('inTransaction', `${what}: end it before you write without a transaction`);
   }
 
-  #checkOrder(
-    batch: ProducerBatchHeader,
-    entry: ProducerEntry | undefined,
-  ): ProducerBatch | undefined {
-    if (this.#isAdmitted(batch)) return undefined;
-    if (entry === undefined) {
-      if (batch.baseSequence === 0) return undefined;
-      throw new LogError(
-        'unknownProducer',
-        `${nameOf(batch)} is unknown and must start at sequence 0`,
-      );
-    }
-    const last = entry.batches.at(-1);
-    if (batch.producerEpoch > entry.epoch || last === undefined) {
-      if (batch.baseSequence === 0) return undefined;
-      throw new LogError(
-        'outOfOrderSequence',
-        `${nameOf(batch)} must start a new producer epoch at sequence 0`,
-      );
-    }
-    return this.#checkSequence(batch, entry, sequenceAfter(last.lastSequence, 1));
+  /** The log holds every producer to the strictest rules. The leader makes exceptions through `admit`. */
+  #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchDecision {
+    return decideBatch(batch, {
+      kind: 'sdk',
+      isIdIssued: true,
+      entry,
+      isAdmitted: this.isAdmitted(batch),
+    });
   }
 
   /**
-   * The producer goes on with this batch, whatever this state knows of it. The caller must know that no earlier batch
-   * is still to come: it would be taken for a repeat.
+   * Lets this batch be appended next, whatever its sequence is. The caller must know that no earlier
+   * batch of the producer is still to come, because that one would be taken for a repeat.
    */
   admit(batch: ProducerBatchHeader): void {
     this.#admitted = batch;
   }
 
-  #isAdmitted({ producerId, producerEpoch, baseSequence }: ProducerBatchHeader): boolean {
+  isAdmitted({ producerId, producerEpoch, baseSequence }: ProducerBatchHeader): boolean {
     const admitted = this.#admitted;
     return (
       admitted?.producerId === producerId &&
@@ -284,30 +237,7 @@ export class ProducerState {
 
   /** False: the batch repeats one that was appended. `check` reports other errors. */
   isNew(batch: ProducerBatchHeader): boolean {
-    try {
-      return this.check(batch) === undefined;
-    } catch (error) {
-      if (error instanceof LogError) return error.kind !== 'duplicateSequence';
-      throw error;
-    }
-  }
-
-  #checkSequence(
-    batch: ProducerBatchHeader,
-    entry: ProducerEntry,
-    expected: number,
-  ): ProducerBatch | undefined {
-    if (batch.baseSequence === expected) return undefined;
-    const repeat = entry.batches.find(
-      ({ firstSequence, lastSequence }) =>
-        firstSequence === batch.baseSequence && lastSequence === batch.lastSequence,
-    );
-    if (repeat !== undefined) return repeat;
-    if (isBefore(batch.baseSequence, expected) && isBefore(batch.lastSequence, expected)) {
-      const message = `${nameOf(batch)} was appended before, the next sequence is ${expected}`;
-      throw new LogError('duplicateSequence', message);
-    }
-    throw new LogError('outOfOrderSequence', `${nameOf(batch)}: expected sequence ${expected}`);
+    return !isRepeated(this.#decide(batch, this.entryOf(batch.producerId)));
   }
 
   /** Records a batch that is in the log, without checks. Batches must come in offset order. */
@@ -336,7 +266,7 @@ export class ProducerState {
       const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
       // An admitted producer has gone back. Its next batches must not be taken for repeats.
       const last = entry.batches.at(-1);
-      if (last !== undefined && !isBefore(last.lastSequence, firstSequence))
+      if (last !== undefined && !isSequenceBefore(last.lastSequence, firstSequence))
         entry.batches.length = 0;
       entry.batches.push({
         firstSequence,
@@ -393,10 +323,6 @@ export class ProducerState {
   }
 }
 
-/** Markers have no sequence numbers, and neither have the transactional batches of coordinators. */
-export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
-  baseSequence !== NO_SEQUENCE;
-
 const oldEpoch = (name: string, { epoch }: ProducerEntry): LogError =>
   new LogError('oldProducerEpoch', `${name} has an old producer epoch, the latest is ${epoch}`);
 
@@ -417,13 +343,25 @@ export const duplicateOf = ({ firstOffset, lastOffset, timestamp }: ProducerBatc
   timestamp,
 });
 
-/**
- * Whether `sequence` comes before `other`. Sequences wrap after 2^31-1, so it must be less than
- * half the range away.
- */
-function isBefore(sequence: number, other: number): boolean {
-  const distance = (other - sequence + SEQUENCE_MAX + 1) % (SEQUENCE_MAX + 1);
-  return distance > 0 && distance <= SEQUENCE_MAX / 2;
+function errorFor(
+  reason: RefusalReason,
+  batch: ProducerBatchHeader,
+  entry: ProducerEntry | undefined,
+): LogError {
+  const name = nameOf(batch);
+  if (entry === undefined)
+    return new LogError('unknownProducer', `${name} is unknown and must start at sequence 0`);
+  if (reason === 'oldEpoch') return oldEpoch(name, entry);
+  const last = entry.batches.at(-1);
+  if (reason === 'epochNotAtZero' || last === undefined)
+    return new LogError(
+      'outOfOrderSequence',
+      `${name} must start a new producer epoch at sequence 0`,
+    );
+  const next = sequenceAfter(last.lastSequence, 1);
+  return reason === 'oldRepeat'
+    ? new LogError('duplicateSequence', `${name} was appended before, the next sequence is ${next}`)
+    : new LogError('outOfOrderSequence', `${name}: expected sequence ${next}`);
 }
 
 const nameOf = (batch: ProducerBatchHeader): string =>

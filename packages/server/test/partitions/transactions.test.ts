@@ -67,18 +67,18 @@ describe('a batch that begins a transaction', () => {
   );
 
   test.each([
-    { keepsEpoch: true, answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
+    { producerKind: 'kafkaTransactionsV1', answers: ['LEADER_NOT_AVAILABLE', 'NONE'] },
     {
-      keepsEpoch: false,
+      producerKind: 'kafka',
       answers: ['OUT_OF_ORDER_SEQUENCE_NUMBER', 'OUT_OF_ORDER_SEQUENCE_NUMBER'],
     },
-  ])('continues forgotten sequences after a marker: $keepsEpoch', ({ keepsEpoch, answers }) =>
+  ])('continues forgotten sequences after a marker: $producerKind', ({ producerKind, answers }) =>
     scenario(async (writer, world) => {
       writer.skipSequences(6);
       await writer.marker({ result: 'abort', transactionVersion: 1 });
-      const first = await writer.send('a', { goesOn: true, keepsEpoch });
+      const first = await writer.send('a', { producerKind });
       await world.world.sleep(300);
-      expect([first, await writer.send('a', { goesOn: true, keepsEpoch })]).toEqual(answers);
+      expect([first, await writer.send('a', { producerKind })]).toEqual(answers);
     })(),
   );
 

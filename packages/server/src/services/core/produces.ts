@@ -39,9 +39,7 @@ export interface ProduceRequest extends ClientPartition {
   readonly acks: number;
   /** Timeout for the replicas, in ms; 0: the default. */
   readonly timeoutMs: number;
-  /** See `AppendOptions`. */
-  readonly goesOn?: boolean;
-  readonly keepsSequences?: boolean;
+  readonly producerKind?: AppendOptions['producerKind'];
   /** For a batch of a transaction. Default, or empty: none. */
   readonly transactionalId?: string;
   /** The producer adds partitions to its transaction itself (transaction.version 1). Default: false. */
@@ -251,9 +249,7 @@ export class Produces {
         request.timeoutMs === 0
           ? PRODUCE_TIMEOUT_DEFAULT_MS
           : Math.min(request.timeoutMs, PRODUCE_TIMEOUT_MAX_MS),
-      goesOn: request.goesOn === true,
-      keepsSequences: request.keepsSequences === true,
-      keepsEpoch: request.verifyOnly === true,
+      producerKind: request.producerKind,
       check: request.check ?? this.#deps.checkFor?.(caller, request.topicId),
     };
     const { transactionalId = '' } = request;

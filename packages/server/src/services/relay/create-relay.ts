@@ -107,7 +107,7 @@ function appender({
         return done({ ...refused, message: 'the broker does not lead the partition' });
       const guard = fence && epochs.admit(fence, leaderEpoch);
       if (guard === undefined)
-        produces.produce(CLUSTER, { ...request, leaderEpoch, check, keepsSequences: true }, done);
+        produces.produce(CLUSTER, { ...request, leaderEpoch, check, producerKind: 'relay' }, done);
       else done({ ...refused, guard, message: 'the writers must be confirmed again' });
     });
 }

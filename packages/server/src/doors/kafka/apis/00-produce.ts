@@ -120,6 +120,7 @@ class Produced {
       done(refusal ?? { kind: 'refused', ...(flaw ?? NO_RECORDS), written: 'no' });
       return;
     }
+    const verifyOnly = version < ADDS_PARTITIONS_FROM;
     const request = {
       topicId,
       topic,
@@ -128,11 +129,11 @@ class Produced {
       acks: this.#request.acks,
       // 0 means "do not wait", not the default.
       timeoutMs: Math.max(1, this.#request.timeoutMs),
-      goesOn: true,
+      producerKind: verifyOnly ? 'kafkaTransactionsV1' : 'kafka',
       transactionalId,
-      verifyOnly: version < ADDS_PARTITIONS_FROM,
+      verifyOnly,
       batch: records,
-    };
+    } as const;
     this.#deps.workarounds.observeBatch(records);
     produces.produce(caller, request, done);
   }

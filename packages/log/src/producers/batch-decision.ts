@@ -1,0 +1,189 @@
+/**
+ * Decides whether a producer's batch is new, a repeat, or refused (I0 to I2). The first row that
+ * fits applies.
+ *
+ *     the batch                                                   decision
+ *     ────────────────────────────────────────────────────────────────────────────────────────────
+ *     has no producer id                                          new
+ *     has an id that was never issued (not checked for Kafka)     refused  unissuedId
+ *     has no sequence: a marker, or a coordinator's batch         new
+ *     has an older epoch than its producer                        refused  oldEpoch
+ *     is a Kafka client's, which the log has forgotten            resumed
+ *
+ *     If the log remembers batches of this epoch from before a restore, and none since:
+ *       has the next sequence                                     resumed
+ *       is a Kafka client's, outside of a transaction             resumed
+ *       has a sequence that was used                              refused  repeatAcrossRestore
+ *       has any other sequence                                    refused  gapAcrossRestore
+ *     If it remembers some from before, and some since:
+ *       has a sequence that was used, but by none of those since  refused  repeatAcrossRestore
+ *
+ *     was admitted by the leader, after it was `resumed`          new
+ *     is the first of its producer or epoch, with sequence 0      new
+ *     is the first of its producer, with another sequence         refused  unknownProducer
+ *     is the first of its epoch, with another sequence            refused  epochNotAtZero
+ *     has the next sequence                                       new
+ *     has the sequences of one of the last five batches           repeat
+ *     has only sequences that were used                           refused  oldRepeat
+ *     has any other sequence                                      refused  gap
+ *
+ * Why ids must have been issued: the first batch of the id's later owner would look like a repeat,
+ * and be acknowledged but lost. Kafka's clients never give up an id, not even one of a cluster that
+ * this one has replaced. For them, the random bits of new ids make such a clash unlikely.
+ *
+ * Why a restore matters: the log still has the old sequences, but the producer may have dropped
+ * them with the topic, or used further ones for a new topic of the same name. Not even equal bytes
+ * tell a new batch from a repeat, so nothing counts as a repeat of a batch from before the restore.
+ * After a refusal the SDK starts a new epoch, and a transaction aborts (KIP-360). For some Kafka
+ * clients a refusal is fatal, so they write as to a new topic. A promoted mirror counts as restored.
+ */
+import { NO_PRODUCER_ID } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
+import { hasSequence } from './producer-entry.ts';
+import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
+
+/** Producers differ in what they do with their sequence numbers when a log no longer knows them. */
+export type ProducerKind =
+  /** Relevo's SDK starts a new epoch when it is refused. */
+  | 'sdk'
+  /** A Kafka client continues with its next sequence, and repeats refused batches in their order. */
+  | 'kafka'
+  /** With transaction.version 1, a Kafka client also keeps its epoch and sequence after a marker. */
+  | 'kafkaTransactionsV1'
+  /** A broker that writes for HTTP or MQTT clients never reuses a sequence, so restores do not matter. */
+  | 'relay';
+
+/** What the cluster and the log know about the producer of a batch. */
+export interface ProducerFacts {
+  readonly kind: ProducerKind;
+  readonly isIdIssued: boolean;
+  /** Undefined if the producer has never written to the log, or has expired. */
+  readonly entry: ProducerEntry | undefined;
+  /** Whether the leader has passed this very batch to `ProducerState.admit`. */
+  readonly isAdmitted: boolean;
+}
+
+/** Tells the batches that a log got before its last restore from those that it got since. */
+export interface RestoreHistory {
+  /** The last leader epoch before the restore. */
+  readonly lastEpoch: number;
+  readonly log: {
+    readonly firstOffset: number;
+    readonly logStartOffset: number;
+    /** Returns the leader epoch of a local record, and -1 for an offset below the local log. */
+    epochAt(offset: number): number;
+  };
+  /** The first offset after the restore. The caller loads it only for `needsRestoreOffset`. */
+  readonly offset?: number;
+}
+
+export type RefusalReason =
+  | 'unissuedId'
+  | 'oldEpoch'
+  | 'repeatAcrossRestore'
+  | 'gapAcrossRestore'
+  | 'unknownProducer'
+  | 'epochNotAtZero'
+  | 'oldRepeat'
+  | 'gap';
+
+export type BatchDecision =
+  | { readonly kind: 'new' }
+  /** The batch is new, but an earlier one may still be on its way. The leader must rule that out. */
+  | { readonly kind: 'resumed' }
+  | { readonly kind: 'repeat'; readonly original: ProducerBatch }
+  | { readonly kind: 'refused'; readonly reason: RefusalReason }
+  /** The batch may repeat one that is only in the object store: decide again with `RestoreHistory.offset`. */
+  | { readonly kind: 'needsRestoreOffset' };
+
+const NEW: BatchDecision = { kind: 'new' };
+const RESUMED: BatchDecision = { kind: 'resumed' };
+const refused = (reason: RefusalReason): BatchDecision => ({ kind: 'refused', reason });
+
+/** Applies the table at the head of this file. Leave out `restore` if the log was never restored. */
+export function decideBatch(
+  batch: ProducerBatchHeader,
+  producer: ProducerFacts,
+  restore?: RestoreHistory,
+): BatchDecision {
+  const { kind, isIdIssued, entry, isAdmitted } = producer;
+  if (batch.producerId === NO_PRODUCER_ID) return NEW;
+  const isIdValid = isIdIssued || (isKafkaClient(kind) && batch.producerId >= 0);
+  if (!isIdValid && !isMutated('producer-id-to-come-taken')) return refused('unissuedId');
+  if (batch.isControl || !hasSequence(batch)) return NEW;
+  if (entry !== undefined && batch.producerEpoch < entry.epoch) return refused('oldEpoch');
+  if (isForgotten(batch, producer)) return RESUMED;
+  const usual = isAdmitted ? NEW : decideBySequence(batch, entry);
+  if (restore === undefined || kind === 'relay' || entry?.epoch !== batch.producerEpoch)
+    return usual;
+  if (isMutated('restored-log-trusts-sequences')) return usual;
+  return decideAfterRestore(batch, kind, entry.batches, restore, usual);
+}
+
+export const isKafkaClient = (kind: ProducerKind): boolean =>
+  kind === 'kafka' || kind === 'kafkaTransactionsV1';
+
+/** Whether the producer has used the batch's sequences before, so that nothing will be appended. */
+export const isRepeated = (decision: BatchDecision): boolean =>
+  decision.kind === 'refused'
+    ? decision.reason === 'oldRepeat' || decision.reason === 'repeatAcrossRestore'
+    : decision.kind === 'repeat';
+
+function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts): boolean {
+  if (!isKafkaClient(kind) || batch.baseSequence <= 0) return false;
+  if (entry === undefined) return true;
+  // The producer may have expired just before a marker made the log remember its epoch again.
+  const hasOnlyMarker = entry.epoch === batch.producerEpoch && entry.batches.length === 0;
+  return kind === 'kafkaTransactionsV1' && hasOnlyMarker;
+}
+
+function decideBySequence(
+  batch: ProducerBatchHeader,
+  entry: ProducerEntry | undefined,
+): BatchDecision {
+  const { producerEpoch, baseSequence, lastSequence } = batch;
+  if (entry === undefined) return baseSequence === 0 ? NEW : refused('unknownProducer');
+  const last = entry.batches.at(-1);
+  if (producerEpoch > entry.epoch || last === undefined)
+    return baseSequence === 0 ? NEW : refused('epochNotAtZero');
+  const next = sequenceAfter(last.lastSequence, 1);
+  if (baseSequence === next) return NEW;
+  const original = entry.batches.find(
+    (known) => known.firstSequence === baseSequence && known.lastSequence === lastSequence,
+  );
+  if (original !== undefined) return { kind: 'repeat', original };
+  const wasUsed = isSequenceBefore(baseSequence, next) && isSequenceBefore(lastSequence, next);
+  return refused(wasUsed ? 'oldRepeat' : 'gap');
+}
+
+/** `usual` is the decision that would apply without the restore. */
+function decideAfterRestore(
+  { baseSequence, isTransactional }: ProducerBatchHeader,
+  kind: ProducerKind,
+  remembered: readonly ProducerBatch[],
+  { lastEpoch, log, offset }: RestoreHistory,
+  usual: BatchDecision,
+): BatchDecision {
+  const wasUsed = isRepeated(usual);
+  // Only a possible repeat needs the object store, so that writes go on while the store is down.
+  // Otherwise, a batch below the local log counts as one from before the restore.
+  const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
+    wasUsed && lastOffset >= log.firstOffset && lastOffset < log.logStartOffset;
+  const before = remembered.findLast((known) =>
+    needsStore(known)
+      ? offset === undefined || known.lastOffset < offset
+      : log.epochAt(known.lastOffset) <= lastEpoch,
+  );
+  if (before === undefined) return usual;
+  if (needsStore(before) && offset === undefined) return { kind: 'needsRestoreOffset' };
+  const since = remembered.slice(remembered.indexOf(before) + 1);
+  if (since.length > 0) {
+    const wasUsedSince = since.some(({ firstSequence }) => firstSequence === baseSequence);
+    return wasUsed && !wasUsedSince ? refused('repeatAcrossRestore') : usual;
+  }
+  // Even the next sequence is not simply new: it may fit by chance, behind a batch that was refused.
+  if (baseSequence === sequenceAfter(before.lastSequence, 1)) return RESUMED;
+  if (isKafkaClient(kind) && !isTransactional) return RESUMED;
+  return refused(wasUsed ? 'repeatAcrossRestore' : 'gapAcrossRestore');
+}

@@ -1,0 +1,40 @@
+/** What a log remembers of one idempotent producer, and the fields of a batch that it is built from. */
+import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
+import { NO_SEQUENCE } from '@relevo/record/batch-header';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type { LastMarker } from '../segment/markers.ts';
+
+export interface ProducerBatch {
+  readonly firstSequence: number;
+  readonly lastSequence: number;
+  readonly firstOffset: Offset;
+  readonly lastOffset: Offset;
+  readonly timestamp: number;
+}
+
+export interface ProducerEntry {
+  readonly producerId: ProducerId;
+  readonly epoch: ProducerEpoch;
+  /** Oldest first, up to five. Only those of this epoch that have sequence numbers. */
+  readonly batches: ProducerBatch[];
+  marker?: LastMarker | undefined;
+  /** When this replica received the last batch, on the monotonic clock. */
+  receivedMs: number;
+}
+
+export type ProducerBatchHeader = Pick<
+  BatchHeader,
+  | 'producerId'
+  | 'producerEpoch'
+  | 'baseSequence'
+  | 'lastSequence'
+  | 'baseOffset'
+  | 'lastOffset'
+  | 'maxTimestamp'
+  | 'isControl'
+  | 'isTransactional'
+>;
+
+/** Markers have no sequence numbers, and neither have the transactional batches of coordinators. */
+export const hasSequence = ({ baseSequence }: Pick<BatchHeader, 'baseSequence'>): boolean =>
+  baseSequence !== NO_SEQUENCE;

@@ -1,0 +1,118 @@
+/**
+ * The leader's side of `decideBatch`: it collects the facts, loads what the decision needs from the
+ * object store, and turns the decision into an error or an admission. Refusals that follow from the
+ * log alone, such as a gap, are thrown by the log at the append.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { NO_PRODUCER_ID } from '@relevo/base/ids';
+import type { LeaderEpoch } from '@relevo/base/ids';
+import { StoreError } from '@relevo/base/object-store';
+import type { Clock } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { isProducerIdIssued, serialOf } from '@relevo/controller/producer-id-commands';
+import { decideBatch, isKafkaClient } from '@relevo/log/producers/batch-decision';
+import type { BatchDecision, ProducerKind } from '@relevo/log/producers/batch-decision';
+import type { BatchHeader } from '@relevo/record/batch-header';
+import type { RemoteReads } from './archive/remote-reads.ts';
+import type { Partition } from './partition.ts';
+import { ReturningProducers } from './returning-producers.ts';
+
+export interface ProducerChecksDeps {
+  readonly clock: Clock;
+  readonly remote: RemoteReads;
+  readonly image: () => ClusterImage;
+}
+
+export class ProducerChecks {
+  readonly #deps: ProducerChecksDeps;
+  readonly #returning = new ReturningProducers();
+
+  constructor(deps: ProducerChecksDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Decides what the batch would be if it were appended now. Throws an ApiError if its producer id
+   * was never issued, or if the object store has yet to answer.
+   */
+  decide(partition: Partition, header: BatchHeader, kind: ProducerKind = 'sdk'): BatchDecision {
+    const { log, restoredAfterEpoch: lastEpoch } = partition;
+    const image = this.#deps.image();
+    const producer = {
+      kind,
+      isIdIssued: isProducerIdIssued(image, header.producerId),
+      entry: log.producers.entryOf(header.producerId),
+      isAdmitted: log.producers.isAdmitted(header),
+    };
+    const restore = lastEpoch === undefined ? undefined : { lastEpoch, log: partition };
+    const decision = decideBatch(header, producer, restore);
+    if (decision.kind === 'refused' && decision.reason === 'unissuedId')
+      throw unissuedId(image, header);
+    if (decision.kind !== 'needsRestoreOffset' || restore === undefined) return decision;
+    const offset = this.#restoreOffset(partition, restore.lastEpoch);
+    return decideBatch(header, producer, { ...restore, offset });
+  }
+
+  /**
+   * Carries out a decision, right before the append. Throws an ApiError if the producer must start
+   * a new epoch after a restore, or must first send its earlier batches.
+   */
+  enforce(
+    { name, log }: Partition,
+    leaderEpoch: LeaderEpoch,
+    header: BatchHeader,
+    decision: BatchDecision,
+  ): void {
+    const { producerId, baseSequence } = header;
+    const reason = decision.kind === 'refused' ? decision.reason : undefined;
+    if (reason === 'repeatAcrossRestore' || reason === 'gapAcrossRestore') {
+      throw new ApiError(
+        'UNKNOWN_PRODUCER_ID',
+        `${name} was restored, and the sequence of producer ${producerId} does not fit any more: nothing was written; ` +
+          'use a new producer id or epoch',
+      );
+    }
+    if (decision.kind !== 'resumed') return;
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (baseSequence > 0 && !this.#returning.mayResume(name, leaderEpoch, header, nowMs)) {
+      const message =
+        `${name} does not know producer ${producerId} any more: nothing was written; send the ` +
+        'batch again, after all earlier ones';
+      throw new ApiError('LEADER_NOT_AVAILABLE', message);
+    }
+    log.producers.admit(header);
+  }
+
+  /** Notes a retriable refusal, so that a Kafka client cannot resume with a later batch than this one. */
+  expectRetry(
+    { name }: Partition,
+    leaderEpoch: LeaderEpoch,
+    header: BatchHeader,
+    kind: ProducerKind = 'sdk',
+  ): void {
+    if (!isKafkaClient(kind) || header.producerId === NO_PRODUCER_ID) return;
+    this.#returning.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
+  }
+
+  /** An append never waits for the object store: this starts the load, and the producer retries. */
+  #restoreOffset(partition: Partition, lastEpoch: number): number {
+    try {
+      const end = this.#deps.remote.endOfEpoch(partition, lastEpoch as LeaderEpoch);
+      if (!(end instanceof Promise)) return end.endOffset;
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error;
+    }
+    const message = `${partition.name} must ask the store whether this batch is a repeat: try again`;
+    throw new ApiError('LEADER_NOT_AVAILABLE', message);
+  }
+}
+
+function unissuedId(image: ClusterImage, { producerId }: BatchHeader): ApiError {
+  // Another broker may have issued the id a moment ago.
+  const isToCome = serialOf(producerId) >= image.nextProducerId;
+  return new ApiError(
+    isToCome ? 'LEADER_NOT_AVAILABLE' : 'UNKNOWN_PRODUCER_ID',
+    `nothing was written: this broker does not know producer id ${producerId}. Get an id from ` +
+      `InitProducerId${isToCome ? '. If you just got this one there, try again shortly' : ''}`,
+  );
+}
