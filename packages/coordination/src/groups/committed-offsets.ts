@@ -4,7 +4,16 @@
  */
 import { ZERO_UUID } from '@relevo/base/ids';
 
+/** Who has written a committed offset. Only offsets with the origin `client` expire. */
+export type OffsetOrigin =
+  | 'client'
+  /** A mirror has copied the offset, which follows the source forwards and backwards. */
+  | 'mirror'
+  /** The group has committed here, in a topic that is mirrored. The mirror may only raise the offset. */
+  | 'clientWhileMirrored';
+
 export interface StoredOffset {
+  readonly origin: OffsetOrigin;
   /** Below 0: a mark, and the group has no offset. See `OffsetToCommit`. */
   readonly offset: number;
   /** -1: unknown. */
@@ -15,7 +24,8 @@ export interface StoredOffset {
   readonly expiresMs: number;
 }
 
-export interface KnownOffset extends StoredOffset {
+/** An offset as the coordinator describes it to others. For its origin, ask `TopicOffsets.originOf`. */
+export interface KnownOffset extends Omit<StoredOffset, 'origin'> {
   /** Since when it is this offset: a commit that repeats it does not count. */
   readonly movedMs: number;
 }
@@ -33,7 +43,8 @@ export class TopicOffsets {
   readonly #leaderEpochs: number[] = [];
   readonly #committedMs: number[] = [];
   readonly #movedMs: number[] = [];
-  // Most offsets have neither.
+  // Most offsets have the defaults for these three, and so no entry.
+  #origins: Map<number, OffsetOrigin> | undefined;
   #metadata: Map<number, string> | undefined;
   #expiresMs: Map<number, number> | undefined;
 
@@ -42,7 +53,7 @@ export class TopicOffsets {
     if (offset === NONE) return undefined;
     return {
       offset,
-      leaderEpoch: Math.max(this.storedEpoch(partition), -1),
+      leaderEpoch: this.#leaderEpochs[partition] ?? -1,
       metadata: this.#metadata?.get(partition) ?? '',
       committedMs: this.#committedMs[partition] ?? 0,
       movedMs: this.#movedMs[partition] ?? 0,
@@ -54,9 +65,8 @@ export class TopicOffsets {
     return this.topicId === topicId || this.topicId === ZERO_UUID;
   }
 
-  /** Values below -1 are explained in `mirrored-offsets.ts`. */
-  storedEpoch(partition: number): number {
-    return this.#leaderEpochs[partition] ?? -1;
+  originOf(partition: number): OffsetOrigin {
+    return this.#origins?.get(partition) ?? 'client';
   }
 
   /** Undefined for a mark, too. */
@@ -82,6 +92,8 @@ export class TopicOffsets {
     this.#offsets[partition] = value.offset;
     this.#leaderEpochs[partition] = value.leaderEpoch;
     this.#committedMs[partition] = value.committedMs;
+    if (value.origin !== 'client') (this.#origins ??= new Map()).set(partition, value.origin);
+    else this.#origins?.delete(partition);
     if (value.metadata !== '') (this.#metadata ??= new Map()).set(partition, value.metadata);
     else this.#metadata?.delete(partition);
     if (value.expiresMs >= 0) (this.#expiresMs ??= new Map()).set(partition, value.expiresMs);
@@ -98,6 +110,7 @@ export class TopicOffsets {
     if (!this.has(partition)) return;
     this.count--;
     this.#offsets[partition] = NONE;
+    this.#origins?.delete(partition);
     this.#metadata?.delete(partition);
     this.#expiresMs?.delete(partition);
   }

@@ -30,7 +30,8 @@ import type {
 } from './group-calls.ts';
 import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
-import { MirroredOffsets, isHeld } from './mirrored-offsets.ts';
+import { MirroredOffsets } from './mirrored-offsets.ts';
+import { decodeOffset } from './offset-codec.ts';
 import { OFFSETS_ONLY } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
@@ -344,7 +345,7 @@ export class GroupOffsets {
 
   #isExpired(offsets: TopicOffsets, partition: number, rules: OffsetRules, nowMs: number): boolean {
     const stored = offsets.get(partition);
-    if (stored === undefined || isHeld(offsets, partition)) return false;
+    if (stored === undefined || offsets.originOf(partition) !== 'client') return false;
     if (stored.expiresMs >= 0) return nowMs >= stored.expiresMs;
     const usedMs = Math.max(stored.committedMs, rules.stoppedMs(offsets.topicId, partition));
     if (this.#settings.isExpiryPaused?.(nowMs) === true) return false;
@@ -380,13 +381,7 @@ export class GroupOffsets {
       }
       offsets.startOver(value.topicId);
     }
-    offsets.set(partition, {
-      offset: value.offset,
-      leaderEpoch: value.leaderEpoch,
-      metadata: value.metadata,
-      committedMs: value.commitTimestamp,
-      expiresMs: value.expireTimestamp,
-    });
+    offsets.set(partition, decodeOffset(value));
   }
 }
 

@@ -1,22 +1,20 @@
 /**
- * The offsets of groups in mirrored topics. Their records have two leader epochs that no client can commit, and that clients
- * see as -1. Such an offset is held: it does not expire. The first search for expired offsets after the promotion commits it
- * again as an ordinary one, so it gets a full retention time.
+ * The offsets of groups in mirrored topics. They do not expire while the topic is mirrored; see `OffsetOrigin`.
+ * The first search for expired offsets after the promotion commits each again with the origin `client`, so it
+ * gets a full retention time.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { OffsetCommitKey } from '@relevo/kafka/gen/offset-commit-key';
 import { offsetCommitRecord } from '@relevo/kafka/gen/record-kinds';
 import { recordOf } from '../record-of.ts';
 import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
-import type { CommittedOffsets, TopicOffsets } from './committed-offsets.ts';
+import type { CommittedOffsets, StoredOffset, TopicOffsets } from './committed-offsets.ts';
 import type { CopyOffsets, OffsetRound, OffsetToCommit } from './group-calls.ts';
+import { encodeOffset } from './offset-codec.ts';
 import type { OffsetRules } from './offset-rules.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
-/** Only a mirror has written the offset, so it follows the source in both directions. */
-const COPIED = -2;
-/** The group has committed here itself, so a mirror can only raise the offset. */
-const OWN = -3;
 /** The other offsets of the group in this topic wait for the next search. */
 const RENEWAL_BYTES_MAX = 500_000;
 
@@ -27,9 +25,6 @@ interface MirroredOffsetsDeps {
   readonly rulesOf: (group: string) => OffsetRules;
   readonly refusalOf: (offset: OffsetToCommit) => CallRefusal | undefined;
 }
-
-export const isHeld = (offsets: TopicOffsets, partition: number): boolean =>
-  offsets.storedEpoch(partition) < -1;
 
 export class MirroredOffsets {
   readonly #deps: MirroredOffsetsDeps;
@@ -63,19 +58,13 @@ export class MirroredOffsets {
       const { partition, offset, metadata } = copied;
       const key = { group, topic, partition };
       const known = stored?.isOf(topicId) === true ? stored.get(partition) : undefined;
-      const isOwn = known !== undefined && stored?.storedEpoch(partition) !== COPIED;
+      const isOwn = known !== undefined && stored?.originOf(partition) !== 'mirror';
       if (pending.has(key) || (isOwn && known.offset > offset)) isAhead = true;
       else if (known?.offset !== offset || (!isOwn && known.metadata !== metadata)) {
         const refusal = refusalOf({ ...copied, topic: name, leaderEpoch: -1 });
         if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
-        const value = { ...copied, topicId, leaderEpoch: isOwn ? OWN : COPIED };
-        records.push(
-          recordOf(offsetCommitRecord, key, {
-            ...value,
-            commitTimestamp: nowMs,
-            expireTimestamp: -1,
-          }),
-        );
+        const origin = isOwn ? 'clientWhileMirrored' : 'mirror';
+        records.push(commitRecord(key, topicId, { offset, metadata, origin }, nowMs));
       }
     }
     if (rulesOf(group).reads(name)) {
@@ -89,7 +78,7 @@ export class MirroredOffsets {
     return { records, response: isAhead ? [warning] : [] };
   }
 
-  /** Holds the offsets of an idle group while their topic is mirrored, and releases them afterwards. */
+  /** Keeps the offsets of an idle group from expiring while their topic is mirrored, and undoes that afterwards. */
   renewal(
     group: string,
     topic: string,
@@ -101,15 +90,17 @@ export class MirroredOffsets {
     const renewal = { records: [] as CoordinatorRecord[], bytes: 0 };
     const found = topics.storedAs(topic);
     if (!found || !offsets.isOf(found.topicId) || rules.reads(found.name)) return renewal;
-    const holds = topics.isMirrored?.(found.topicId) === true;
+    const isMirrored = topics.isMirrored?.(found.topicId) === true;
+    const origin = isMirrored ? 'clientWhileMirrored' : 'client';
     for (const partition of offsets.partitions()) {
-      const known = isHeld(offsets, partition) !== holds && offsets.get(partition);
+      const canExpire = offsets.originOf(partition) === 'client';
+      const known = canExpire === isMirrored && offsets.get(partition);
       if (!known || pending.has({ group, topic, partition })) continue;
-      const value = { ...known, topicId: found.topicId, leaderEpoch: holds ? OWN : -1 };
-      const record = recordOf(
-        offsetCommitRecord,
+      const record = commitRecord(
         { group, topic, partition },
-        { ...value, commitTimestamp: nowMs, expireTimestamp: -1 },
+        found.topicId,
+        { ...known, origin },
+        nowMs,
       );
       renewal.records.push(record);
       renewal.bytes += record.key.length + (record.value?.length ?? 0);
@@ -117,4 +108,14 @@ export class MirroredOffsets {
     }
     return renewal;
   }
+}
+
+function commitRecord(
+  key: OffsetCommitKey,
+  topicId: string,
+  offset: Pick<StoredOffset, 'offset' | 'metadata' | 'origin'>,
+  nowMs: number,
+): CoordinatorRecord {
+  const stored = { ...offset, leaderEpoch: -1, committedMs: nowMs, expiresMs: -1 };
+  return recordOf(offsetCommitRecord, key, encodeOffset(stored, topicId));
 }

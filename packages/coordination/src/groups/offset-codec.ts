@@ -1,0 +1,32 @@
+/**
+ * Converts between committed offsets and Kafka's OffsetCommitValue. That format has no field for the
+ * origin, so the origin is stored as one of two leader epochs that no client can commit.
+ */
+import type { OffsetCommitValue } from '@relevo/kafka/gen/offset-commit-value';
+import type { StoredOffset } from './committed-offsets.ts';
+
+const EPOCH_OF_ORIGIN = { mirror: -2, clientWhileMirrored: -3 } as const;
+
+/** Only an offset with the origin `client` keeps its leader epoch. */
+export const encodeOffset = (stored: StoredOffset, topicId: string): OffsetCommitValue => ({
+  offset: stored.offset,
+  leaderEpoch: stored.origin === 'client' ? stored.leaderEpoch : EPOCH_OF_ORIGIN[stored.origin],
+  metadata: stored.metadata,
+  commitTimestamp: stored.committedMs,
+  expireTimestamp: stored.expiresMs,
+  topicId,
+});
+
+export const decodeOffset = (value: OffsetCommitValue): StoredOffset => ({
+  origin: originOf(value),
+  offset: value.offset,
+  leaderEpoch: Math.max(value.leaderEpoch, -1),
+  metadata: value.metadata,
+  committedMs: value.commitTimestamp,
+  expiresMs: value.expireTimestamp,
+});
+
+function originOf({ leaderEpoch }: OffsetCommitValue): StoredOffset['origin'] {
+  if (leaderEpoch >= -1) return 'client';
+  return leaderEpoch === EPOCH_OF_ORIGIN.mirror ? 'mirror' : 'clientWhileMirrored';
+}

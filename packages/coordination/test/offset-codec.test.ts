@@ -1,0 +1,20 @@
+import { expect, test } from 'vitest';
+import { decodeOffset, encodeOffset } from '../src/groups/offset-codec.ts';
+
+test.each([
+  [7, 'client', 7],
+  [-1, 'client', -1],
+  [-2, 'mirror', -1],
+  [-3, 'clientWhileMirrored', -1],
+])('the stored leader epoch %i has the origin %s', (stored, origin, leaderEpoch) => {
+  const value = {
+    offset: 5,
+    leaderEpoch: stored,
+    metadata: 'm',
+    commitTimestamp: 9,
+    expireTimestamp: -1,
+    topicId: 'id',
+  };
+  expect(decodeOffset(value)).toMatchObject({ origin, leaderEpoch });
+  expect(encodeOffset(decodeOffset(value), 'id')).toEqual(value);
+});
