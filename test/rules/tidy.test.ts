@@ -167,7 +167,7 @@ const BREAKS: readonly (readonly [
   [
     'importsFormNoCircle',
     'a late import of the importer',
-    () => ['packages/replicas/src/lease.ts', `await import${"('./reads.ts')"};`],
+    () => ['packages/replicas/src/lease.ts', `await import${"('./appends.ts')"};`],
   ],
   ['logFoldersKeepTheirOrder', 'a file outside the folders', source('log', '')],
   [

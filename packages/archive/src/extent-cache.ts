@@ -7,6 +7,7 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
+import { Loading, untilLoaded } from './loading.ts';
 
 const UNREAD_MS = 2000;
 /** A failed load is not repeated for this long, and its readers get the error. */
@@ -52,12 +53,12 @@ export class ExtentCache<Value extends object> {
     return this.#find(idOf(extent)) !== undefined;
   }
 
-  /** The value, or a promise of the time to ask again. Throws if the load has just failed. */
-  peek(extent: Extent): Value | Promise<void> {
+  /** Returns the cached value, or starts to load it. Throws if the load has just failed. */
+  peek(extent: Extent): Value | Loading {
     const id = idOf(extent);
     const entry = this.#find(id) ?? this.#load(extent, this.#bytesMax);
-    if (entry === undefined) return this.#untilRoom();
-    if (entry.outcome === undefined) return entry.loaded;
+    if (entry === undefined) return new Loading(this.#untilRoom());
+    if (entry.outcome === undefined) return new Loading(entry.loaded);
     this.#use(id, entry);
     if ('error' in entry.outcome) throw entry.outcome.error;
     return entry.outcome.value;
@@ -135,17 +136,6 @@ export class ExtentCache<Value extends object> {
       });
     });
     return this.#pause;
-  }
-}
-
-/** Repeats a function like `ExtentCache.peek` until it has a value or throws. */
-export async function untilLoaded<Value extends object>(
-  peek: () => Value | Promise<void>,
-): Promise<Value> {
-  for (;;) {
-    const found = peek();
-    if (!(found instanceof Promise)) return found;
-    await found;
   }
 }
 

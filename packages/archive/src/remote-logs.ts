@@ -10,7 +10,8 @@ import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import { ExtentCache, untilLoaded } from './extent-cache.ts';
+import { Loading, untilLoaded } from './loading.ts';
+import { ExtentCache } from './extent-cache.ts';
 import { BLOCK, RANGE, extentOf, walk } from './manifest.ts';
 import type { Objects } from './objects.ts';
 import type { Block } from './range-writer.ts';
@@ -77,17 +78,17 @@ export class RemoteLogs {
   readonly page = (extent: Extent): Promise<Manifest> => this.#pages.get(extent);
 
   /** See `ExtentCache.peek`. */
-  peekPage(extent: Extent): Manifest | Promise<void> {
+  peekPage(extent: Extent): Manifest | Loading {
     return this.#pages.peek(extent);
   }
 
   /**
-   * The block with `offset`, or a promise of the time to ask again. Throws a StoreError. Copy its bytes before any wait,
+   * The block with `offset`. Throws a StoreError. Copy its bytes before any wait,
    * because their memory is used again. `reader` stands for those who read this partition in order.
    */
-  block(log: RemoteLog, offset: number, reader?: object): Block | Promise<void> {
+  block(log: RemoteLog, offset: number, reader?: object): Block | Loading {
     const entry = this.#locate(log.manifest, offset);
-    if (entry instanceof Promise) return entry;
+    if (entry instanceof Loading) return entry;
     if (entry === undefined || entry.startOffset > offset) {
       const what = `offset ${offset} is neither on the disk nor in ${this.#deps.objects.location}`;
       throw new StoreError('NOT_FOUND', `${what}: continue at a later offset`);
@@ -96,11 +97,11 @@ export class RemoteLogs {
     const batches = this.#blocks.peek(extentOf(entry));
     if (reader !== undefined) {
       const before = wasAsked ? (this.#readAhead.get(reader) ?? 1) : 1;
-      const count = Math.min(batches instanceof Promise ? 2 * before : before, READ_AHEAD_MAX);
+      const count = Math.min(batches instanceof Loading ? 2 * before : before, READ_AHEAD_MAX);
       this.#readAhead.set(reader, count);
       this.#prefetch(log, entry.endOffset, count);
     }
-    if (batches instanceof Promise) return batches;
+    if (batches instanceof Loading) return batches;
     return { startOffset: entry.startOffset, batches, aborted: entry.aborted };
   }
 
@@ -148,7 +149,7 @@ export class RemoteLogs {
   ): AsyncGenerator<TimestampedOffset> {
     const bytes = await untilLoaded(() => {
       const cached = this.#blocks.peek(extentOf(block));
-      return cached instanceof Promise ? cached : cached.slice();
+      return cached instanceof Loading ? cached : cached.slice();
     });
     let wantedMs = sinceMs;
     for (const { at } of batchesOf(bytes)) {
@@ -166,9 +167,9 @@ export class RemoteLogs {
   }
 
   /** The first block that ends above `offset`. */
-  #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | Promise<void> {
+  #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | Loading {
     const page = extent && this.#pages.peek(extent);
-    if (page === undefined || page instanceof Promise) return page;
+    if (page === undefined || page instanceof Loading) return page;
     const at = page.entries.findIndex(({ endOffset }) => endOffset > offset);
     const [entry, next] = at < 0 ? [] : page.entries.slice(at, at + 2);
     if (entry?.height === BLOCK) return entry;
@@ -181,7 +182,7 @@ export class RemoteLogs {
     try {
       for (let offset = from, left = count; left > 0; left--) {
         const entry = this.#locate(manifest, offset);
-        if (entry === undefined || entry instanceof Promise) return;
+        if (entry === undefined || entry instanceof Loading) return;
         if (!this.#blocks.prefetch(extentOf(entry))) return;
         offset = entry.endOffset;
       }

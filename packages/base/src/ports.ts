@@ -189,6 +189,9 @@ export interface Disk {
 /** Returns memory of this length. Its content is undefined. */
 export type Allocate = (length: number) => Uint8Array;
 
+/** Like `Allocate`, within a budget: it returns undefined if the budget has no room. */
+export type TryAllocate = (length: number) => Uint8Array | undefined;
+
 export interface Codec<Message> {
   /** The result is what `allocate` returned, if the codec uses it. */
   encode(message: Message, allocate?: Allocate): Uint8Array;

@@ -10,7 +10,8 @@ import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch
 /** For one partition of a request. The consumer's next request goes on from there. */
 const READS_MAX = 256;
 
-type Batches = Uint8Array | Promise<Uint8Array>;
+/** Undefined if the reader had no memory for the batches. */
+type Batches = Uint8Array | undefined | Promise<Uint8Array | undefined>;
 
 export interface SkippedEmpty {
   readonly keepsLast: boolean;
@@ -27,6 +28,7 @@ export interface FurtherReads {
 
 /** `batches`: whole ones, as `read` returns them. */
 export function withoutEmpty(batches: Batches, further: FurtherReads, reads = 1): Batches {
+  if (batches === undefined) return undefined;
   if (batches instanceof Promise) {
     return batches.then((bytes) => withoutEmpty(bytes, further, reads));
   }

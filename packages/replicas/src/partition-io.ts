@@ -2,9 +2,10 @@
  * The interface of a broker's partitions. Client services and coordinators append, read and watch
  * only through it. Nothing below it knows a client protocol.
  */
+import type { Loading } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
-import type { Allocate } from '@relevo/base/ports';
+import type { TryAllocate } from '@relevo/base/ports';
 import type { EpochEnd } from '@relevo/broker/divergence';
 import type { ProducerKind } from '@relevo/log/producers/batch-decision';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
@@ -218,10 +219,13 @@ export interface ReadOptions {
   readonly upTo?: ReadEnd | 'logEnd';
   /** Leaves out batches that compaction has emptied; see `empty-batches.ts`. Default: none. */
   readonly skipsEmpty?: SkippedEmpty | undefined;
-  /** Returns the memory for the batches; it may be called more than once. Default: new memory. */
-  readonly allocate?: Allocate;
-  /** If the records must come from the store, the read returns none, and tells when to read again. Default: it waits. */
-  readonly onLoading?: (loaded: Promise<void>) => void;
+  /**
+   * Returns the memory for the batches; it may be called more than once. If it refuses, the read
+   * returns the partition's offsets without batches. Default: new memory.
+   */
+  readonly allocate?: TryAllocate;
+  /** If false, a read that needs the object store returns at once, with `loading`. Default: true. */
+  readonly waitsForStore?: boolean;
 }
 
 export interface ReadRecords {
@@ -237,6 +241,8 @@ export interface ReadRecords {
   readonly logStartOffset: Offset;
   /** The leader returns no batches, because the client is to read from this follower. */
   readonly readReplica?: BrokerId;
+  /** There are no batches yet, because they are on their way from the object store. */
+  readonly loading?: Loading;
 }
 
 /** Records that the client has read were truncated from the log. */

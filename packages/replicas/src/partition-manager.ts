@@ -74,7 +74,9 @@ import { logSizes } from './log-sizes.ts';
 import type { TopicLogs } from './log-sizes.ts';
 import { PartitionMetrics } from './partition-metrics.ts';
 import { PartitionTable } from './partition-table.ts';
-import { Reads } from './reads.ts';
+import { PartitionQueries } from './reading/partition-queries.ts';
+import { PartitionReader } from './reading/partition-reader.ts';
+import { ReadChecks } from './reading/read-checks.ts';
 import { RecordDeletions } from './cleanup/record-deletions.ts';
 import { ReceiptChecks } from './integrity/receipt-checks.ts';
 import { Reconciler } from './reconciler.ts';
@@ -178,7 +180,9 @@ export class PartitionManager implements PartitionIo {
   readonly #turn: LoopTurn;
   readonly #archive: BrokerArchive;
   readonly #appends: Appends;
-  readonly #reads: Reads;
+  readonly #damageChecks: DamageChecks;
+  readonly #reader: PartitionReader;
+  readonly #queries: PartitionQueries;
   readonly #followerReads: FollowerReads | undefined;
   readonly #deletions: RecordDeletions;
   readonly #watchers = new Watchers();
@@ -209,6 +213,7 @@ export class PartitionManager implements PartitionIo {
     this.#topics = new TopicMetrics({ ...deps, table }, options.topicMetricsMax);
     const reviewIsr = (partition: Partition): void => this.#reviewIsr(partition);
     const checks = new DamageChecks({ ...deps, metrics });
+    this.#damageChecks = checks;
     const { topicDefaults } = options;
     const settingsOf = (topic: TopicImage): TopicSettings => this.#reconciler.settingsOf(topic);
     const applyRetention = (partition: Partition): void => void this.#retention.applyTo(partition);
@@ -253,7 +258,9 @@ export class PartitionManager implements PartitionIo {
       ...shared,
       prioritize: (topicId, number) => this.#reconciler.prioritize(topicId, number),
     });
-    this.#reads = new Reads(shared);
+    const readChecks = new ReadChecks(shared);
+    this.#reader = new PartitionReader({ ...shared, readChecks });
+    this.#queries = new PartitionQueries({ ...shared, readChecks });
     this.newReplicas = new NewReplicas({
       ...shared,
       sentTo: (target, led) => this.#server.sentTo(target, led),
@@ -388,16 +395,16 @@ export class PartitionManager implements PartitionIo {
   }
 
   led(at: PartitionAddress): LedPartition | undefined {
-    const led = this.#reads.led(at);
+    const led = this.#queries.led(at);
     return led?.held.isHidden === true ? undefined : led;
   }
 
   followed(at: PartitionAddress): FollowedPartition | undefined {
-    return this.#reads.followed(at);
+    return this.#queries.followed(at);
   }
 
   ledForMarkers(at: PartitionAddress): LedPartition | undefined {
-    return this.#reads.led(at);
+    return this.#queries.led(at);
   }
 
   append(
@@ -427,19 +434,19 @@ export class PartitionManager implements PartitionIo {
   }
 
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
-    return this.#reads.read(at, options);
+    return this.#reader.read(at, options);
   }
 
   offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetOutcome[]> {
-    return this.#reads.offsetsFor(queries);
+    return this.#queries.offsetsFor(queries);
   }
 
   epochEnds(queries: readonly EpochQuery[]): Promise<readonly EpochOutcome[]> {
-    return this.#reads.epochEnds(queries);
+    return this.#queries.epochEnds(queries);
   }
 
   producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal {
-    return this.#reads.producers(at);
+    return this.#queries.producers(at);
   }
 
   deleteBefore(
@@ -452,7 +459,8 @@ export class PartitionManager implements PartitionIo {
   }
 
   damageReported(at: PartitionAddress, offset: number): void {
-    this.#reads.damageReported(at, offset);
+    const partition = this.#table.find(at.topicId, at.partition);
+    if (partition !== undefined) this.#damageChecks.reported(partition, offset, 'client');
   }
 
   watch(watcher: PartitionWatcher): () => void {

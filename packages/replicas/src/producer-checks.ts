@@ -3,6 +3,7 @@
  * object store, and turns the decision into an error or an admission. Refusals that follow from the
  * log alone, such as a gap, are thrown by the log at the append.
  */
+import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -98,7 +99,7 @@ export class ProducerChecks {
   #restoreOffset(partition: Partition, lastEpoch: number): number {
     try {
       const end = this.#deps.remote.endOfEpoch(partition, lastEpoch as LeaderEpoch);
-      if (!(end instanceof Promise)) return end.endOffset;
+      if (!(end instanceof Loading)) return end.endOffset;
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
     }

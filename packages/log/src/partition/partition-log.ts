@@ -16,7 +16,6 @@ import { messageOf } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import type { Allocate } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { Segment } from '../segment/segment.ts';
@@ -52,6 +51,7 @@ import type { TransactionState } from '../producers/transaction-state.ts';
 import { LogParts } from './log-parts.ts';
 import type { CompactionHost } from '../compaction/compaction-pass.ts';
 import { LogReads } from '../segment/log-reads.ts';
+import type { LogReadOptions } from '../segment/log-reads.ts';
 import type { ScrubHost } from '../segment/log-scrub.ts';
 import { LogCheckpoints } from './log-checkpoints.ts';
 import { LogRetention } from './log-retention.ts';
@@ -359,16 +359,23 @@ export class PartitionLog {
    * `maxBytes`, and none that ends above `upTo` (the high watermark or the log end). With
    * `atLeastOne` the first one is returned even if it is larger. Synchronous if the bytes are
    * certainly in memory. Throws or rejects with a LogError: `outOfRange`, or `corrupt` or
-   * `offline`, after which the log is offline. `allocate` may be called more than once.
+   * `offline`, after which the log is offline.
    */
   read(
     from: Offset,
     maxBytes: number,
     upTo: Offset,
     atLeastOne: boolean,
-    allocate?: Allocate,
   ): Uint8Array | Promise<Uint8Array> {
-    return this.#reads.read({ from, maxBytes, upTo, atLeastOne, allocate });
+    return this.#reads.read({ from, maxBytes, upTo, atLeastOne });
+  }
+
+  /**
+   * Like `read`, into memory from `allocate`, which may be called more than once. The result is
+   * undefined if `allocate` has refused.
+   */
+  readInto(options: LogReadOptions): Uint8Array | undefined | Promise<Uint8Array | undefined> {
+    return this.#reads.read(options);
   }
 
   /**

@@ -47,7 +47,7 @@ export interface ReadHost {
   damaged(what: string, cause: unknown, segment: Segment): LogError;
 }
 
-export type ReadWish = Omit<ReadRequest, 'segment' | keyof BatchCheck>;
+export type LogReadOptions = Omit<ReadRequest, 'segment' | keyof BatchCheck>;
 
 export class LogReads {
   readonly #host: ReadHost;
@@ -59,7 +59,12 @@ export class LogReads {
     this.#check = { crc32c: host.deps.crc32c, epochAt };
   }
 
-  read(options: ReadWish): Uint8Array | Promise<Uint8Array> {
+  /** See `PartitionLog.read`. Only a read with `allocate` can end without a result. */
+  read(
+    options: LogReadOptions & { readonly allocate?: undefined },
+  ): Uint8Array | Promise<Uint8Array>;
+  read(options: LogReadOptions): Uint8Array | undefined | Promise<Uint8Array | undefined>;
+  read(options: LogReadOptions): Uint8Array | undefined | Promise<Uint8Array | undefined> {
     const { directory, segments, recent } = this.#host;
     const { start, end } = this.#host.range();
     const { from, maxBytes, atLeastOne, byName = false, allocate } = options;
@@ -105,7 +110,7 @@ export class LogReads {
       const segment = segments.of(from);
       const options = { from, upTo, maxBytes: left, atLeastOne: true };
       const found = await this.#readLater({ ...options, ...this.#check, segment });
-      if (found.length === 0) return;
+      if (found === undefined || found.length === 0) return;
       for (let at = 0; at < found.length; at += sizeInBytesAt(found, at)) {
         from = nextOffsetAt(found, at);
       }
@@ -113,12 +118,15 @@ export class LogReads {
     }
   }
 
-  #readNow(request: ReadRequest): Uint8Array {
+  #readNow(request: ReadRequest): Uint8Array | undefined {
     for (let attempt = 0; ; attempt++) {
       try {
         const plan = new ReadPlan(request);
         for (;;) {
-          const bytes = request.allocate?.(plan.length) ?? new Uint8Array(plan.length);
+          const bytes = request.allocate
+            ? request.allocate(plan.length)
+            : new Uint8Array(plan.length);
+          if (bytes === undefined) return undefined;
           const length = request.segment.file().readSync(bytes, plan.position);
           const found = plan.take(length === bytes.length ? bytes : bytes.subarray(0, length));
           if (found !== undefined) return found;
@@ -129,7 +137,7 @@ export class LogReads {
     }
   }
 
-  async #readLater(request: ReadRequest): Promise<Uint8Array> {
+  async #readLater(request: ReadRequest): Promise<Uint8Array | undefined> {
     const { segment } = request;
     const generation = this.#host.generation();
     const isStale = (): boolean => this.#host.generation() !== generation || segment.isRemoved;
@@ -140,6 +148,7 @@ export class LogReads {
         const plan = new ReadPlan(request);
         for (;;) {
           const into = request.allocate?.(plan.length);
+          if (request.allocate && into === undefined) return undefined;
           const bytes = await (opened ?? segment.file()).read(plan.position, plan.length, into);
           if (isStale()) return await this.read(request);
           const found = plan.take(bytes);

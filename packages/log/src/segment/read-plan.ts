@@ -16,7 +16,7 @@ import {
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
 import type { Offset } from '@relevo/base/ids';
-import type { Allocate } from '@relevo/base/ports';
+import type { TryAllocate } from '@relevo/base/ports';
 import type { Segment } from './segment.ts';
 import { flawOfBatch, mayFollow } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
@@ -36,7 +36,7 @@ export interface ReadRequest extends BatchCheck {
   /** Opens the file again, instead of using the segment's handle. Default: false. */
   readonly byName?: boolean;
   /** Returns the memory to read into. Default: new memory. */
-  readonly allocate?: Allocate | undefined;
+  readonly allocate?: TryAllocate | undefined;
 }
 
 /** The file or the index is damaged. */

@@ -1,5 +1,5 @@
 /** Answers about the offsets of a partition that lie below its local log. All may fail with a StoreError. */
-import { untilLoaded } from '@relevo/archive/extent-cache';
+import { Loading, untilLoaded } from '@relevo/archive/loading';
 import type { Block } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogs } from '@relevo/archive/remote-logs';
@@ -10,11 +10,7 @@ import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { LeaderEpochCache } from '@relevo/log/files/leader-epoch-cache';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
-import { endOffsetOf } from '@relevo/record/validate';
-import type { ReadOptions } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
-
-type Wanted = Pick<ReadOptions, 'offset' | 'maxBytes' | 'atLeastOne' | 'allocate'>;
 
 export class RemoteReads {
   readonly #remote: RemoteLogs;
@@ -23,27 +19,16 @@ export class RemoteReads {
     this.#remote = remote;
   }
 
-  /** Like `PartitionLog.read`, from one block; or a promise of the time to ask again. */
-  read(partition: Partition, wanted: Wanted, upTo: Offset): Block | Promise<void> {
-    const { offset, maxBytes, atLeastOne, allocate } = wanted;
-    const block = this.#remote.block(partition.pointer, offset, partition);
-    if (block instanceof Promise) return block;
-    const cached = sliceBatches(block.batches, offset, { upTo, maxBytes, atLeastOne });
-    const end = endOffsetOf(cached);
-    if (end === undefined) return { startOffset: offset, batches: cached, aborted: [] };
-    const batches = allocate?.(cached.length) ?? new Uint8Array(cached.length);
-    batches.set(cached);
-    const aborted = block.aborted.filter(
-      ({ firstOffset, lastOffset }) => firstOffset < end && lastOffset >= offset,
-    );
-    return { startOffset: offset, batches, aborted };
+  /** Returns the cached block with `offset`, and reads ahead. Copy its bytes before any wait. */
+  blockAt(partition: Partition, offset: number): Block | Loading {
+    return this.#remote.block(partition.pointer, offset, partition);
   }
 
   /** The batch with `offset`. */
   batchAt({ pointer }: Partition, offset: number): Promise<Block> {
     return untilLoaded(() => {
       const block = this.#remote.block(pointer, offset);
-      if (block instanceof Promise) return block;
+      if (block instanceof Loading) return block;
       return { ...block, batches: sliceBatches(block.batches, offset, { maxBytes: 0 }).slice() };
     });
   }
@@ -74,14 +59,14 @@ export class RemoteReads {
     return found !== undefined && found.offset < upTo ? found : undefined;
   }
 
-  /** Where an epoch ends; or a promise of the time to ask again. The local log has forgotten those before its start. */
-  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | Promise<void> {
+  /** Where an epoch ends. The local log has forgotten those before its start. */
+  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | Loading {
     const { manifest, isTiered, lastEpoch, endOffset } = partition.pointer;
     const local = partition.endOffsetForEpoch(epoch);
     if (!isTiered || !manifest || epoch >= lastEpoch || local.endOffset > partition.logStartOffset)
       return local;
     const root = this.#remote.peekPage(manifest);
-    if (root instanceof Promise) return root;
+    if (root instanceof Loading) return root;
     // They were taken from batches, and have passed their checksum.
     const epochs = LeaderEpochCache.of(root.epochs as readonly EpochEntry[]);
     return epochs.endOffset(epoch, endOffset as Offset);

@@ -7,7 +7,7 @@ import type { Scope } from '@relevo/archive/keys';
 import { isLost, unavailable } from '@relevo/archive/objects';
 import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
 import type { Block } from '@relevo/archive/range-writer';
-import { defined } from '@relevo/base/assert';
+import { assert, defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -156,13 +156,10 @@ export class Uploader {
     const { log, name } = this.partition;
     const { memory } = this.#parts;
     let last: Uint8Array = new Uint8Array(0);
-    const read = await log.read(
-      from as Offset,
-      bytesMax,
-      upTo as Offset,
-      true,
-      (length) => (last = memory.take(length)),
-    );
+    const allocate = (length: number): Uint8Array => (last = memory.take(length));
+    const range = { from: from as Offset, upTo: upTo as Offset };
+    const read = await log.readInto({ ...range, maxBytes: bytesMax, atLeastOne: true, allocate });
+    assert(read !== undefined, 'an upload always gets memory');
     this.checkLeads();
     const end = endOffsetOf(read);
     if (end === undefined || from < log.logStartOffset)

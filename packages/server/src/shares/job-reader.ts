@@ -227,7 +227,6 @@ export class JobReader {
       return bytes;
     };
     const { leaderEpoch } = this.#at;
-    let loading: Promise<void> | undefined;
     const read = await partitions.read(this.#at, {
       offset,
       leaderEpoch,
@@ -235,10 +234,11 @@ export class JobReader {
       atLeastOne: true,
       upTo,
       allocate,
-      onLoading: (loaded) => void (loading = loaded),
+      waitsForStore: false,
     });
-    if (loading !== undefined) {
-      await (hasTurn ? reads.yieldUntil(loading) : loading);
+    if (read.kind === 'records' && read.loading !== undefined) {
+      const { ready } = read.loading;
+      await (hasTurn ? reads.yieldUntil(ready) : ready);
       return this.#isClosed ? undefined : this.#read(offset, maxBytes, upTo, visit, hasTurn);
     }
     if (read.kind === 'refused') throw new ApiError(read.code, read.message);

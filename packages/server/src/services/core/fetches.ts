@@ -8,8 +8,7 @@
  *
  * Each pass asks `Access`, so a request that has waited gets no records without the right.
  *
- * Records in the store are loaded for all partitions at once, and hold up no others. A load goes on after the response, and
- * serves the next request. A request that finds nothing else waits for it, also beyond its own deadline.
+ * `StoreWaits` changes the deadline of a request whose records are in the object store.
  *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
@@ -38,6 +37,7 @@ import type { Caller } from './caller.ts';
 import type { FetchBudget } from './fetch-budget.ts';
 import type { Claim } from './memory-pool.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
+import { StoreWaits } from './store-waits.ts';
 import type { Topics } from './topics.ts';
 
 export type { ReadEnd };
@@ -52,15 +52,6 @@ export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
 /** With read_committed. The list of aborted transactions needs room too, and its size is not known before. */
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
-/** After this time, partitions whose records are still being loaded get an error that clients retry. */
-const LOAD_WAIT_MS = 3000;
-/** A client may repeat a failed fetch at once, so an error of the store waits this long for other records. */
-const STORE_ERROR_WAIT_MS = 250;
-const SLOW_STORE: ReadRefusal = {
-  kind: 'refused',
-  code: 'OFFSET_NOT_AVAILABLE',
-  message: 'the records are still being loaded from the store: try again',
-};
 /** The most that one aborted transaction adds to a response. */
 const ABORTED_BYTES = 32;
 
@@ -176,13 +167,7 @@ interface Gathered {
   /** The size of the read for which the budget had no room; 0: there was none. */
   lackedBytes: number;
   readonly bytesMax: number;
-  /** The partitions whose records are on their way from the store. */
-  loading?: Map<FetchTarget, Promise<void>>;
-  hasStoreError?: true;
 }
-
-/** Ends a read from within: only the log knows how large the next batch is. */
-const NO_ROOM = new Error('the budget has no room for this read');
 
 const nothingYet = (bytesMax: number): Gathered => ({
   parts: [],
@@ -353,11 +338,8 @@ export class Fetches {
     const isEnough =
       found.bytes >= Math.max(1, request.minBytes) ||
       (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
-    const loading = found.bytes === 0 ? found.loading : undefined;
-    const awaited = request.isPoll === true ? undefined : loading;
-    if (awaited) fetch.deadlineMs = Math.max(fetch.deadlineMs, fetch.sinceMs + LOAD_WAIT_MS);
-    if (found.hasStoreError)
-      fetch.deadlineMs = Math.min(fetch.deadlineMs, fetch.sinceMs + STORE_ERROR_WAIT_MS);
+    const store = new StoreWaits(found, request.isPoll === true);
+    fetch.deadlineMs = store.deadlineOf(fetch);
     const isLate = fetch.isStarved || this.#deps.clock.monotonicMs() >= fetch.deadlineMs;
     if (isEnough || found.mustRespond || isLate || found.parts.length === 0) {
       this.#bytes.add(found.bytes);
@@ -367,8 +349,12 @@ export class Fetches {
         if (request.rack && this.#deps.partitions.followed(target))
           this.#followerBytes.add(outcome.batches.length);
       }
+      const parts = found.parts.map((part) => {
+        const refusal = store.refusalFor(part.outcome);
+        return refusal ? { ...part, outcome: this.#withEnds(part.target, refusal) } : part;
+      });
       try {
-        fetch.reply(awaited ? this.#refusing(awaited, found.parts) : found.parts, release);
+        fetch.reply(parts, release);
       } finally {
         fetch.claim.release();
       }
@@ -386,22 +372,10 @@ export class Fetches {
     fetch.missingBytes = Math.max(1, request.minBytes) - found.bytes;
     this.#purgatoryOf(request).add(fetch);
     this.#watchDeadlines();
-    if (loading)
-      void Promise.race(loading.values()).then(() => {
-        if (this.#purgatoryOf(request).remove(fetch)) this.#serve(fetch);
-      });
+    store.whenLoaded(() => {
+      if (this.#purgatoryOf(request).remove(fetch)) this.#serve(fetch);
+    });
     return false;
-  }
-
-  /** A response without any records would look like the end of the log. */
-  #refusing(
-    loading: ReadonlyMap<FetchTarget, unknown>,
-    parts: readonly FetchedPart[],
-  ): FetchedPart[] {
-    return parts.map(({ target, outcome }) => ({
-      target,
-      outcome: loading.has(target) ? this.#withEnds(target, SLOW_STORE) : outcome,
-    }));
   }
 
   #purgatoryOf({ upTo = 'committed' }: FetchRequest): FetchPurgatory<HeldPartition, Fetch> {
@@ -450,16 +424,8 @@ export class Fetches {
       }
       return outcome;
     };
-    const again = (error: unknown): ReadOutcome | Promise<ReadOutcome> => {
-      if (error !== NO_ROOM) throw error;
-      return this.#readLog(fetch, target, found);
-    };
-    try {
-      const outcome = this.#readLog(fetch, target, found);
-      return outcome instanceof Promise ? outcome.then(freeUnused, again) : freeUnused(outcome);
-    } catch (error) {
-      return again(error);
-    }
+    const outcome = this.#readLog(fetch, target, found);
+    return outcome instanceof Promise ? outcome.then(freeUnused) : freeUnused(outcome);
   }
 
   #readLog(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
@@ -472,12 +438,12 @@ export class Fetches {
     const left = mayRead ? Math.min(request.maxBytes || limit, limit, found.bytesMax) - bytes : 0;
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
-    const allocate = (length: number): Uint8Array => {
+    const allocate = (length: number): Uint8Array | undefined => {
       // A large batch is read twice, and the size of the first attempt varies. It must not count.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
       if (fetch.cancelled || (needed > claim.bytes && !claim.trySet(needed))) {
         found.lackedBytes = needed;
-        throw NO_ROOM;
+        return undefined;
       }
       found.memoryBytes += length;
       const taken = this.#deps.memory.take(length);
@@ -495,7 +461,7 @@ export class Fetches {
       skipsEmpty,
       allocate,
       zone: rack && !target.leaderOnly ? { rack, listener: caller.listener } : undefined,
-      onLoading: (loaded: Promise<void>) => void (found.loading ??= new Map()).set(target, loaded),
+      waitsForStore: false,
     };
     return this.#deps.partitions.read(target, options);
   }
@@ -554,6 +520,5 @@ function add(found: Gathered, target: FetchTarget, outcome: FetchOutcome): void 
     found.bytes += outcome.batches.length;
     found.abortedBytes += outcome.aborted.length * ABORTED_BYTES;
     found.mustRespond ||= outcome.readReplica !== undefined;
-  } else if (outcome.kind === 'refused' && outcome.isOfStore) found.hasStoreError = true;
-  else found.mustRespond = true;
+  } else if (outcome.kind !== 'refused' || !outcome.isOfStore) found.mustRespond = true;
 }

@@ -1,0 +1,20 @@
+/** The result of a lookup whose value is not in memory yet, but on its way from the object store. */
+export class Loading {
+  /** Resolves when the lookup is worth repeating. It never rejects: the repeated lookup throws instead. */
+  readonly ready: Promise<void>;
+
+  constructor(ready: Promise<void>) {
+    this.ready = ready;
+  }
+}
+
+/** Repeats a lookup until it returns a value or throws. */
+export async function untilLoaded<Value extends object>(
+  lookUp: () => Value | Loading,
+): Promise<Value> {
+  for (;;) {
+    const found = lookUp();
+    if (!(found instanceof Loading)) return found;
+    await found.ready;
+  }
+}

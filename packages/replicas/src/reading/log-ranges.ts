@@ -1,0 +1,149 @@
+/**
+ * The two ranges of a partition's offsets, behind one interface. A range only gets bytes: it knows
+ * nothing of leases or clients.
+ *
+ *     logStartOffset          localLogStartOffset          logEndOffset
+ *           ├── remote: object store ──┼──── local: the disk ────┤
+ */
+import { Loading } from '@relevo/archive/loading';
+import { sliceBatches } from '@relevo/archive/remote-logs';
+import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import type { Clock } from '@relevo/base/ports';
+import type { ClientLatency } from '@relevo/broker/client-latency';
+import { LogError } from '@relevo/log/files/log-error';
+import { NONE_ABORTED } from '@relevo/record/batch-filter';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
+import { endOffsetOf } from '@relevo/record/validate';
+import type { RemoteReads } from '../archive/remote-reads.ts';
+import { withoutEmpty } from '../empty-batches.ts';
+import type { FurtherReads } from '../empty-batches.ts';
+import type { ReadOptions } from '../partition-io.ts';
+import type { Partition } from '../partition.ts';
+
+export interface LogRange {
+  /**
+   * Reads whole batches from `options.offset` on, and none that ends above `end`. Returns a promise
+   * only while it reads the disk. Fails with a LogError or a StoreError.
+   */
+  read(partition: Partition, options: ReadOptions, end: Offset): RangeRead | Promise<RangeRead>;
+}
+
+export type RangeRead =
+  /** `aborted` lists the aborted transactions that overlap the batches, if the read is `stable`. */
+  | {
+      readonly kind: 'batches';
+      readonly batches: Uint8Array;
+      readonly aborted: readonly AbortedTransaction[];
+    }
+  | { readonly kind: 'loading'; readonly loading: Loading }
+  /** `ReadOptions.allocate` has refused. */
+  | { readonly kind: 'noMemory' }
+  /** The reader skips empty batches, and there are no others before `nextOffset`. */
+  | { readonly kind: 'onlyEmpty'; readonly nextOffset: Offset }
+  /** Local retention has deleted the segment during the read, but the object store has the records. */
+  | { readonly kind: 'movedToStore' }
+  /** The log has changed during the read, so the batches or their aborted transactions may be outdated. */
+  | { readonly kind: 'stale' };
+
+const NOTHING: Uint8Array = new Uint8Array(0);
+
+export interface LocalRangeDeps {
+  readonly clock: Clock;
+  readonly latency: ClientLatency;
+}
+
+export class LocalRange implements LogRange {
+  readonly #deps: LocalRangeDeps;
+
+  constructor(deps: LocalRangeDeps) {
+    this.#deps = deps;
+  }
+
+  read(partition: Partition, options: ReadOptions, end: Offset): RangeRead | Promise<RangeRead> {
+    const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo } = options;
+    const { leader, follower } = partition;
+    const read: FurtherReads['read'] = (from) =>
+      partition.log.readInto({ from, maxBytes, upTo: end, atLeastOne, allocate });
+    let batches = read(offset as Offset);
+    if (skipsEmpty !== undefined) batches = withoutEmpty(batches, { skipsEmpty, end, read });
+    if (batches === undefined) return { kind: 'noMemory' };
+    if (!(batches instanceof Promise)) return withLocalAborts(partition, options, batches);
+    const { clock, latency } = this.#deps;
+    const askedMs = clock.monotonicMs();
+    return batches.then(
+      (bytes): RangeRead => {
+        if (bytes === undefined) return { kind: 'noMemory' };
+        const nowMs = clock.monotonicMs();
+        latency.observe(nowMs - askedMs, nowMs);
+        // A new role may have truncated the log, and retention trims the index of aborted transactions.
+        const mayLackAborts =
+          upTo === 'stable' &&
+          (partition.leader !== leader || !partition.isOpen || offset < partition.logStartOffset);
+        if (mayLackAborts || partition.follower !== follower) return { kind: 'stale' };
+        return withLocalAborts(partition, options, bytes);
+      },
+      (error: unknown): RangeRead => {
+        const isDeleted = error instanceof LogError && error.kind === 'outOfRange';
+        if (isDeleted && partition.pointer.isTiered) return { kind: 'movedToStore' };
+        throw error;
+      },
+    );
+  }
+}
+
+/** Each read is served from one cached block, which lists its own aborted transactions. */
+export class RemoteRange implements LogRange {
+  readonly #remote: RemoteReads;
+
+  constructor(remote: RemoteReads) {
+    this.#remote = remote;
+  }
+
+  read(partition: Partition, options: ReadOptions, end: Offset): RangeRead {
+    const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo } = options;
+    const block = this.#remote.blockAt(partition, offset);
+    if (block instanceof Loading) return { kind: 'loading', loading: block };
+    const cached = sliceBatches(block.batches, offset, { upTo: end, maxBytes, atLeastOne });
+    const nextOffset = endOffsetOf(cached);
+    if (nextOffset === undefined)
+      return { kind: 'batches', batches: NOTHING, aborted: NONE_ABORTED };
+    const copy = allocate ? allocate(cached.length) : new Uint8Array(cached.length);
+    if (copy === undefined) return { kind: 'noMemory' };
+    copy.set(cached);
+    // A tiered topic has empty batches if it was compacted earlier.
+    const batches = skipsEmpty
+      ? withoutEmpty(copy, { skipsEmpty, end, read: () => undefined })
+      : copy;
+    if (!(batches instanceof Uint8Array)) return { kind: 'onlyEmpty', nextOffset };
+    if (upTo !== 'stable') return { kind: 'batches', batches, aborted: NONE_ABORTED };
+    if (isMutated('remote-aborts-from-local-log'))
+      return withLocalAborts(partition, options, batches);
+    const aborted = block.aborted.filter(
+      (transaction) => transaction.firstOffset < nextOffset && transaction.lastOffset >= offset,
+    );
+    return { kind: 'batches', batches, aborted };
+  }
+}
+
+const withLocalAborts = (
+  partition: Partition,
+  { offset, upTo }: ReadOptions,
+  batches: Uint8Array,
+): RangeRead => ({
+  kind: 'batches',
+  batches,
+  aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED,
+});
+
+/** Transactions that were aborted during the read begin after the batches, so they are not listed. */
+function abortedIn(
+  { log, follower }: Partition,
+  from: number,
+  batches: Uint8Array,
+): readonly AbortedTransaction[] {
+  const { aborted } = log.transactions;
+  if (isMutated('follower-omits-aborts') && follower) return NONE_ABORTED;
+  if (aborted.parts.length === 0) return NONE_ABORTED;
+  return aborted.between(from, endOffsetOf(batches) ?? from);
+}

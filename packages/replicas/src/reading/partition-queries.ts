@@ -1,0 +1,224 @@
+/** Answers questions about partitions that return no records: their offsets, leader epochs and producers. */
+import { untilLoaded } from '@relevo/archive/loading';
+import { ApiError } from '@relevo/base/errors';
+import { NO_LEADER_EPOCH } from '@relevo/base/ids';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { StoreError } from '@relevo/base/object-store';
+import type { Clock, Timers } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { hasRemotePart } from '@relevo/controller/parts/archive';
+import { batchLimit } from '@relevo/controller/size-limits';
+import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { FollowerReads } from '../follower-reads.ts';
+import { knownProducers } from '../known-producers.ts';
+import type { Lease } from '../lease.ts';
+import type {
+  EpochOutcome,
+  EpochQuery,
+  FollowedPartition,
+  FoundOffset,
+  KnownProducer,
+  LedPartition,
+  LogQuery,
+  OffsetOutcome,
+  OffsetQuery,
+  PartitionAddress,
+  ReadRefusal,
+} from '../partition-io.ts';
+import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
+import { assertKnowsLatest, endOf, refused } from './read-checks.ts';
+import type { ReadChecks } from './read-checks.ts';
+
+/** A larger request continues in the next turn of the event loop, so that it holds up no others. */
+const QUERIES_PER_TURN = 500;
+const ANY_EPOCH = -1;
+
+type Led<Answer> = Answer & { readonly kind: 'found'; readonly leaderEpoch: LeaderEpoch };
+
+export interface PartitionQueriesDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly table: PartitionTable;
+  readonly image: () => ClusterImage;
+  readonly lease: Lease;
+  readonly readChecks: ReadChecks;
+  readonly remote: RemoteReads;
+  readonly followerReads: FollowerReads | undefined;
+}
+
+export class PartitionQueries {
+  readonly #deps: PartitionQueriesDeps;
+
+  constructor(deps: PartitionQueriesDeps) {
+    this.#deps = deps;
+  }
+
+  /** See `PartitionIo.led`. */
+  led({ topicId, partition: number }: PartitionAddress): LedPartition | undefined {
+    const held = this.#deps.table.find(topicId, number);
+    const replica = held?.leader?.replica;
+    if (held === undefined || replica === undefined) return undefined;
+    const { firstOffset: logStartOffset, highWatermark, logEndOffset } = held;
+    return {
+      held,
+      leaderEpoch: replica.leaderEpoch,
+      logStartOffset,
+      localStartOffset: held.logStartOffset,
+      highWatermark,
+      lastStableOffset: held.lastStableOffset,
+      logEndOffset,
+      contiguousFrom: held.log.contiguousFrom,
+      isr: replica.isr,
+      hasEnoughInSync: replica.hasEnoughInSync,
+      mayLackRecords: replica.mayLackRecords,
+      isMirrored: held.isMirrored,
+      shortage: held.leader?.shortage,
+      batchBytesMax: batchLimit(this.#deps.image().features, held.log.config.maxMessageBytes).bytes,
+    };
+  }
+
+  /** See `PartitionIo.followed`. */
+  followed({ topicId, partition }: PartitionAddress): FollowedPartition | undefined {
+    const held = this.#deps.table.find(topicId, partition);
+    if (!held || this.#deps.followerReads?.readableFrom(held) === undefined) return undefined;
+    return { held, highWatermark: held.highWatermark, lastStableOffset: held.lastStableOffset };
+  }
+
+  /** See `PartitionIo.offsetsFor`. */
+  offsetsFor(queries: readonly OffsetQuery[]): Promise<OffsetOutcome[]> {
+    return this.#findAll(queries, (query, partition) =>
+      offsetIn(partition, query, this.#deps.remote),
+    );
+  }
+
+  /** See `PartitionIo.epochEnds`. */
+  epochEnds(queries: readonly EpochQuery[]): Promise<EpochOutcome[]> {
+    return this.#findAll(queries, ({ epoch }, partition) =>
+      endOfEpoch(partition, epoch, this.#deps.remote),
+    );
+  }
+
+  /** See `PartitionIo.producers`. */
+  producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal {
+    const partition = this.#deps.table.find(at.topicId, at.partition);
+    const refusal = this.#deps.readChecks.leaderRefusal(at, ANY_EPOCH, partition);
+    if (refusal !== undefined || partition === undefined) return refused(refusal);
+    return knownProducers(partition, this.#deps.clock);
+  }
+
+  async #findAll<Query extends LogQuery, Answer extends object>(
+    queries: readonly Query[],
+    find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
+  ): Promise<(Led<Answer> | ReadRefusal)[]> {
+    await this.#deps.lease.untilCertain();
+    const found: (Led<Answer> | ReadRefusal)[] = [];
+    while (found.length < queries.length) {
+      if (found.length > 0) await this.#nextTurn();
+      const some = queries.slice(found.length, found.length + QUERIES_PER_TURN);
+      found.push(...(await Promise.all(some.map((query) => this.#find(query, find)))));
+    }
+    // Check again before responding: the lookup may have taken long, or the process was paused.
+    return found.map((outcome, at) => this.#stillTrue(queries[at], outcome));
+  }
+
+  async #find<Query extends LogQuery, Answer extends object>(
+    query: Query,
+    find: (query: Query, partition: Partition) => Answer | Promise<Answer>,
+  ): Promise<Led<Answer> | ReadRefusal> {
+    const partition = this.#deps.table.find(query.topicId, query.partition);
+    const refusal = this.#deps.readChecks.leaderRefusal(query, query.leaderEpoch, partition);
+    if (refusal !== undefined || partition?.leader === undefined) {
+      return refused(refusal);
+    }
+    const { leaderEpoch } = partition.leader.replica;
+    try {
+      return { ...(await find(query, partition)), kind: 'found', leaderEpoch };
+    } catch (error) {
+      if (error instanceof StoreError) return this.#deps.readChecks.storeFailed(partition, error);
+      if (!(error instanceof ApiError)) throw error;
+      return refused(error);
+    }
+  }
+
+  /** The outcome, if this broker still leads under the same epoch and is certain of it. */
+  #stillTrue<Answer extends object>(
+    at: PartitionAddress | undefined,
+    outcome: Led<Answer> | ReadRefusal,
+  ): Led<Answer> | ReadRefusal {
+    if (at === undefined || outcome.kind === 'refused') return outcome;
+    const partition = this.#deps.table.find(at.topicId, at.partition);
+    const refusal = this.#deps.readChecks.leaderRefusal(at, outcome.leaderEpoch, partition);
+    if (refusal !== undefined) return refused(refusal);
+    // Replicas take their new roles some turns after the image has changed.
+    const topic = partition && this.#deps.image().topicsById.get(partition.topicId);
+    const isCurrent = topic?.partitions[at.partition]?.leaderEpoch === outcome.leaderEpoch;
+    if (this.#deps.readChecks.isCertain && isCurrent) return outcome;
+    const message =
+      'no controller has confirmed recently that this broker still leads: try again shortly';
+    return refused({ code: 'OFFSET_NOT_AVAILABLE', message });
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resume) => this.#deps.timers.soon(resume));
+  }
+}
+
+type OffsetAnswer = Pick<FoundOffset, 'offset' | 'timestampMs' | 'recordEpoch'>;
+
+const NOT_FOUND: OffsetAnswer = { offset: -1, timestampMs: -1, recordEpoch: NO_LEADER_EPOCH };
+
+async function offsetIn(
+  partition: Partition,
+  { spec, upTo }: OffsetQuery,
+  remote: RemoteReads,
+): Promise<OffsetAnswer> {
+  const end = endOf(partition, upTo);
+  const { firstOffset, logStartOffset, pointer } = partition;
+  if (spec === 'earliest') return boundOf(partition, firstOffset);
+  if (spec === 'earliestLocal')
+    return boundOf(partition, Math.max(firstOffset, logStartOffset) as Offset);
+  if (spec === 'latestTiered' || spec === 'earliestPending') {
+    if (!hasRemotePart(pointer))
+      return spec === 'earliestPending' && partition.isTiered
+        ? boundOf(partition, firstOffset)
+        : NOT_FOUND;
+    if (spec === 'earliestPending') return boundOf(partition, pointer.endOffset as Offset);
+    return {
+      offset: pointer.endOffset - 1,
+      timestampMs: -1,
+      recordEpoch: pointer.lastEpoch as LeaderEpoch,
+    };
+  }
+  if (typeof spec === 'number' && spec < 0) {
+    const message = `${spec} is not a valid time: use earliest, latest, or ms since 1970 (0 or greater)`;
+    throw new ApiError('INVALID_REQUEST', message);
+  }
+  assertKnowsLatest(partition);
+  if (spec === 'latest') return boundOf(partition, end);
+  const wanted = spec === 'latestTimestamp' ? 'latest' : spec;
+  const found = await remote.offsetForTimestamp(partition, wanted, end);
+  if (found === undefined) return NOT_FOUND;
+  const { offset, timestamp: timestampMs, leaderEpoch: recordEpoch } = found;
+  return { offset, timestampMs, recordEpoch };
+}
+
+const boundOf = (partition: Partition, offset: Offset): OffsetAnswer => ({
+  offset,
+  timestampMs: -1,
+  recordEpoch: partition.epochAt(Math.min(offset, partition.highWatermark - 1)),
+});
+
+async function endOfEpoch(
+  partition: Partition,
+  asked: number,
+  remote: RemoteReads,
+): Promise<{ readonly epoch: number; readonly endOffset: number }> {
+  assertKnowsLatest(partition);
+  if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
+  return untilLoaded(() => {
+    // Also after a wait: the replica may be gone.
+    assertKnowsLatest(partition);
+    return remote.endOfEpoch(partition, asked as LeaderEpoch);
+  });
+}

@@ -1,0 +1,231 @@
+/**
+ * Reads a partition's batches as they are stored, at leaders and followers, from the disk or the
+ * object store. Only coordinators, which load their state, read beyond the high watermark (P7).
+ * An attempt has three steps:
+ *
+ *     1. May this replica answer?   `ReadChecks`, and again after any wait
+ *     2. Where are the bytes?       at a follower near the client, or in the remote or the local range
+ *     3. Read them.                 `LogRange`
+ *
+ * It ends with an outcome or with a `Retry`. A read from memory creates no promise.
+ */
+import { Loading } from '@relevo/archive/loading';
+import { ApiError } from '@relevo/base/errors';
+import type { Offset } from '@relevo/base/ids';
+import { isMutated } from '@relevo/base/mutations';
+import { StoreError } from '@relevo/base/object-store';
+import type { Clock } from '@relevo/base/ports';
+import type { ClientLatency } from '@relevo/broker/client-latency';
+import type { ClusterImage } from '@relevo/controller/image';
+import { LogError } from '@relevo/log/files/log-error';
+import { rangesText } from '@relevo/log/repair/offset-ranges';
+import { NONE_ABORTED } from '@relevo/record/batch-filter';
+import type { AbortedTransaction } from '@relevo/record/batch-filter';
+import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { FollowerReads } from '../follower-reads.ts';
+import type { PartitionAddress, ReadOptions, ReadOutcome, ReadRecords } from '../partition-io.ts';
+import type { PartitionTable } from '../partition-table.ts';
+import type { Partition } from '../partition.ts';
+import { notLeaderRefusal } from '../refusals.ts';
+import { LocalRange, RemoteRange } from './log-ranges.ts';
+import type { LogRange, RangeRead } from './log-ranges.ts';
+import { endOf, refused } from './read-checks.ts';
+import type { ReadChecks } from './read-checks.ts';
+
+const NOTHING: Uint8Array = new Uint8Array(0);
+
+/** One attempt at a read. Its whole answer is based on these two offsets, which are taken at its start. */
+interface Attempt {
+  readonly at: PartitionAddress;
+  readonly options: ReadOptions;
+  readonly partition: Partition;
+  readonly isAtFollower: boolean;
+  readonly highWatermark: Offset;
+  readonly lastStableOffset: Offset;
+}
+
+/** Asks for another attempt with these options: at once, or when the object store has answered. */
+interface Retry {
+  readonly kind: 'retry';
+  readonly options: ReadOptions;
+  readonly after?: Loading;
+}
+
+type AttemptResult = ReadOutcome | Retry;
+
+export interface PartitionReaderDeps {
+  readonly clock: Clock;
+  readonly table: PartitionTable;
+  readonly image: () => ClusterImage;
+  readonly latency: ClientLatency;
+  readonly readChecks: ReadChecks;
+  readonly remote: RemoteReads;
+  readonly followerReads: FollowerReads | undefined;
+}
+
+export class PartitionReader {
+  readonly #deps: PartitionReaderDeps;
+  readonly #local: LogRange;
+  readonly #remote: LogRange;
+
+  constructor(deps: PartitionReaderDeps) {
+    this.#deps = deps;
+    this.#local = new LocalRange(deps);
+    this.#remote = new RemoteRange(deps.remote);
+  }
+
+  /** See `PartitionIo.read`. */
+  read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
+    let result = this.#attempt(at, options);
+    while (!(result instanceof Promise)) {
+      if (result.kind !== 'retry') return result;
+      if (result.after !== undefined) break;
+      result = this.#attempt(at, result.options);
+    }
+    return this.#readWithWaits(at, result);
+  }
+
+  async #readWithWaits(
+    at: PartitionAddress,
+    first: Retry | Promise<AttemptResult>,
+  ): Promise<ReadOutcome> {
+    let result = await first;
+    while (result.kind === 'retry') {
+      await result.after?.ready;
+      result = await this.#attempt(at, result.options);
+    }
+    return result;
+  }
+
+  #attempt(at: PartitionAddress, options: ReadOptions): AttemptResult | Promise<AttemptResult> {
+    const { table, readChecks } = this.#deps;
+    const partition = table.find(at.topicId, at.partition);
+    const refusal = readChecks.replicaRefusal(at, options, partition);
+    if (partition === undefined) return refused(refusal);
+    const isAtFollower = options.zone !== undefined && partition.follower !== undefined;
+    if (refusal !== undefined)
+      return this.#decline({ at, options, partition, isAtFollower }, refused(refusal));
+    const { highWatermark, lastStableOffset } = partition;
+    const attempt = { at, options, partition, isAtFollower, highWatermark, lastStableOffset };
+    try {
+      return this.#checkPosition(attempt) ?? this.#locateAndRead(attempt);
+    } catch (error) {
+      return this.#failed(attempt, error);
+    }
+  }
+
+  /** Returns undefined if the client's position is in this log. Throws if it is out of range. */
+  #checkPosition(attempt: Attempt): AttemptResult | undefined {
+    const { partition, options, highWatermark, lastStableOffset } = attempt;
+    const from = this.#deps.readChecks.divergence(partition, options);
+    if (from instanceof Loading) return whileLoading(attempt, from);
+    if (from !== undefined) {
+      const ends = { highWatermark, lastStableOffset, logStartOffset: partition.firstOffset };
+      return this.#decline(attempt, { kind: 'diverging', from, ...ends });
+    }
+    this.#deps.readChecks.checkRange(partition, options.offset as Offset);
+    return undefined;
+  }
+
+  #locateAndRead(attempt: Attempt): AttemptResult | Promise<AttemptResult> {
+    const { partition, options } = attempt;
+    const { offset, upTo, maxBytes, atLeastOne } = options;
+    const readReplica = this.#deps.followerReads?.select(partition, options);
+    if (readReplica !== undefined) return { ...recordsOf(attempt), readReplica };
+    const readsAgain =
+      isMutated('watermark-read-twice') && upTo === 'stable' && offset < attempt.lastStableOffset;
+    const end = endOf(partition, readsAgain ? 'committed' : upTo);
+    if (offset >= end || (maxBytes === 0 && !atLeastOne)) return recordsOf(attempt);
+    const range = offset < partition.logStartOffset ? this.#remote : this.#local;
+    const read = range.read(partition, options, end);
+    if (!(read instanceof Promise)) return this.#finish(attempt, read);
+    return read.then(
+      (found) => this.#finish(attempt, found),
+      (error: unknown) => this.#failed(attempt, error),
+    );
+  }
+
+  #finish(attempt: Attempt, read: RangeRead): AttemptResult {
+    const { at, partition, options } = attempt;
+    // The lease or the role may have ended during the read.
+    const refusal = this.#deps.readChecks.replicaRefusal(at, options, partition);
+    if (refusal !== undefined) return this.#decline(attempt, refused(refusal));
+    switch (read.kind) {
+      case 'batches':
+        return recordsOf(attempt, read.batches, read.aborted);
+      case 'loading':
+        return whileLoading(attempt, read.loading);
+      case 'noMemory':
+        return { kind: 'retry', options: { ...options, maxBytes: 0, atLeastOne: false } };
+      case 'movedToStore':
+        return { kind: 'retry', options };
+      case 'onlyEmpty': {
+        // A leader's redirect would now be for another offset than the client has asked for.
+        const zone = attempt.isAtFollower ? options.zone : undefined;
+        return {
+          kind: 'retry',
+          options: { ...options, offset: read.nextOffset, lastEpoch: undefined, zone },
+        };
+      }
+      case 'stale': {
+        const message = `the log of ${partition.name} has changed during the read: try again`;
+        return this.#decline(attempt, refused({ code: 'OFFSET_NOT_AVAILABLE', message }));
+      }
+    }
+  }
+
+  /** Turns an operating failure into a refusal, and throws any other error again. */
+  #failed(attempt: Attempt, error: unknown): ReadOutcome {
+    const { partition, options } = attempt;
+    if (error instanceof StoreError)
+      return this.#decline(attempt, this.#deps.readChecks.storeFailed(partition, error));
+    const cause = damagedPart(partition, options.offset, error);
+    if (!(cause instanceof ApiError)) throw cause;
+    return this.#decline(attempt, refused(cause));
+  }
+
+  /** Ends a read without records. Only a leader gives the reason; a follower sends the client to the leader. */
+  #decline(
+    { at, options, partition, isAtFollower }: Omit<Attempt, 'highWatermark' | 'lastStableOffset'>,
+    reason: Exclude<ReadOutcome, ReadRecords>,
+  ): ReadOutcome {
+    if (!isAtFollower) return reason;
+    if (isMutated('follower-says-out-of-range') && options.offset > partition.logEndOffset)
+      return refused({ code: 'OFFSET_OUT_OF_RANGE', message: reason.kind });
+    this.#deps.followerReads?.changed(partition);
+    return refused(notLeaderRefusal(this.#deps.image(), at, partition));
+  }
+}
+
+const whileLoading = (attempt: Attempt, loading: Loading): AttemptResult =>
+  attempt.options.waitsForStore === false
+    ? { ...recordsOf(attempt), loading }
+    : { kind: 'retry', options: attempt.options, after: loading };
+
+const recordsOf = (
+  { partition: held, highWatermark, lastStableOffset }: Attempt,
+  batches: Uint8Array = NOTHING,
+  aborted: readonly AbortedTransaction[] = NONE_ABORTED,
+): ReadRecords => ({
+  kind: 'records',
+  held,
+  batches,
+  highWatermark,
+  lastStableOffset,
+  aborted,
+  logStartOffset: held.firstOffset,
+});
+
+/** If the replica stays in use despite damage, names the damaged part to the reader. */
+function damagedPart(partition: Partition, offset: number, error: unknown): unknown {
+  if (!(error instanceof LogError) || error.kind !== 'corrupt' || !partition.isDamagedInPart) {
+    return error;
+  }
+  const { missing } = partition.log.repair;
+  const next =
+    missing.length === 0
+      ? 'try again when the log is repaired or another replica leads'
+      : `no intact copy of offsets ${rangesText(missing)} was found: skip them (seek), or start the other replicas`;
+  const what = `records of ${partition.name} from offset ${offset} on are damaged here`;
+  return new ApiError(error.code, `${what}; ${next}`);
+}

@@ -1,0 +1,169 @@
+/**
+ * Says whether this replica may answer a read (P7, P8). A leader answers only under a valid lease.
+ * Answers about the ends of its log ("latest", "out of range", "diverging") need the stronger,
+ * certain lease: see `Lease`. A follower answers only with records: see `follower-reads.ts`.
+ */
+import { Loading } from '@relevo/archive/loading';
+import { ApiError } from '@relevo/base/errors';
+import { NO_LEADER_EPOCH } from '@relevo/base/ids';
+import type { LeaderEpoch, Offset } from '@relevo/base/ids';
+import { limitedLogger } from '@relevo/base/limited-logger';
+import { isMutated } from '@relevo/base/mutations';
+import { StoreError } from '@relevo/base/object-store';
+import type { Clock, Logger, Timers } from '@relevo/base/ports';
+import { judgePosition } from '@relevo/broker/divergence';
+import type { EpochEnd } from '@relevo/broker/divergence';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { RemoteReads } from '../archive/remote-reads.ts';
+import type { FollowerReads } from '../follower-reads.ts';
+import { leaseRefusal } from '../lease.ts';
+import type { Lease } from '../lease.ts';
+import type { PartitionAddress, ReadOptions, ReadRefusal, Refusal } from '../partition-io.ts';
+import type { Partition } from '../partition.ts';
+import { refusalOf } from '../refusals.ts';
+
+export interface ReadChecksDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly image: () => ClusterImage;
+  readonly lease: Lease;
+  readonly remote: RemoteReads;
+  readonly followerReads: FollowerReads | undefined;
+}
+
+export class ReadChecks {
+  readonly #deps: ReadChecksDeps;
+
+  constructor(deps: ReadChecksDeps) {
+    this.#deps = { ...deps, logger: limitedLogger(deps) };
+  }
+
+  /** Returns why this broker cannot serve the read now, as the leader or as a follower. */
+  replicaRefusal(
+    at: PartitionAddress,
+    options: ReadOptions,
+    partition: Partition | undefined,
+  ): Refusal | undefined {
+    if (partition?.follower && this.#deps.followerReads?.serves(partition, options))
+      return undefined;
+    return this.leaderRefusal(at, options.leaderEpoch, partition);
+  }
+
+  /** Why this broker cannot serve the partition as its leader now. */
+  leaderRefusal(
+    at: PartitionAddress,
+    leaderEpoch: number,
+    partition: Partition | undefined,
+  ): Refusal | undefined {
+    const { lease, image } = this.#deps;
+    if (!lease.isValidOrExtended() && !isMutated('reads-without-lease')) return leaseRefusal(lease);
+    return refusalOf(image(), at, isMutated('fetch-epoch-ignored') ? -1 : leaderEpoch, partition);
+  }
+
+  get isCertain(): boolean {
+    return this.#deps.lease.isCertain() || isMutated('reads-without-lease');
+  }
+
+  /**
+   * Where the client's records diverge from this log, by the epoch of its last record (KIP-320).
+   * Undefined: they do not, or cannot be compared.
+   */
+  divergence(
+    partition: Partition,
+    { offset, lastEpoch }: ReadOptions,
+  ): EpochEnd | undefined | Loading {
+    if (lastEpoch === undefined || lastEpoch < 0 || isMutated('truncation-untold'))
+      return undefined;
+    const epoch = (partition.leader ?? partition.follower)?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
+    if (lastEpoch > epoch) {
+      const message =
+        `the client has read ${partition.name} at leader epoch ${lastEpoch}, but this broker ` +
+        `knows only epoch ${epoch}: try again shortly`;
+      throw new ApiError('UNKNOWN_LEADER_EPOCH', message);
+    }
+    const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: offset as Offset };
+    const { firstOffset: logStartOffset, logEndOffset } = partition;
+    const own = this.#deps.remote.endOfEpoch(partition, position.lastEpoch);
+    if (own instanceof Loading) return own;
+    const verdict = judgePosition(
+      { logStartOffset, logEndOffset, endOffsetForEpoch: () => own },
+      position,
+    );
+    if (verdict.kind !== 'diverging') return undefined;
+    this.#assertCertain(partition);
+    // It may be this log that has lost the records.
+    if (!partition.state.isVerified && !isMutated('unconfirmed-leader-diverges'))
+      assertKnowsLatest(partition);
+    return verdict.from;
+  }
+
+  /**
+   * Nothing is served between the high watermark and the log end, but that is no error: a new
+   * leader may not know yet how far the old one had committed. An offset outside the log is only
+   * out of range if this broker knows that it still leads, and what was committed before its epoch.
+   */
+  checkRange(partition: Partition, offset: Offset): void {
+    const { firstOffset: logStartOffset, logEndOffset, name } = partition;
+    if (offset >= logStartOffset && offset <= logEndOffset) return;
+    if (!this.isCertain || !partition.knowsLatest) {
+      // Renew it for the next attempt.
+      void this.#deps.lease.untilCertain();
+      const message =
+        `this broker has no offset ${offset} of ${name}, but its log may be outdated: it has just become ` +
+        'leader, or has lost contact with the controller. Try again shortly';
+      throw new ApiError('OFFSET_NOT_AVAILABLE', message);
+    }
+    throw new ApiError(
+      'OFFSET_OUT_OF_RANGE',
+      `${name} has offsets ${logStartOffset} to ${partition.highWatermark}, not ${offset}: ` +
+        'choose where to continue (earliest, latest, an offset or a time)',
+    );
+  }
+
+  /**
+   * Returns the refusal for an error of the object store, which all clients retry at the same offset.
+   * The error is logged, because Kafka's clients do not get the message.
+   */
+  storeFailed(partition: Partition, { message }: StoreError): ReadRefusal {
+    const { name } = partition;
+    this.#deps.followerReads?.storeFailed(partition);
+    this.#deps.logger.warn('could not read from the store', { partition: name, why: message });
+    return {
+      kind: 'refused',
+      code: 'STORAGE_ERROR',
+      message: `old records of ${name} cannot be read: ${message}`,
+      isOfStore: true,
+    };
+  }
+
+  #assertCertain({ name }: Partition): void {
+    if (this.isCertain) return;
+    // Renew it for the next attempt.
+    void this.#deps.lease.untilCertain();
+    const message = `this broker cannot confirm that it still leads ${name}: try again shortly`;
+    throw new ApiError('OFFSET_NOT_AVAILABLE', message);
+  }
+}
+
+/** Returns the offset below which a reader with this isolation may read. */
+export function endOf(partition: Partition, upTo: ReadOptions['upTo']): Offset {
+  if (isMutated('follower-serves-uncommitted') && partition.follower) return partition.logEndOffset;
+  if (upTo === 'stable') return partition.lastStableOffset;
+  return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
+}
+
+export function assertKnowsLatest({ knowsLatest, name }: Partition): void {
+  if (knowsLatest) return;
+  const message =
+    `the new leader of ${name} does not know yet what the old one had committed: ` +
+    'try again shortly';
+  throw new ApiError('OFFSET_NOT_AVAILABLE', message);
+}
+
+/** The checks refuse every partition that this broker lacks, so `refusal` is undefined only through a bug. */
+export const refused = (refusal: Refusal | undefined): ReadRefusal => ({
+  kind: 'refused',
+  code: refusal?.code ?? 'UNKNOWN_SERVER_ERROR',
+  message: refusal?.message ?? '',
+});

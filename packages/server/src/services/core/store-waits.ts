@@ -1,0 +1,54 @@
+/**
+ * How long a fetch waits for the object store. Its partitions are loaded all at once, and hold up no
+ * others. A load goes on after the response, and serves the next request. A request that finds
+ * nothing else waits for the load, also beyond its own deadline.
+ */
+import type { ReadOutcome, ReadRefusal } from '@relevo/replicas/partition-io';
+
+/** After this time, partitions whose records are still being loaded get an error that clients retry. */
+const LOAD_WAIT_MS = 3000;
+/** A client may repeat a failed fetch at once, so an error of the store waits this long for other records. */
+const STORE_ERROR_WAIT_MS = 250;
+const SLOW_STORE: ReadRefusal = {
+  kind: 'refused',
+  code: 'OFFSET_NOT_AVAILABLE',
+  message: 'the records are still being loaded from the store: try again',
+};
+
+/** What one pass over the partitions of a fetch has found. */
+interface Pass {
+  readonly parts: readonly { readonly outcome: ReadOutcome }[];
+  readonly bytes: number;
+}
+
+export class StoreWaits {
+  readonly #loads: Promise<void>[] = [];
+  readonly #hasError: boolean = false;
+  readonly #mustWait: boolean;
+
+  /** For `isPoll`, see `FetchRequest`. */
+  constructor({ parts, bytes }: Pass, isPoll: boolean) {
+    for (const { outcome } of parts) {
+      if (outcome.kind === 'refused' && outcome.isOfStore) this.#hasError = true;
+      if (outcome.kind === 'records' && outcome.loading && bytes === 0)
+        this.#loads.push(outcome.loading.ready);
+    }
+    this.#mustWait = this.#loads.length > 0 && !isPoll;
+  }
+
+  /** Returns the new deadline of a fetch that arrived at `sinceMs`. */
+  deadlineOf({ sinceMs, deadlineMs }: { sinceMs: number; deadlineMs: number }): number {
+    const extendedMs = this.#mustWait ? Math.max(deadlineMs, sinceMs + LOAD_WAIT_MS) : deadlineMs;
+    return this.#hasError ? Math.min(extendedMs, sinceMs + STORE_ERROR_WAIT_MS) : extendedMs;
+  }
+
+  /** Refuses a partition that is still loading, because an empty response would look like the end of the log. */
+  refusalFor(outcome: ReadOutcome): ReadRefusal | undefined {
+    return this.#mustWait && outcome.kind === 'records' && outcome.loading ? SLOW_STORE : undefined;
+  }
+
+  /** Calls `wake` when the first load has ended, unless the pass has found records already. */
+  whenLoaded(wake: () => void): void {
+    if (this.#loads.length > 0) void Promise.race(this.#loads).then(wake);
+  }
+}
