@@ -20,7 +20,9 @@ const root = resolve(import.meta.dirname, '..', '..');
 const LIST = join(root, 'test/rules/surface/entries.txt');
 const files = readWorkspace(root);
 const productSources = [...files].flatMap(([path, text]) =>
-  /^packages\/(server|replicas|quorum|runtime|client|streams)\/src\/.*\.ts$/.test(path) ? text : [],
+  /^packages\/(server|mirrors|replicas|quorum|runtime|client|streams)\/src\/.*\.ts$/.test(path)
+    ? text
+    : [],
 );
 
 /** From the source, because a broker creates many metrics only when it first needs them. */

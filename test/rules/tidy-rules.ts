@@ -276,10 +276,10 @@ const nodeOnlyListsComponents: Rule = (files) => {
     : [`packages/server/src/node.ts: ${lines} lines; move logic into its component`];
 };
 
-/** Each protocol has its door. Besides, admin calls and some calls between brokers use clients' messages, and a mirror is itself a client. */
+/** Each protocol has its door. Besides, admin calls and some calls between brokers use clients' messages. */
 const CLIENT_MESSAGES = /^@relevo\/(rpc\/gen\/client|kafka)\//;
 const MAY_KNOW_CLIENT_MESSAGES =
-  /^packages\/server\/src\/(doors\/|peers\/|(services\/)?mirrors\/|metadata\/mirror-definitions\.ts$|(controller|lifecycle)\/admin-[a-z-]+\.ts$)/;
+  /^packages\/server\/src\/(doors\/|peers\/|(controller|lifecycle)\/admin-[a-z-]+\.ts$)/;
 
 const onlyDoorsKnowClients: Rule = (files) =>
   eachSource(
@@ -308,8 +308,9 @@ const SERVER_FOLDERS = [
     'stateless',
     'mqtt',
     'inspection',
+    'mirrors',
   ].map((name) => `services/${name}`),
-  ...['mirrors', 'services/mirrors', 'doors'],
+  'doors',
 ];
 
 /** Paths are relative to server/src. */
@@ -330,10 +331,10 @@ const FORBIDDEN_IMPORTS: readonly { from: RegExp; to: RegExp; why: string }[] = 
     why: 'the proxy calls services and other brokers',
   },
   { from: /^doors\//, to: /^@relevo\/controller\/image$/, why: 'use services/core/topics.ts' },
-  { from: /^doors\//, to: /^@relevo\/(replicas|quorum)\//, why: 'doors call services' },
+  { from: /^doors\//, to: /^@relevo\/(replicas|quorum|mirrors)\//, why: 'doors call services' },
   { from: /^doors\//, to: /^services\/core\/access\.ts/, why: 'services authorize' },
   {
-    from: /^services\/(?!mirrors\/)/,
+    from: /^services\//,
     to: /^@relevo\/rpc\/gen\//,
     why: 'services use domain types',
   },

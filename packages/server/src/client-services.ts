@@ -41,7 +41,7 @@ import { createInspection } from './services/inspection/create-inspection.ts';
 import type { LogDirs } from './services/core/log-dirs.ts';
 import type { FetchBudget } from './services/core/fetch-budget.ts';
 import type { Moves } from './services/core/moves.ts';
-import { createMirrors } from './services/mirrors/create-mirrors.ts';
+import { createMirrorServices } from './services/mirrors/create-mirror-services.ts';
 import { createMqtt } from './services/mqtt/create-mqtt.ts';
 import { QueueAdmin } from './services/queues/queue-admin.ts';
 import { QueueSettings } from './services/queues/queue-settings.ts';
@@ -236,7 +236,7 @@ export function clientServices(
     relay,
   });
 
-  const { mirrors, component: mirrorHost } = createMirrors({
+  const { mirrors, component: mirrorHost } = createMirrorServices({
     ...withLimitedLog(),
     nodeId,
     access,

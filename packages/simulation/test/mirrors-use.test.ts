@@ -1,6 +1,6 @@
 /** What the users of a mirror see. */
 import { expect, test } from 'vitest';
-import { MirroredRun } from '@relevo/server/mirrors/mirrored-run';
+import { MirroredRun } from '@relevo/mirrors/mirrored-run';
 import { CLUSTER } from '@relevo/server/services/core/caller';
 import { numbers } from './archive-stage.ts';
 import { commit, topic } from './mirror-offsets-history.ts';

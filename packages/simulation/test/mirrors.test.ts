@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { utf8Encode } from '@relevo/base/bytes';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MirrorDefinitionCodec, mirrorRegistry, mirrorTls } from '@relevo/rpc/gen/client/mirrors';
-import { MirroredRun } from '@relevo/server/mirrors/mirrored-run';
+import { MirroredRun } from '@relevo/mirrors/mirrored-run';
 import { TIERED, numbers } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
 import { MirrorStage, mirrored, recordsOf, startCluster } from './mirrors-stage.ts';

@@ -32,3 +32,6 @@ export class RegistryError extends ApiError {
     this.number = number;
   }
 }
+
+export const invalidSchema = (cause: string): RegistryError =>
+  new RegistryError('invalidSchema', `Invalid schema: ${cause}`);

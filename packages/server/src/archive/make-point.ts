@@ -17,10 +17,10 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Method } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
+import { redactedMirrors } from '@relevo/mirrors/mirror-definitions';
 import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import { PointHeadCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
-import { redactedMirrors } from '../metadata/mirror-definitions.ts';
 import { encodeSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 

@@ -4,7 +4,7 @@ import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { MirrorsService as methods } from '@relevo/rpc/gen/client/mirrors';
 import type { Component } from '../../component.ts';
-import type { Mirrors } from '../../services/mirrors/mirrors.ts';
+import type { Mirrors } from '../../services/mirrors/create-mirror-services.ts';
 import { grpcCaller as caller } from './grpc-caller.ts';
 
 export const mirrorsOverGrpc = (mirrors: Mirrors): Component => ({

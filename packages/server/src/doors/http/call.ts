@@ -10,7 +10,7 @@ import type { GroupServices } from '../../services/groups/create-group-services.
 import type { InspectionServices } from '../../services/inspection/create-inspection.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
 import type { Claim } from '../../services/core/memory-pool.ts';
-import type { Mirrors } from '../../services/mirrors/mirrors.ts';
+import type { Mirrors } from '../../services/mirrors/create-mirror-services.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
 import type { Relay } from '../../services/relay/relay.ts';

@@ -2,10 +2,10 @@
 import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
 import { ApiError } from '@relevo/base/errors';
+import { pause } from '@relevo/base/sleep';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { STREAMS_MAX } from '@relevo/http-api/limits';
 import type { FastifyReply } from 'fastify';
-import { pause } from '../../services/core/patience.ts';
 import type { Call, HttpDoorDeps, StreamEvent } from './call.ts';
 import { problemOf } from './problems.ts';
 

@@ -2,12 +2,12 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Timers } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
 import { RawJson, excessIn, lazyMembers, losesDigits } from '@relevo/http-api/json-text';
 import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
 import { recordIn } from '@relevo/http-api/record-json';
 import type { JsonRecord } from '@relevo/http-api/record-json';
-import { pause } from '../../services/core/patience.ts';
 import { plainText } from '../../services/stateless/record-codec.ts';
 import type { DecodedRecord, UnencodedRecord } from '../../services/stateless/record-codec.ts';
 import { jsonObject, jsonText } from './bodies.ts';

@@ -1,7 +1,7 @@
 /** Waiting, for services whose clients have no SDK that would repeat a call. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
-import type { Ports, Timers } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
 import { retrying } from '../../shares/retries.ts';
 
 /** Longer than any failover. */
@@ -22,6 +22,3 @@ export function patiently<Result>(
     deps.clock.monotonicMs() < endMs;
   return retrying(deps, goesOn, call);
 }
-
-export const pause = (timers: Timers, ms: number): Promise<void> =>
-  new Promise((resume) => void (ms < 1 ? timers.soon(resume) : timers.after(ms, resume)));

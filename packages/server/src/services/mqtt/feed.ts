@@ -7,9 +7,9 @@
  * the sessions that are behind and have room again, and each chunk serves all whose position is in it.
  */
 import type { Timers } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
-import { pause } from '../core/patience.ts';
 import { FilterTree } from './filter-tree.ts';
 import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
 import type { Mapping } from './mapping.ts';

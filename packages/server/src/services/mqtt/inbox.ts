@@ -8,6 +8,7 @@ import { partitionName } from '@relevo/base/ids';
 import { covers } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Logger } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   Offsets,
@@ -16,7 +17,6 @@ import type {
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
-import { pause } from '../core/patience.ts';
 import { asksForStatus } from './broker-status.ts';
 import type { BrokerStatus } from './broker-status.ts';
 import type { SubscribeRequest } from './device.ts';

@@ -6,10 +6,10 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
+import { pause } from '@relevo/base/sleep';
 import type { TopicImage } from '@relevo/controller/image';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { AppendAnswer, LeaderAppend, Leaders } from '../../peers/leaders.ts';
-import { pause } from '../core/patience.ts';
 import type { LeaderWriter } from '../relay/leader-writer.ts';
 import type { JobRecord } from '../relay/plain-jobs.ts';
 import { SEND_TIMEOUT_DEFAULT_MS } from '../relay/plain-producer.ts';

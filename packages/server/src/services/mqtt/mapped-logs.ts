@@ -3,6 +3,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
@@ -14,7 +15,7 @@ import { AutoTopics } from '../core/auto-topics.ts';
 import type { AutoTopicsDeps } from '../core/auto-topics.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
-import { patiently, pause } from '../core/patience.ts';
+import { patiently } from '../core/patience.ts';
 import type { PatienceDeps } from '../core/patience.ts';
 import type { Relay } from '../relay/relay.ts';
 

@@ -2,12 +2,13 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
+import { pause } from '@relevo/base/sleep';
 import type { ConnectionId, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
 import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
 import { willKey } from '@relevo/coordination/mqtt/will-index';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import { MQTT_EVICT, MQTT_PROBE } from '../../peers/calls/mqtt.ts';
-import { patiently, pause } from '../core/patience.ts';
+import { patiently } from '../core/patience.ts';
 import { callCoordinator, hasEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 import { CONFIRMED_MS } from './session.ts';

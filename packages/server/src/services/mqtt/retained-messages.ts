@@ -3,6 +3,7 @@ import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   Followed,
@@ -14,7 +15,6 @@ import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
-import { pause } from '../core/patience.ts';
 import { partitionAt, partitionsOf } from './mapped-logs.ts';
 import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
 import type { Mapping } from './mapping.ts';

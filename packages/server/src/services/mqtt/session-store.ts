@@ -1,6 +1,7 @@
 /** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
+import { pause } from '@relevo/base/sleep';
 import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
@@ -13,7 +14,6 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
 import { retrying } from '../../shares/retries.ts';
-import { pause } from '../core/patience.ts';
 import type { PatienceDeps } from '../core/patience.ts';
 
 /** Longer than any failover. */

@@ -6,6 +6,7 @@
  * Requests run one after the other, so a device can subscribe to an answer and publish its question at once.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
+import { pause } from '@relevo/base/sleep';
 import type {
   OfConnection,
   Progress,
@@ -14,7 +15,6 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import type { Message, Qos } from '../../peers/calls/mqtt.ts';
 import type { Caller } from '../core/caller.ts';
-import { pause } from '../core/patience.ts';
 import { Deliveries } from './deliveries.ts';
 import type { Receiver } from './deliveries.ts';
 import type { ConnectRequest, DeviceSession, Farewell, SubscribeRequest } from './device.ts';

@@ -4,11 +4,12 @@ import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { MessageStream } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { BrokerStream } from '../../peers/broker-calls.ts';
 import type { ShareHead, Tagged, Tags } from '../../peers/calls/mqtt.ts';
-import { patiently, pause } from '../core/patience.ts';
+import { patiently } from '../core/patience.ts';
 import type { DeliveriesOwner } from './deliveries.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 

@@ -15,13 +15,13 @@ import {
   settingsOf,
   versionsOf,
 } from '@relevo/controller/schemas/lookups';
-import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import { RegistryError, invalidSchema } from '@relevo/controller/schemas/registry-error';
 import { guidOf } from '@relevo/schema/framing';
 import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import { findingText } from '@relevo/schema/schema';
 import type { Finding, Schema } from '@relevo/schema/schema';
 import { canonicalJson, meansSame, withVersion } from './contracts.ts';
-import { invalidSchema, parseWithImports } from './parsed-schemas.ts';
+import { parseWithImports } from './parsed-schemas.ts';
 import type { ParsedSchemas } from './parsed-schemas.ts';
 import type { Work } from './time-slices.ts';
 

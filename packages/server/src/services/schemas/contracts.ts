@@ -1,6 +1,6 @@
 /** The metadata and the rules of a schema, which Confluent calls its data contract. They are JSON texts, and empty if absent. */
 import { messageOf } from '@relevo/base/errors';
-import { invalidSchema } from './parsed-schemas.ts';
+import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 
 /** This property lets one schema be several versions of a subject, each with its own id. */
 const VERSION = 'confluent:version';

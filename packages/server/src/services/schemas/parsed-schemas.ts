@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
-import { RegistryError } from '@relevo/controller/schemas/registry-error';
+import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 import type * as Formats from '@relevo/schema/formats';
 import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
@@ -22,9 +22,6 @@ export async function loadFormats(): Promise<void> {
 type Text = Pick<StoredSchema, 'type' | 'text' | 'references'>;
 
 export interface Import extends SchemaReference, StoredSchema {}
-
-export const invalidSchema = (cause: string): RegistryError =>
-  new RegistryError('invalidSchema', `Invalid schema: ${cause}`);
 
 /** All that a schema refers to, each after what it needs. If two references have one name, the first counts, as at Confluent. */
 export function importsOf(state: SchemasState, root: Text): Import[] {

@@ -2,6 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { pause } from '@relevo/base/sleep';
 import { ALL_SUBJECTS } from '@relevo/controller/parts/schemas';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
 import {
@@ -17,7 +18,7 @@ import { basisOf, checkMode, planSchemaChange } from '@relevo/controller/schemas
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently, pause } from '../core/patience.ts';
+import { patiently } from '../core/patience.ts';
 import type { PatienceDeps } from '../core/patience.ts';
 import type { Candidate, NewSchema } from './candidate.ts';
 import { checkSubject, versioned } from './schemas.ts';

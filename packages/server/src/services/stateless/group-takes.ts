@@ -5,6 +5,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { pause } from '@relevo/base/sleep';
 import type { TopicImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
@@ -14,7 +15,7 @@ import type { Committed, GroupProgress, InGroup, Taken } from '../../peers/calls
 import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '../../peers/calls/stateless.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently, pause } from '../core/patience.ts';
+import { patiently } from '../core/patience.ts';
 import type { PatienceDeps } from '../core/patience.ts';
 import { uncommitted } from './group-leases.ts';
 import type { GroupLeases } from './group-leases.ts';

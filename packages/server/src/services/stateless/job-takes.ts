@@ -7,6 +7,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { TimerHandle } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type {
@@ -19,7 +20,6 @@ import type { InGroup } from '../../peers/calls/stateless.ts';
 import { UNTIL_METADATA } from '../../peers/calls/stateless.ts';
 import type { Admin } from '../core/admin.ts';
 import type { Caller } from '../core/caller.ts';
-import { pause } from '../core/patience.ts';
 import { decodeJobs } from '../queues/acquired-jobs.ts';
 import { acquireWithin } from '../queues/budgeted-acquire.ts';
 import { shareAction } from '../queues/leader-stream.ts';

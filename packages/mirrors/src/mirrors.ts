@@ -2,14 +2,14 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { pause } from '@relevo/base/sleep';
 import { checkNewMirror } from '@relevo/controller/mirror-commands';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
 import { checkHasMirrors, mirrorNamed } from '@relevo/controller/mirror-rules';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
-import { definitionOf, encodeDefinition } from '../../metadata/mirror-definitions.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
 import {
   checkDefinition,
   openLink,
@@ -17,19 +17,16 @@ import {
   stopReasonOf,
   unmatched,
   whyHalted,
-} from '../../mirrors/link.ts';
-import type { MirrorHost } from '../../mirrors/mirror-host.ts';
-import { checkNoBlockers, planDefinition, planPromotion } from '../../mirrors/plans.ts';
-import type { PlansDeps } from '../../mirrors/plans.ts';
-import { boundsOf, selectedTopics, whyUnusable } from '../../mirrors/source-topics.ts';
-import { SourceError } from '../../mirrors/source/source.ts';
-import { statusOf } from '../../mirrors/status.ts';
-import { verifyTopics } from '../../mirrors/verify.ts';
-import type { VerifyDeps } from '../../mirrors/verify.ts';
-import type { Access } from '../core/access.ts';
-import type { Admin } from '../core/admin.ts';
-import type { Caller } from '../core/caller.ts';
-import { pause } from '../core/patience.ts';
+} from './link.ts';
+import { definitionOf, encodeDefinition } from './mirror-definitions.ts';
+import type { MirrorHost } from './mirror-host.ts';
+import { checkNoBlockers, planDefinition, planPromotion } from './plans.ts';
+import type { PlansDeps } from './plans.ts';
+import { boundsOf, selectedTopics, whyUnusable } from './source-topics.ts';
+import { SourceError } from './source/source.ts';
+import { statusOf } from './status.ts';
+import { verifyTopics } from './verify.ts';
+import type { VerifyDeps } from './verify.ts';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
@@ -48,8 +45,8 @@ const NO_DEFINITION: api.MirrorDefinition = {
 export type MirrorsDeps = PlansDeps &
   VerifyDeps & {
     readonly access: Access;
-    readonly admin: Admin;
-    readonly standing: Standing;
+    readonly admin: ImageWaits;
+    readonly standing: MetadataFreshness;
     readonly host: MirrorHost;
   };
 

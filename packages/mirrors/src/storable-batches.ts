@@ -5,6 +5,7 @@
  */
 import { ByteReader, ByteWriter, BytesError, concatBytes, varlongSize } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import { withRecords } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import * as layout from '@relevo/record/batch-header';
@@ -12,7 +13,6 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { int64At } from '@relevo/record/ints';
 import { verifyCrc } from '@relevo/record/validate';
-import { pause } from '../services/core/patience.ts';
 import type { SourceRead } from './source/source.ts';
 
 const STEPS_PER_TURN = 1_000;

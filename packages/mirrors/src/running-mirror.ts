@@ -9,13 +9,13 @@ import {
   mirrorProgress,
 } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { definitionOf } from '../metadata/mirror-definitions.ts';
-import type { Connections } from '../peers/connections.ts';
+import type { BrokerCalls } from './broker-services.ts';
 import { Coordinator } from './coordinator.ts';
 import type { CoordinatorDeps, Outcome } from './coordinator.ts';
 import { Fetcher } from './fetcher.ts';
 import { coordinatorOf, openLink } from './link.ts';
 import type { Link } from './link.ts';
+import { definitionOf } from './mirror-definitions.ts';
 import type { PartitionCopy } from './partition-copy.ts';
 import type { SchemaCopy } from './schema-copy.ts';
 import { SchemaRounds } from './schema-rounds.ts';
@@ -31,7 +31,7 @@ const SAMPLE_MS = 1_000;
 export interface RunningMirrorDeps
   extends Ports, StorableDeps, Omit<CoordinatorDeps, 'schemas' | 'progress'> {
   readonly nodeId: BrokerId;
-  readonly brokerCalls: Connections;
+  readonly brokerCalls: BrokerCalls;
   readonly schemaCopy: SchemaCopy;
 }
 

@@ -6,6 +6,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, brokerId, partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -14,10 +15,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
-import type { Fetched, Leaders } from '../peers/leaders.ts';
-import { pause } from '../services/core/patience.ts';
-import { EARLIEST, LATEST } from '../services/groups/log-offsets.ts';
-import type { LogOffsets } from '../services/groups/log-offsets.ts';
+import type { Fetched, Leaders, LogOffsets } from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
 import type { Finding, Side } from './comparison/compare-logs.ts';
 import type { ComparedLog, CursorDeps } from './comparison/log-cursor.ts';
@@ -42,8 +40,8 @@ export interface VerifyDeps extends CursorDeps {
   readonly codecs: StorableDeps['codecs'];
   readonly clock: Clock;
   readonly image: () => ClusterImage;
-  readonly leaders: Pick<Leaders, 'fetch'>;
-  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly leaders: Leaders;
+  readonly offsets: LogOffsets;
 }
 
 /**
@@ -316,9 +314,8 @@ class Verification {
         tasks.map((task) => this.#partitionOf(task)),
         which,
       );
-    const spec = which === 'earliest' ? EARLIEST : LATEST;
     return Promise.all(
-      tasks.map(({ report }) => this.#deps.offsets.find(report.topic, report.partition, spec)),
+      tasks.map(({ report }) => this.#deps.offsets.find(report.topic, report.partition, which)),
     );
   }
 

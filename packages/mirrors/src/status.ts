@@ -15,11 +15,11 @@ import type {
   MirroredTopicStatus,
 } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { definitionOf, redacted } from '../metadata/mirror-definitions.ts';
 import { abridged, finding } from './copy-support.ts';
 import { offsetsText } from './leftovers.ts';
 import { isPaused, resyncAdvice } from './link.ts';
 import type { Link } from './link.ts';
+import { definitionOf, redacted } from './mirror-definitions.ts';
 
 export interface ClusterProgress {
   readonly reports: readonly MirrorProgress[];

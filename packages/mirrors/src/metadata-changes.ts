@@ -3,16 +3,14 @@ import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
-import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
-import type { Admin } from '../services/core/admin.ts';
-import type { Caller } from '../services/core/caller.ts';
+import type { Caller, Controller, ImageWaits } from './broker-services.ts';
 
 const REQUEST_PROPOSALS_MAX = 500;
 
 export interface MetadataChangesDeps {
   readonly image: () => ClusterImage;
-  readonly controller: ControllerAdminClient;
-  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly controller: Controller;
+  readonly admin: ImageWaits;
 }
 
 export class MetadataChanges {
@@ -26,7 +24,7 @@ export class MetadataChanges {
   }
 
   async alter(change: MirrorChange, caller?: Caller): Promise<void> {
-    await this.#untilApplied(await this.#deps.controller.for(caller ?? {}).alterMirror(change));
+    await this.#untilApplied(await this.#deps.controller.alterMirror(change, caller));
   }
 
   propose(proposal: CheckpointProposal): Promise<void> {

@@ -1,12 +1,12 @@
 /** Finds out what a new definition or a promotion would do. Nothing is changed here. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
+import { pause } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
-import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
-import { pause } from '../services/core/patience.ts';
+import type { Controller } from './broker-services.ts';
 import { notAdopted } from './coordinator.ts';
 import { abridged } from './copy-support.ts';
 import { unmatched, whyHalted } from './link.ts';
@@ -21,7 +21,7 @@ const NAMES_SHOWN = 5;
 const SHORT_TOMBSTONES_MS = 3600_000;
 
 export interface PlansDeps extends RunningMirrorDeps {
-  readonly controller: ControllerAdminClient;
+  readonly controller: Controller;
 }
 
 type Offsets = ReadonlyMap<string, readonly number[]>;

@@ -15,13 +15,13 @@ import { DescribeClusterApi } from '@relevo/kafka/gen/apis';
 import { describeClusterRequest } from '@relevo/kafka/gen/describe-cluster-request';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { LocatedCoordinator } from '../coordinators/coordinators.ts';
-import type { Groups } from '../coordinators/groups.ts';
-import type { Standing } from '../lifecycle/standing.ts';
-import type { Connections } from '../peers/connections.ts';
-import { NO_MEMBER } from '../services/groups/group-service.ts';
-import { LATEST } from '../services/groups/log-offsets.ts';
-import type { LogOffsets } from '../services/groups/log-offsets.ts';
+import type {
+  BrokerCalls,
+  LocalGroups,
+  LocatedCoordinator,
+  LogOffsets,
+  MetadataFreshness,
+} from './broker-services.ts';
 import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
 import { isPlainName, unmatched } from './link.ts';
 import type { Findings, Link } from './link.ts';
@@ -41,9 +41,9 @@ const ANY_GROUP = 'relevo-mirror-any-group';
 export interface GroupOffsetsDeps {
   readonly random: Random;
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
-  readonly brokerCalls: Connections;
-  readonly groups: Groups;
+  readonly standing: MetadataFreshness;
+  readonly brokerCalls: BrokerCalls;
+  readonly groups: LocalGroups;
   readonly offsets: LogOffsets;
 }
 
@@ -68,7 +68,7 @@ export class GroupOffsets {
         await standing.untilCurrent();
         const [warnings, failures]: [string[], string[]] = [[], []];
         const write = async (copy: OffsetCopy): Promise<number> =>
-          warnings.push(...(await groups.callHere('copyOffsets', { ...round, ...copy })));
+          warnings.push(...(await groups.copyOffsets({ ...round, ...copy })));
         await tryEach(copies, failures, write, ({ group }) => `group "${group}": `);
         return { warnings, failures };
       }),
@@ -85,8 +85,7 @@ export class GroupOffsets {
 
   /** Returns the offsets that a group has in this cluster, by the names of their partitions. */
   async committedHere(group: string): Promise<Map<string, number>> {
-    const request = { group, topics: undefined, ...NO_MEMBER };
-    const offsets = await this.#deps.groups.call('fetchOffsets', request);
+    const offsets = await this.#deps.groups.committedOffsets(group);
     return new Map(offsets.map((one) => [partitionName(one.topic, one.partition), one.offset]));
   }
 
@@ -222,7 +221,7 @@ export class GroupOffsets {
         failures,
         async (partition) => {
           if (checkpointOf(image(), topicId, partition).stopReason === '')
-            ends.set(partitionName(name, partition), await logs.find(name, partition, LATEST));
+            ends.set(partitionName(name, partition), await logs.find(name, partition, 'latest'));
         },
       );
     });

@@ -1,13 +1,13 @@
 /** Walks through a range of a log. A batch is decoded only on request, and batches without records are skipped. */
 import { defined } from '@relevo/base/assert';
 import type { Ports } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
-import { pause } from '../../services/core/patience.ts';
 
 const STEPS_PER_TURN = 1_000;
 

@@ -5,7 +5,7 @@ import { verifyCrc } from '@relevo/record/validate';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { expect, test } from 'vitest';
-import { makeStorable } from '#compiled/mirrors/storable-batches';
+import { makeStorable } from '#compiled/storable-batches';
 
 const STORED = {
   before1970:

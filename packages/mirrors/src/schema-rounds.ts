@@ -5,11 +5,11 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { Connections } from '../peers/connections.ts';
-import { pause } from '../services/core/patience.ts';
+import type { BrokerCalls } from './broker-services.ts';
 import { coordinatorOf } from './link.ts';
 import type { Link } from './link.ts';
 import type { SchemaCopy } from './schema-copy.ts';
@@ -21,7 +21,7 @@ const DEADLINE_MS = 120_000;
 interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly brokerCalls: Connections;
+  readonly brokerCalls: BrokerCalls;
   readonly schemaCopy: SchemaCopy;
 }
 

@@ -7,7 +7,6 @@ import { mirrorNamed } from '@relevo/controller/mirror-rules';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import type { HeldPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { Component } from '../component.ts';
 import { measureMirrors } from './mirror-metrics.ts';
 import { PartitionCopy } from './partition-copy.ts';
 import type { PartitionCopyDeps } from './partition-copy.ts';
@@ -19,7 +18,7 @@ const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
 export type MirrorHostDeps = RunningMirrorDeps & PartitionCopyDeps;
 
-export class MirrorHost implements Component {
+export class MirrorHost {
   readonly name = 'mirrors';
   readonly #deps: MirrorHostDeps;
   readonly #copies = new Map<HeldPartition, PartitionCopy>();

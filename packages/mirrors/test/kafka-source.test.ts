@@ -12,8 +12,8 @@ import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { AclCopy } from '#compiled/mirrors/acl-copy';
-import { KafkaSource } from '#compiled/mirrors/source/kafka-source';
+import { AclCopy } from '#compiled/acl-copy';
+import { KafkaSource } from '#compiled/source/kafka-source';
 
 const ORDERS = { topic: 'orders', topicId: 'AAAAAAAAAAAAAAAAAAAABA', leader: 1, leaderEpoch: 7 };
 const LIMITS = { maxWaitMs: 500, maxBytes: 1000, partitionMaxBytes: 1000 };

@@ -1,9 +1,9 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
 import { defined } from '@relevo/base/assert';
 import type { Counter, Ports } from '@relevo/base/ports';
+import { pause } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { pause } from '../services/core/patience.ts';
 import { isPaused } from './link.ts';
 import type { Link } from './link.ts';
 import { CopyStop, divergence } from './mirrored-run.ts';

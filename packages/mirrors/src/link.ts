@@ -12,7 +12,7 @@ import type {
   MirrorOptions,
   MirrorRegistry,
 } from '@relevo/rpc/gen/client/mirrors';
-import { encodeDefinition } from '../metadata/mirror-definitions.ts';
+import { encodeDefinition } from './mirror-definitions.ts';
 import { KafkaSource, checkSource } from './source/kafka-source.ts';
 import type { Source } from './source/source.ts';
 

@@ -5,6 +5,7 @@
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
+import type { RegistryGet } from '@relevo/base/registry-get';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { replay } from '@relevo/controller/replay';
@@ -16,6 +17,7 @@ import {
   subjectNames,
   schemasNamed,
 } from '@relevo/controller/schemas/lookups';
+import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 import {
   SCHEMA_ID_MAX,
   isLocalSubject,
@@ -32,14 +34,14 @@ import {
   versionText,
 } from '@relevo/schema/remote-registry';
 import type { Get, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
-import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
-import type { Standing } from '../lifecycle/standing.ts';
-import type { NodeDeps } from '../node-deps.ts';
-import type { Access } from '../services/core/access.ts';
-import { Candidate } from '../services/schemas/candidate.ts';
-import { invalidSchema, loadFormats } from '../services/schemas/parsed-schemas.ts';
-import { checkSubject } from '../services/schemas/schemas.ts';
-import type { TimeSlices } from '../services/schemas/time-slices.ts';
+import type {
+  Access,
+  CallerFor,
+  Controller,
+  MetadataFreshness,
+  SchemaParser,
+  TimeSlices,
+} from './broker-services.ts';
 import { abridged, callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';
 import { SourceError } from './source/source.ts';
@@ -58,12 +60,14 @@ const NO_CHANGE: SubjectCopy = {
   lastId: 0,
 };
 
-export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random' | 'cryptography'> {
-  readonly registryGet: NodeDeps['registryGet'];
+export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random'> {
+  readonly registryGet: RegistryGet | undefined;
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
-  readonly controller: ControllerAdminClient;
+  readonly standing: MetadataFreshness;
+  readonly controller: Controller;
   readonly access: Access;
+  readonly callerFor: CallerFor;
+  readonly schemaParser: SchemaParser;
   readonly slices: TimeSlices;
 }
 
@@ -167,8 +171,8 @@ export class SchemaCopy {
 
   /** Each change is first made on a private image, so a dry run finds what the controller would refuse. */
   async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
-    const { standing, image, slices, random } = this.#deps;
-    await Promise.all([loadFormats(), standing.untilCurrent()]);
+    const { standing, image, schemaParser, slices, random } = this.#deps;
+    await Promise.all([schemaParser.loadFormats(), standing.untilCurrent()]);
     let state = image();
     const changes: [string, SubjectCopy][] = [];
     const plan = (subject: string, part: Partial<SubjectCopy>): void => {
@@ -216,17 +220,14 @@ export class SchemaCopy {
 
   #parse(state: ClusterImage, remote: RemoteVersion): SubjectCopy['schema'] {
     const { subject, id, version } = remote;
-    checkSubject(subject);
+    this.#deps.schemaParser.checkSubject(subject);
     if (Math.min(id, version) < 1 || Math.max(id, version) > SCHEMA_ID_MAX)
       throw invalidSchema(`its id and version must be from 1 to ${SCHEMA_ID_MAX}`);
-    const settings = { mode: 'IMPORT', normalize: 'false' };
-    return new Candidate(state, { ...remote, normalize: false }, settings).toStored(
-      this.#deps.cryptography,
-    );
+    return this.#deps.schemaParser.parse(state, remote);
   }
 
   async #commit(link: Link, subject: string, value: SubjectCopy): Promise<void> {
-    const { controller, access } = this.#deps;
+    const { controller, access, callerFor } = this.#deps;
     const outcome = controller
       .alterSchemas({ subject, change: { case: 'copy', value } })
       .then(({ isStale }) => {
@@ -234,7 +235,7 @@ export class SchemaCopy {
           throw new ApiError('REQUEST_TIMED_OUT', `subject ${subject} was changed here meanwhile`);
       });
     await access.audited(
-      callerOf(link),
+      callerOf(link, callerFor),
       'copySchema',
       { subject, ...value, schema: value.schema?.id },
       outcome,

@@ -11,8 +11,7 @@ import {
   DescribeClientQuotasApi,
   DescribeUserScramCredentialsApi,
 } from '@relevo/kafka/gen/apis';
-import type { SecurityAdmin } from '../services/security/security-admin.ts';
-import { aclRecord } from '../services/security/security-records.ts';
+import type { CallerFor, LocalAcls } from './broker-services.ts';
 import { callerOf, finding } from './copy-support.ts';
 import type { Findings, Link } from './link.ts';
 import { SourceError } from './source/source.ts';
@@ -22,7 +21,8 @@ const USERS_SHOWN_MAX = 200;
 
 export interface AclCopyDeps {
   readonly image: () => ClusterImage;
-  readonly securityAdmin: SecurityAdmin;
+  readonly acls: LocalAcls;
+  readonly callerFor: CallerFor;
 }
 
 export class AclCopy {
@@ -33,7 +33,7 @@ export class AclCopy {
   }
 
   async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
-    const { image, securityAdmin } = this.#deps;
+    const { image, acls } = this.#deps;
     const warnings = await usersAndQuotas(link, image());
     // Hosted sources may lack this call, or have kinds of rules that Kafka does not.
     const { rules, code } = await readRules(link).catch((error: unknown) => {
@@ -46,9 +46,9 @@ export class AclCopy {
       return { warnings, blockers: [] };
     }
     if (code !== 'NONE') return { warnings, blockers: [refusal(code)] };
-    if (securityAdmin.mode !== 'enforce')
+    if (!acls.isEnforced())
       warnings.push('the copied ACLs have no effect until acl.mode is enforce');
-    const { changes, warnings: more } = plan(image(), link, rules, [...topics]);
+    const { changes, warnings: more } = plan(image(), acls, link, rules, [...topics]);
     warnings.push(
       ...more,
       ...finding(
@@ -69,7 +69,7 @@ export class AclCopy {
 
   /** Returns warnings. */
   async copy(link: Link): Promise<string[]> {
-    const { image, securityAdmin } = this.#deps;
+    const { image, acls } = this.#deps;
     if (!link.options.acls)
       return finding(
         'without --acls, these copied ACLs no longer follow the source',
@@ -81,6 +81,7 @@ export class AclCopy {
       const followed = topicsOfMirror(image(), link.name).filter(followsSource);
       return plan(
         image(),
+        acls,
         link,
         rules,
         followed.map(({ name }) => name),
@@ -88,12 +89,8 @@ export class AclCopy {
     };
     const { changes, warnings } = current();
     for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
-      await securityAdmin.alter(
-        callerOf(link),
-        ['acls'],
-        () => current().changes.slice(0, RULES_PER_CHANGE),
-        '',
-        [],
+      await acls.alter(callerOf(link, this.#deps.callerFor), () =>
+        current().changes.slice(0, RULES_PER_CHANGE),
       );
     return warnings;
   }
@@ -110,6 +107,7 @@ interface Plan {
 
 function plan(
   image: ClusterImage,
+  acls: LocalAcls,
   link: Link,
   rules: readonly Acl[],
   followed: readonly string[],
@@ -168,11 +166,11 @@ function plan(
   const missing = [...byKey].flatMap(([key, rule]) => (image.acls.has(key) ? [] : rule));
   const kept = revoked
     .filter((rule) => !isFrozen(rule))
-    .flatMap((rule) => perTopic(rule, promoted).map((one) => aclRecord(one, false, link.name)))
+    .flatMap((rule) => perTopic(rule, promoted).map((one) => acls.recordOf(one, link.name)))
     .filter((rule) => !image.acls.has(aclKey(rule)));
   const changes = [
     ...revoked.map((rule) => ({ ...rule, removed: true })),
-    ...missing.map((rule) => aclRecord(rule, false, link.name)),
+    ...missing.map((rule) => acls.recordOf(rule, link.name)),
   ].filter((rule) => !isFrozen(rule));
   changes.sort((a, b) => Number(a.deny === a.removed) - Number(b.deny === b.removed));
   return {

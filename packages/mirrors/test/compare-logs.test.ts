@@ -1,5 +1,5 @@
 /** Random histories, compacted by a plain model that knows nothing of the comparison. */
-import { compareLogs } from '#compiled/mirrors/comparison/compare-logs';
+import { compareLogs } from '#compiled/comparison/compare-logs';
 import { ByteWriter } from '@relevo/base/bytes';
 import { crc32c } from '@relevo/record/crc32c';
 import { codecs } from '@relevo/runtime/compression';

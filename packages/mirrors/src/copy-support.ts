@@ -1,13 +1,12 @@
 /** What the copies of group offsets, schemas and ACLs have in common. */
 import { ApiError } from '@relevo/base/errors';
-import { callerFor } from '../services/core/caller.ts';
-import type { Caller } from '../services/core/caller.ts';
+import type { Caller, CallerFor } from './broker-services.ts';
 import type { Link } from './link.ts';
 
 const SHOWN_MAX = 10;
 
 /** The audit log shows a mirror's changes under this user. */
-export const callerOf = ({ name }: Link): Caller =>
+export const callerOf = ({ name }: Link, callerFor: CallerFor): Caller =>
   callerFor({ user: `mirror:${name}`, roles: [], isAdmin: true, host: '' });
 
 export function abridged(texts: readonly string[], max: number = SHOWN_MAX): string[] {

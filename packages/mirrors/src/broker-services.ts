@@ -1,0 +1,165 @@
+/** What mirrors need of the broker that runs them, besides its ports, image and partitions. */
+import type { ErrorCode } from '@relevo/base/errors';
+import type { BrokerId, Uuid } from '@relevo/base/ids';
+import type { Method, Principal } from '@relevo/base/ports';
+import type { Acl, Actor } from '@relevo/base/rights';
+import type { CreateTopic } from '@relevo/controller/commands';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirror-changes';
+import type { AccessRule } from '@relevo/controller/parts/security';
+import type { SchemaChange, SubjectCopy } from '@relevo/controller/schemas/schema-commands';
+import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
+import type { RemoteVersion } from '@relevo/schema/remote-registry';
+
+/** Who asks for an operation. Pass the object on unchanged, because the broker keeps further fields in it. */
+export interface Caller {
+  readonly principal: Principal;
+  readonly listener: string;
+  readonly address: string;
+  readonly clientId: string;
+  readonly protocol: string;
+}
+
+/** Makes the caller for a change that no client has asked for. */
+export type CallerFor = (actor: Actor) => Caller;
+
+/** The broker's authorization and audit log. */
+export interface Access {
+  /** Throws an ApiError if the caller lacks the rights for the operation. */
+  readonly check: (
+    caller: Caller,
+    operation: 'describeMirrors' | 'alterMirrors' | 'alterSettings',
+    type: 'cluster',
+  ) => void;
+  /** Records a change and its outcome in the audit log. Returns `outcome`. */
+  readonly audited: (
+    caller: Caller,
+    change: string,
+    details: object,
+    outcome: Promise<void>,
+  ) => Promise<void>;
+}
+
+export interface MetadataFreshness {
+  /** Resolves when this broker's image is known to be up to date. */
+  readonly untilCurrent: () => Promise<void>;
+}
+
+export interface ImageWaits {
+  /** Resolves when this broker's image meets the condition, and also when the wait times out. */
+  readonly untilImage: (
+    reached: (image: ClusterImage) => boolean,
+    waitMs?: number,
+  ) => Promise<void>;
+}
+
+/** Calls to the active controller of this cluster. */
+export interface Controller {
+  /** Returns an index of the metadata log that includes the change. */
+  readonly alterMirror: (change: MirrorChange, caller: Caller | undefined) => Promise<number>;
+  /** Returns an index of the metadata log that shows which proposals were accepted. */
+  readonly commitCheckpoints: (proposals: readonly CheckpointProposal[]) => Promise<number>;
+  readonly alterSchemas: (change: SchemaChange) => Promise<{ readonly isStale: boolean }>;
+  readonly createTopic: (topic: Omit<CreateTopic, 'kind' | 'seed'>) => Promise<unknown>;
+}
+
+/** Calls to the brokers of this cluster. */
+export interface BrokerCalls {
+  /** Rejects with an ApiError if the broker refuses the call or does not answer. */
+  readonly call: <Request, Response>(
+    broker: BrokerId,
+    method: Method<Request, Response, 'unary'>,
+    request: Request,
+    deadlineMs: number,
+  ) => Promise<Response>;
+}
+
+/** The ACLs of this cluster. */
+export interface LocalAcls {
+  readonly isEnforced: () => boolean;
+  /** Makes the metadata record for an ACL that a mirror has copied. Throws an ApiError if the ACL is invalid. */
+  readonly recordOf: (acl: Acl, mirror: string) => AccessRule;
+  /** Commits the ACL records that `decide` returns. It may call `decide` more than once. */
+  readonly alter: (caller: Caller, decide: () => readonly AccessRule[]) => Promise<void>;
+}
+
+/** The parser of this cluster's schema registry. */
+export interface SchemaParser {
+  /** Loads the code of the schema formats, which `parse` needs. */
+  readonly loadFormats: () => Promise<void>;
+  /** Throws an ApiError if a subject cannot have this name here. */
+  readonly checkSubject: (subject: string) => void;
+  /** Returns a source's schema as this cluster would store it. Throws an ApiError if it is invalid. */
+  readonly parse: (image: ClusterImage, remote: RemoteVersion) => SubjectCopy['schema'];
+}
+
+export interface TimeSlices {
+  /** Runs `work` within the share of the event loop that the broker gives to schemas. */
+  readonly step: (work: () => void) => Promise<void>;
+}
+
+export interface LocatedCoordinator {
+  readonly brokerId: BrokerId;
+  /** The partition of `__consumer_offsets` that stores the group. */
+  readonly partition: number;
+}
+
+/** Identifies one pass in which a mirror copies the offsets of groups. */
+interface OffsetRound {
+  readonly mirror: string;
+  readonly round: string;
+}
+
+interface CommittedOffset {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** The consumer groups of this cluster. */
+export interface LocalGroups {
+  readonly list: () => Promise<{ readonly groups: readonly { readonly group: string }[] }>;
+  readonly locate: (group: string) => Promise<LocatedCoordinator>;
+  readonly committedOffsets: (group: string) => Promise<readonly CommittedOffset[]>;
+  /** Makes a coordinator on this broker refuse the offsets of the mirror's earlier rounds. */
+  readonly beginOffsetRound: (partition: number, round: OffsetRound) => Promise<void>;
+  /** Commits copied offsets for a group that this broker coordinates. Returns warnings. */
+  readonly copyOffsets: (copy: OffsetRound & OffsetCopy) => Promise<readonly string[]>;
+}
+
+export interface LogOffsets {
+  /** Asks a partition's leader in this cluster for its log start offset or its high watermark. */
+  readonly find: (
+    topic: string,
+    partition: number,
+    which: 'earliest' | 'latest',
+  ) => Promise<number>;
+}
+
+interface FetchPosition {
+  readonly topicId: Uuid;
+  readonly partition: number;
+  readonly offset: number;
+  readonly maxBytes: number;
+  readonly lastEpoch: number | undefined;
+  readonly damaged: boolean;
+}
+
+interface LeaderFetch {
+  readonly partitions: readonly FetchPosition[];
+  readonly upTo: 'committed';
+  readonly maxWaitMs: number;
+  readonly maxBytes: number;
+}
+
+/** A leader's answer to a fetch, for one partition. */
+export type Fetched = { readonly topicId: string; readonly partition: number } & (
+  | { readonly kind: 'records'; readonly batches: Uint8Array }
+  | { readonly kind: 'diverging' }
+  | { readonly kind: 'refused'; readonly code: ErrorCode; readonly message: string }
+);
+
+export interface Leaders {
+  /** Reads batches from a partition leader of this cluster. The answers come in any order. */
+  readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
+}

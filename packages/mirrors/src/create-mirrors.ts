@@ -1,0 +1,38 @@
+/** The mirrors of a broker, and the service that manages them. */
+import { AclCopy } from './acl-copy.ts';
+import type { AclCopyDeps } from './acl-copy.ts';
+import { GroupOffsets } from './group-offsets.ts';
+import type { GroupOffsetsDeps } from './group-offsets.ts';
+import { MetadataChanges } from './metadata-changes.ts';
+import { MirrorHost } from './mirror-host.ts';
+import type { MirrorHostDeps } from './mirror-host.ts';
+import { SchemaCopy } from './schema-copy.ts';
+import type { SchemaCopyDeps } from './schema-copy.ts';
+import { Mirrors } from './mirrors.ts';
+import type { MirrorsDeps } from './mirrors.ts';
+
+type Parts = 'host' | 'changes' | 'groupOffsets' | 'schemaCopy' | 'aclCopy';
+
+export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
+  GroupOffsetsDeps &
+  SchemaCopyDeps &
+  AclCopyDeps;
+
+export interface MirrorServices {
+  /** The operations of administrators on mirrors. */
+  readonly mirrors: Mirrors;
+  /** Runs the mirrors. The broker must serve its routes, tell it of each new image, and stop it. */
+  readonly component: Pick<MirrorHost, 'name' | 'routes' | 'imageChanged' | 'stop'>;
+}
+
+export function createMirrors(given: CreateMirrorsDeps): MirrorServices {
+  const deps = {
+    ...given,
+    changes: new MetadataChanges(given),
+    groupOffsets: new GroupOffsets(given),
+    schemaCopy: new SchemaCopy(given),
+    aclCopy: new AclCopy(given),
+  };
+  const host = new MirrorHost(deps);
+  return { mirrors: new Mirrors({ ...deps, host }), component: host };
+}

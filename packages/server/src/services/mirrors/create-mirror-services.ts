@@ -1,0 +1,67 @@
+/** Gives `@relevo/mirrors` the services of this broker, through the interfaces that it declares. */
+import { createMirrors } from '@relevo/mirrors/create-mirrors';
+import type { CreateMirrorsDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
+import type { Groups } from '../../coordinators/groups.ts';
+import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
+import { callerFor } from '../core/caller.ts';
+import type { Caller } from '../core/caller.ts';
+import { NO_MEMBER } from '../groups/group-service.ts';
+import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
+import type { LogOffsets } from '../groups/log-offsets.ts';
+import { Candidate } from '../schemas/candidate.ts';
+import { loadFormats } from '../schemas/parsed-schemas.ts';
+import { checkSubject } from '../schemas/schemas.ts';
+import type { SecurityAdmin } from '../security/security-admin.ts';
+import { aclRecord } from '../security/security-records.ts';
+
+export type Mirrors = MirrorServices['mirrors'];
+
+type Adapted = 'callerFor' | 'controller' | 'groups' | 'offsets' | 'acls' | 'schemaParser';
+
+interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
+  readonly controller: ControllerAdminClient;
+  readonly groups: Groups;
+  readonly offsets: LogOffsets;
+  readonly securityAdmin: SecurityAdmin;
+}
+
+export function createMirrorServices(deps: Deps): MirrorServices {
+  const { controller, groups, offsets, securityAdmin, ...common } = deps;
+  return createMirrors({
+    ...common,
+    callerFor,
+    controller: {
+      alterMirror: (change, caller: Caller | undefined) =>
+        controller.for(caller ?? {}).alterMirror(change),
+      commitCheckpoints: (proposals) => controller.commitCheckpoints(proposals),
+      alterSchemas: (change) => controller.alterSchemas(change),
+      createTopic: (topic) => controller.createTopic(topic),
+    },
+    groups: {
+      list: () => groups.list(),
+      locate: (group) => groups.locate(group),
+      committedOffsets: (group) =>
+        groups.call('fetchOffsets', { group, topics: undefined, ...NO_MEMBER }),
+      beginOffsetRound: (partition, round) => groups.beginOffsetRound(partition, round),
+      copyOffsets: (copy) => groups.callHere('copyOffsets', copy),
+    },
+    offsets: {
+      find: (topic, partition, which) =>
+        offsets.find(topic, partition, which === 'earliest' ? EARLIEST : LATEST),
+    },
+    acls: {
+      isEnforced: () => securityAdmin.mode === 'enforce',
+      recordOf: (acl, mirror) => aclRecord(acl, false, mirror),
+      alter: (caller, decide) => securityAdmin.alter(caller, ['acls'], decide, '', []),
+    },
+    schemaParser: {
+      loadFormats,
+      checkSubject,
+      parse: (image, remote) => {
+        const settings = { mode: 'IMPORT', normalize: 'false' };
+        const candidate = new Candidate(image, { ...remote, normalize: false }, settings);
+        return candidate.toStored(deps.cryptography);
+      },
+    },
+  });
+}
