@@ -1,5 +1,6 @@
 /** What a broker offers to clients on top of its partitions: services, coordinators, and the doors to them. */
 import { brokerId } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -88,6 +89,465 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
 /** What any service may use. Everything else is given to it by name. */
 type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image'>;
 
+/** What every builder of a service or a door is given. */
+interface Wiring {
+  readonly config: NodeConfig;
+  readonly node: ClientServicesDeps;
+  readonly nodeId: BrokerId;
+  readonly env: Environment;
+}
+
+/** The results of the builders of all services. */
+interface Services {
+  readonly schemas: ReturnType<typeof buildSchemas>;
+  readonly records: ReturnType<typeof buildRecords>;
+  readonly relay: ReturnType<typeof buildRelay>;
+  readonly coordinators: ReturnType<typeof buildGroupCoordinators>;
+  readonly transactions: ReturnType<typeof buildTransactions>;
+  readonly shares: ReturnType<typeof buildShares>;
+  readonly queues: ReturnType<typeof buildQueues>;
+  readonly groups: ReturnType<typeof buildGroups>;
+  readonly mirrors: ReturnType<typeof buildMirrors>;
+  readonly stateless: ReturnType<typeof buildStateless>;
+  readonly mqtt: ReturnType<typeof buildMqtt>;
+  readonly inspection: ReturnType<typeof buildInspection>;
+}
+
+/** The services that a builder needs, and that must be built before it. */
+type Built<Name extends keyof Services> = Pick<Services, Name>;
+
+/** Builds the services and doors of a broker. Returns their components, in the order in which they start. */
+export function clientServices(
+  config: NodeConfig,
+  node: ClientServicesDeps,
+  options: StartOptions,
+): Component[] {
+  const { partitions, controller, fetchBudget, brokerCalls, topics } = node;
+  const env = environmentOf(node);
+  const wiring = { config, node, nodeId: brokerId(config['node.id']), env };
+  const built = buildServices(wiring);
+  const { schemas, records, groups, inspection } = built;
+  const { relay } = built.relay;
+  const { transactions } = built.transactions.services;
+  const { queues, workers, workerDeps } = built.queues;
+  const { groupConsumers } = groups;
+
+  const http = buildHttpDoor(wiring, built);
+  const kafka = buildKafkaDoor(wiring, built);
+  const work = relayWork(workers, { ...workerDeps, brokerCalls });
+  const extra = options.components?.({
+    image: env.image,
+    partitions,
+    controller,
+    producerIds: records.services.producerIds,
+    relay,
+    fetchBudget,
+    groupConsumers,
+    shares: built.shares.shares,
+    inspection,
+    stateless: built.stateless.services,
+    internalTopics: records.internalTopics,
+  });
+  return [
+    records.component,
+    relay,
+    recordsOverGrpc({ ...env, ...records.services, topics, relay }),
+    schemas.component,
+    schemasOverGrpc(schemas.registry),
+    ...(extra ?? []),
+    built.coordinators.component,
+    built.shares.component,
+    built.transactions.component,
+    transactionsOverGrpc(built.transactions.services),
+    workers,
+    queuesOverGrpc({ groupService: groups.services.groupService, queues, workers, work }),
+    groups.component,
+    groupsOverGrpc({ ...env, ...groups.services, topics, transactions, groupConsumers }),
+    groupConsumers,
+    kafka,
+    built.mirrors.component,
+    mirrorsOverGrpc(built.mirrors.mirrors),
+    built.stateless.component,
+    built.mqtt.component,
+    mqttClientsOverGrpc({ mqttClients: built.mqtt.mqttClients }),
+    buildMqttDoor(wiring, built),
+    ...(config['http.api'] ? [inspection.activity, http] : []),
+  ];
+}
+
+function buildServices(wiring: Wiring): Services {
+  const schemas = buildSchemas(wiring);
+  const records = buildRecords(wiring, { schemas });
+  const relay = buildRelay(wiring, { schemas, records });
+  const coordinators = buildGroupCoordinators(wiring, { records });
+  const transactions = buildTransactions(wiring, { records, coordinators });
+  const shares = buildShares(wiring, { records });
+  const queues = buildQueues(wiring, { relay, coordinators, shares });
+  const groups = buildGroups(wiring, { relay, coordinators, transactions, queues });
+  const mirrors = buildMirrors(wiring, { schemas, relay, coordinators });
+  const stateless = buildStateless(wiring, { schemas, records, relay, queues });
+  const mqtt = buildMqtt(wiring, { records, relay });
+  const inspection = buildInspection(wiring, {
+    records,
+    relay,
+    coordinators,
+    transactions,
+    shares,
+    queues,
+    groups,
+    stateless,
+  });
+  return {
+    schemas,
+    records,
+    relay,
+    coordinators,
+    transactions,
+    shares,
+    queues,
+    groups,
+    mirrors,
+    stateless,
+    mqtt,
+    inspection,
+  };
+}
+
+function buildSchemas({ node, nodeId, env }: Wiring) {
+  const { brokerCalls, standing, controller, access } = node;
+  const { component, payloadChecks, ...registry } = createSchemas({
+    ...withLimitedLog(env),
+    nodeId,
+    access,
+    standing,
+    controller,
+    brokerCalls,
+  });
+  return { component, payloadChecks, registry };
+}
+
+function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
+  const { partitions, brokerCalls, lifecycle, client, controller, access, fetchBudget, topics } =
+    node;
+  const { payloadChecks } = built.schemas;
+  const { component, internalTopics, ...services } = createRecordServices(config, {
+    ...env,
+    access,
+    fetchBudget,
+    topics,
+    partitions,
+    lifecycle,
+    client,
+    controller,
+    checkFor: (caller, topicId) => payloadChecks.forBatch(caller, topicId),
+  });
+  const coordinatorDeps = { ...env, partitions, internalTopics, brokerCalls };
+  return { component, services, internalTopics, coordinatorDeps };
+}
+
+function buildRelay({ node, env }: Wiring, built: Built<'schemas' | 'records'>) {
+  const { brokerCalls, standing, access, fetchBudget, topicDefaults } = node;
+  const { payloadChecks } = built.schemas;
+  const { relay, leaders } = createRelay({
+    ...env,
+    ...built.records.services,
+    brokerCalls,
+    standing,
+    access,
+    fetchBudget,
+    topicDefaults,
+    payloadChecks,
+  });
+  return { relay, leaders, offsets: new LogOffsets({ ...env, leaders }) };
+}
+
+function buildGroupCoordinators({ config, node }: Wiring, built: Built<'records'>) {
+  const { lifecycle, standing, access, settings, topicDefaults } = node;
+  const { groups, component } = createGroups(config, {
+    ...built.records.coordinatorDeps,
+    lifecycle,
+    standing,
+    settings,
+    topicDefaults,
+    mayDescribe: (actor, topic) => access.allows(callerFor(actor), 'joinGroup', 'topic', topic),
+  });
+  access.onChange(() => groups.rightsChanged());
+  return { groups, component };
+}
+
+function buildTransactions(
+  { config, node, env }: Wiring,
+  built: Built<'records' | 'coordinators'>,
+) {
+  const { partitions, brokerCalls, standing, access } = node;
+  const { produces, producerIds } = built.records.services;
+  const { groups } = built.coordinators;
+  const { component, ...running } = createTransactions(config, {
+    ...built.records.coordinatorDeps,
+    groups,
+  });
+  const services = createTransactionServices(config, {
+    ...env,
+    ...running,
+    access,
+    groups,
+    producerIds,
+    standing,
+    partitions,
+    brokerCalls,
+    produces,
+  });
+  return { component, services };
+}
+
+function buildShares({ config, node }: Wiring, built: Built<'records'>) {
+  const { lifecycle, standing, access, fetchBudget, settings, topicDefaults } = node;
+  const { producerIds } = built.records.services;
+  return createShares(config, {
+    ...built.records.coordinatorDeps,
+    lifecycle,
+    standing,
+    settings,
+    topicDefaults,
+    producerIds,
+    readBytes: () => fetchBudget.responses.readBytes,
+    mayWrite: (actor, topic) => !access.refusal(callerFor(actor), 'produce', 'topic', topic),
+  });
+}
+
+function buildQueues(
+  { config, node, nodeId, env }: Wiring,
+  built: Built<'relay' | 'coordinators' | 'shares'>,
+) {
+  const { partitions, brokerCalls, standing, controller, access, fetchBudget, topics, admin } =
+    node;
+  const { offsets } = built.relay;
+  const { groups } = built.coordinators;
+  const { shares } = built.shares;
+  const queueSettings = new QueueSettings(config, { ...env, controller, admin, standing });
+  const queueDeps = { ...env, access, standing, shares, queueSettings };
+  const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
+  const queues = new QueueAdmin({ ...queueDeps, groups, offsets });
+  const workers = new Workers(config['group.consumer.disconnect.grace.ms'], workerDeps);
+  const sharesOfLeaders = new SharesOfLeaders({ ...env, nodeId, brokerCalls, shares, fetchBudget });
+  const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {
+    ...queueDeps,
+    fetchBudget,
+    topics,
+    sharesOfLeaders,
+  });
+  return { queues, workers, workerDeps, sharesOfLeaders, shareSessions };
+}
+
+function buildGroups(
+  { config, node, env }: Wiring,
+  built: Built<'relay' | 'coordinators' | 'transactions' | 'queues'>,
+) {
+  const { partitions, brokerCalls, standing, access } = node;
+  const { relay, offsets } = built.relay;
+  const { groups } = built.coordinators;
+  const { transactionAdmin } = built.transactions.services;
+  const { queues } = built.queues;
+  const lagHistory = new LagHistory();
+  const { component, ...services } = createGroupServices(config, {
+    ...env,
+    partitions,
+    brokerCalls,
+    access,
+    groups,
+    offsets,
+    transactionAdmin,
+    deleteShareGroup: (caller, group) => queues.delete(caller, group, { keepsSettings: true }),
+    lagHistory: config['http.api'] ? lagHistory : undefined,
+  });
+  const { groupService, groupMembers } = services;
+  const groupConsumers = new GroupConsumers({
+    ...env,
+    brokerCalls,
+    access,
+    standing,
+    groupService,
+    groupMembers,
+    offsets,
+    relay,
+  });
+  return { component, services, lagHistory, groupConsumers };
+}
+
+function buildMirrors(
+  { node, nodeId, env }: Wiring,
+  built: Built<'schemas' | 'relay' | 'coordinators'>,
+) {
+  const { partitions, brokerCalls, standing, controller, access, admin, securityAdmin } = node;
+  const { leaders, offsets } = built.relay;
+  const { groups } = built.coordinators;
+  return createMirrorServices({
+    ...withLimitedLog(env),
+    nodeId,
+    access,
+    admin,
+    standing,
+    controller,
+    brokerCalls,
+    partitions,
+    leaders,
+    offsets,
+    groups,
+    securityAdmin,
+    slices: built.schemas.registry.slices,
+    registryGet: node.registryGet,
+  });
+}
+
+function buildStateless(
+  { config, node }: Wiring,
+  built: Built<'schemas' | 'records' | 'relay' | 'queues'>,
+) {
+  const { admin } = node;
+  const { producerIds } = built.records.services;
+  const { relay, offsets } = built.relay;
+  const { workerDeps, sharesOfLeaders } = built.queues;
+  const { component, ...services } = createStateless(config, {
+    ...built.records.coordinatorDeps,
+    ...workerDeps,
+    offsets,
+    admin,
+    sharesOfLeaders,
+    relay,
+    producerIds,
+    ...built.schemas.registry,
+    localOffsets: built.records.services.offsets,
+  });
+  return { component, services };
+}
+
+function buildMqtt({ config, node, nodeId, env }: Wiring, built: Built<'records' | 'relay'>) {
+  const { standing, access, admin } = node;
+  const { producerIds } = built.records.services;
+  const { relay, leaders, offsets } = built.relay;
+  return createMqtt(config, {
+    ...built.records.coordinatorDeps,
+    ...withLimitedLog(env),
+    nodeId,
+    access,
+    standing,
+    admin,
+    relay,
+    leaders,
+    offsets,
+    producerIds,
+  });
+}
+
+function buildInspection(
+  { node, nodeId, env }: Wiring,
+  built: Built<
+    | 'records'
+    | 'relay'
+    | 'coordinators'
+    | 'transactions'
+    | 'shares'
+    | 'queues'
+    | 'groups'
+    | 'stateless'
+  >,
+) {
+  const { brokerCalls, standing, publisher, access, brokerSettings, logs } = node;
+  const { produces } = built.records.services;
+  const { relay, leaders, offsets } = built.relay;
+  const { groups } = built.coordinators;
+  const { transactions, transactionAdmin } = built.transactions.services;
+  const { shares } = built.shares;
+  const { queues } = built.queues;
+  const { lagHistory } = built.groups;
+  const { groupService, groupAdmin } = built.groups.services;
+  const { pages, recordCodec } = built.stateless.services;
+  return createInspection({
+    ...env,
+    nodeId,
+    access,
+    brokerCalls,
+    publisher,
+    standing,
+    brokerSettings,
+    logs,
+    produces,
+    offsets,
+    relay,
+    leaders,
+    pages,
+    recordCodec,
+    groups,
+    groupService,
+    groupAdmin,
+    lagHistory,
+    shares,
+    queues,
+    transactions,
+    transactionAdmin,
+  });
+}
+
+function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
+  const { fetchBudget, balancing, undo } = node;
+  const { relay } = built.relay;
+  const { transactionAdmin } = built.transactions.services;
+  const { queues } = built.queues;
+  const { mirrors } = built.mirrors;
+  const { mqttClients } = built.mqtt;
+  return overHttp({
+    ...withLimitedLog(env),
+    ...securityOf(node),
+    ...clusterAdminOf(node),
+    ...built.groups.services,
+    ...built.stateless.services,
+    ...built.inspection,
+    ...built.schemas.registry,
+    backups: node.backups,
+    mirrors,
+    config,
+    balancing,
+    undo,
+    relay,
+    fetchBudget,
+    queues,
+    transactionAdmin,
+    mqttClients,
+  });
+}
+
+function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) {
+  const { brokerCalls, access, fetchBudget, topics, settings } = node;
+  const { groups } = built.coordinators;
+  const { queues, shareSessions } = built.queues;
+  return overKafka(config, {
+    ...withLimitedLog(env),
+    ...securityOf(node),
+    ...clusterAdminOf(node),
+    ...built.records.services,
+    ...built.groups.services,
+    ...built.transactions.services,
+    settings,
+    fetchBudget,
+    brokerCalls,
+    queues,
+    shareSessions,
+    routing: new Routing(nodeId, { ...env, access, topics, groups }),
+  });
+}
+
+function buildMqttDoor({ config, node, env }: Wiring, built: Built<'mqtt'>) {
+  const { fetchBudget } = node;
+  const { mqtt, traffic } = built.mqtt;
+  return new MqttDoor(config, {
+    ...withLimitedLog(env),
+    ...securityOf(node),
+    mqtt,
+    traffic,
+    fetchBudget,
+  });
+}
+
 function environmentOf(node: ClientServicesDeps): Environment {
   const { clock, timers, random, disk, transport, sockets, logger, metrics, memory } = node;
   const { crc32c, hmacSha256, cryptography, codecs, image } = node;
@@ -109,278 +569,13 @@ function environmentOf(node: ClientServicesDeps): Environment {
   };
 }
 
-/** The components, in the order in which they start. This is one long function, so that all wiring can be read in one place. */
-export function clientServices(
-  config: NodeConfig,
-  node: ClientServicesDeps,
-  options: StartOptions,
-): Component[] {
-  const { partitions, brokerCalls, lifecycle, standing, client, controller, publisher } = node;
-  const { access, fetchBudget, topics, admin, settings, brokerSettings, topicDefaults } = node;
-  const { moves, balancing, undo, logs, logins, passwords, sessions, quotas, securityAdmin } = node;
-  const nodeId = brokerId(config['node.id']);
-  const env = environmentOf(node);
-  const withLimitedLog = (): Environment => ({ ...env, logger: limitedLogger(env) });
+/** Returns the environment with a new logger that limits the rate of each kind of warning. */
+const withLimitedLog = (env: Environment): Environment => ({ ...env, logger: limitedLogger(env) });
 
-  // Records, and their schemas.
-  const {
-    component: schemaComponent,
-    payloadChecks,
-    ...registry
-  } = createSchemas({
-    ...withLimitedLog(),
-    nodeId,
-    access,
-    standing,
-    controller,
-    brokerCalls,
-  });
-  const {
-    component: recordComponent,
-    internalTopics,
-    ...records
-  } = createRecordServices(config, {
-    ...env,
-    access,
-    fetchBudget,
-    topics,
-    partitions,
-    lifecycle,
-    client,
-    controller,
-    checkFor: (caller, topicId) => payloadChecks.forBatch(caller, topicId),
-  });
-  const { produces, producerIds } = records;
-  const { relay, leaders } = createRelay({
-    ...env,
-    ...records,
-    brokerCalls,
-    standing,
-    access,
-    fetchBudget,
-    topicDefaults,
-    payloadChecks,
-  });
-  const offsets = new LogOffsets({ ...env, leaders });
+function securityOf({ logins, passwords, sessions, quotas, securityAdmin }: ClientServicesDeps) {
+  return { logins, passwords, sessions, quotas, securityAdmin };
+}
 
-  // Coordinators, and the services on top of them.
-  const coordinatorDeps = { ...env, partitions, internalTopics, brokerCalls };
-  const { groups, component: groupCoordinators } = createGroups(config, {
-    ...coordinatorDeps,
-    lifecycle,
-    standing,
-    settings,
-    topicDefaults,
-    mayDescribe: (actor, topic) => access.allows(callerFor(actor), 'joinGroup', 'topic', topic),
-  });
-  access.onChange(() => groups.rightsChanged());
-  const { component: transactionCoordinators, ...running } = createTransactions(config, {
-    ...coordinatorDeps,
-    groups,
-  });
-  const transactionServices = createTransactionServices(config, {
-    ...env,
-    ...running,
-    access,
-    groups,
-    producerIds,
-    standing,
-    partitions,
-    brokerCalls,
-    produces,
-  });
-  const { transactions, transactionAdmin } = transactionServices;
-  const { shares, component: sharePartitions } = createShares(config, {
-    ...coordinatorDeps,
-    lifecycle,
-    standing,
-    settings,
-    topicDefaults,
-    producerIds,
-    readBytes: () => fetchBudget.responses.readBytes,
-    mayWrite: (actor, topic) => !access.refusal(callerFor(actor), 'produce', 'topic', topic),
-  });
-  const queueSettings = new QueueSettings(config, { ...env, controller, admin, standing });
-  const queueDeps = { ...env, access, standing, shares, queueSettings };
-  const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
-  const queues = new QueueAdmin({ ...queueDeps, groups, offsets });
-  const workers = new Workers(config['group.consumer.disconnect.grace.ms'], workerDeps);
-  const sharesOfLeaders = new SharesOfLeaders({ ...env, nodeId, brokerCalls, shares, fetchBudget });
-  const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {
-    ...queueDeps,
-    fetchBudget,
-    topics,
-    sharesOfLeaders,
-  });
-  const lagHistory = new LagHistory();
-  const { component: groupComponent, ...groupServices } = createGroupServices(config, {
-    ...env,
-    partitions,
-    brokerCalls,
-    access,
-    groups,
-    offsets,
-    transactionAdmin,
-    deleteShareGroup: (caller, group) => queues.delete(caller, group, { keepsSettings: true }),
-    lagHistory: config['http.api'] ? lagHistory : undefined,
-  });
-  const { groupService, groupMembers, groupAdmin } = groupServices;
-  const groupConsumers = new GroupConsumers({
-    ...env,
-    brokerCalls,
-    access,
-    standing,
-    groupService,
-    groupMembers,
-    offsets,
-    relay,
-  });
-
-  const { mirrors, component: mirrorHost } = createMirrorServices({
-    ...withLimitedLog(),
-    nodeId,
-    access,
-    admin,
-    standing,
-    controller,
-    brokerCalls,
-    partitions,
-
-    leaders,
-    offsets,
-    groups,
-    securityAdmin,
-    slices: registry.slices,
-    registryGet: node.registryGet,
-  });
-
-  // HTTP, MQTT and the console.
-  const { component: statelessComponent, ...stateless } = createStateless(config, {
-    ...coordinatorDeps,
-    ...workerDeps,
-    offsets,
-    admin,
-    sharesOfLeaders,
-    relay,
-    producerIds,
-    ...registry,
-    localOffsets: records.offsets,
-  });
-  const {
-    component: mqttComponent,
-    mqtt,
-    traffic,
-    mqttClients,
-  } = createMqtt(config, {
-    ...coordinatorDeps,
-    ...withLimitedLog(),
-    nodeId,
-    access,
-    standing,
-    admin,
-    relay,
-    leaders,
-    offsets,
-    producerIds,
-  });
-  const inspection = createInspection({
-    ...env,
-    nodeId,
-    access,
-    brokerCalls,
-    publisher,
-    standing,
-    brokerSettings,
-    logs,
-    produces,
-    offsets,
-    relay,
-    leaders,
-    pages: stateless.pages,
-    recordCodec: stateless.recordCodec,
-    groups,
-    groupService,
-    groupAdmin,
-    lagHistory,
-    shares,
-    queues,
-    transactions,
-    transactionAdmin,
-  });
-
-  // Doors.
-  const security = { logins, passwords, sessions, quotas, securityAdmin };
-  const cluster = { topics, admin, moves, brokerSettings, logs };
-  const http = overHttp({
-    ...withLimitedLog(),
-    ...security,
-    ...cluster,
-    ...groupServices,
-    ...stateless,
-    ...inspection,
-    ...registry,
-    backups: node.backups,
-    mirrors,
-    config,
-    balancing,
-    undo,
-    relay,
-    fetchBudget,
-    queues,
-    transactionAdmin,
-    mqttClients,
-  });
-  const kafka = overKafka(config, {
-    ...withLimitedLog(),
-    ...security,
-    ...cluster,
-    ...records,
-    ...groupServices,
-    ...transactionServices,
-    settings,
-    fetchBudget,
-    brokerCalls,
-    queues,
-    shareSessions,
-    routing: new Routing(nodeId, { ...env, access, topics, groups }),
-  });
-  const work = relayWork(workers, { ...workerDeps, brokerCalls });
-  const extra = options.components?.({
-    image: env.image,
-    partitions,
-    controller,
-    producerIds,
-    relay,
-    fetchBudget,
-    groupConsumers,
-    shares,
-    inspection,
-    stateless,
-    internalTopics,
-  });
-  return [
-    recordComponent,
-    relay,
-    recordsOverGrpc({ ...env, ...records, topics, relay }),
-    schemaComponent,
-    schemasOverGrpc(registry),
-    ...(extra ?? []),
-    groupCoordinators,
-    sharePartitions,
-    transactionCoordinators,
-    transactionsOverGrpc(transactionServices),
-    workers,
-    queuesOverGrpc({ groupService, queues, workers, work }),
-    groupComponent,
-    groupsOverGrpc({ ...env, ...groupServices, topics, transactions, groupConsumers }),
-    groupConsumers,
-    kafka,
-    mirrorHost,
-    mirrorsOverGrpc(mirrors),
-    statelessComponent,
-    mqttComponent,
-    mqttClientsOverGrpc({ mqttClients }),
-    new MqttDoor(config, { ...withLimitedLog(), ...security, mqtt, traffic, fetchBudget }),
-    ...(config['http.api'] ? [inspection.activity, http] : []),
-  ];
+function clusterAdminOf({ topics, admin, moves, brokerSettings, logs }: ClientServicesDeps) {
+  return { topics, admin, moves, brokerSettings, logs };
 }
