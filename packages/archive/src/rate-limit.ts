@@ -1,4 +1,5 @@
 import type { Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 
 /** Returns a function that resolves when so many bytes, or other units, are allowed. */
 export function rateLimit(
@@ -10,6 +11,6 @@ export function rateLimit(
     const nowMs = clock.monotonicMs();
     const waitMs = Math.max(0, nextMs - nowMs);
     nextMs = nowMs + waitMs + (1000 * bytes) / bytesPerSecond();
-    if (waitMs >= 1) await new Promise<void>((resume) => timers.after(waitMs, resume));
+    if (waitMs >= 1) await sleep(timers, waitMs);
   };
 }

@@ -1,17 +1,28 @@
+import { Fifo } from './fifo.ts';
+
 /** First come, first served. */
 export class Semaphore {
   #free: number;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new Fifo<() => void>();
 
   constructor(count: number) {
     this.#free = count;
   }
 
-  async acquire(): Promise<void> {
-    if (this.#free > 0) this.#free--;
-    else await new Promise<void>((resume) => this.#waiting.push(resume));
+  /** Takes a free slot and returns undefined, or returns a promise that resolves when the caller has one. Call `release` afterwards. */
+  reserve(): Promise<void> | undefined {
+    if (this.#free <= 0) return new Promise((resume) => this.#waiting.push(resume));
+    this.#free--;
+    return undefined;
   }
 
+  /** Resolves when the caller has a slot. Call `release` afterwards. */
+  async acquire(): Promise<void> {
+    const turn = this.reserve();
+    if (turn !== undefined) await turn;
+  }
+
+  /** Holds a slot while `work` runs. `work` never starts before this call returns. */
   async run<Result>(work: () => Promise<Result>): Promise<Result> {
     await this.acquire();
     try {
@@ -21,6 +32,18 @@ export class Semaphore {
     }
   }
 
+  /** Holds a slot while `work` runs. If a slot is free, `work` starts before this call returns. */
+  async runEagerly<Result>(work: () => Result | PromiseLike<Result>): Promise<Result> {
+    const turn = this.reserve();
+    if (turn !== undefined) await turn;
+    try {
+      return await work();
+    } finally {
+      this.release();
+    }
+  }
+
+  /** Gives a slot back, to the caller that has waited longest if there is one. */
   release(): void {
     const next = this.#waiting.shift();
     if (next === undefined) this.#free++;

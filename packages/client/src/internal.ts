@@ -7,7 +7,7 @@ export type { ClientPorts } from './client-ports.ts';
 export { deadLetterHeaders } from './consumer/dead-letters.ts';
 export type { DeadLetter } from './consumer/dead-letters.ts';
 export { callError } from './errors.ts';
-export { Fifo } from './fifo.ts';
+export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
 export { metricFamily } from './metric-family.ts';
 export type { Register } from './metric-family.ts';

@@ -1,7 +1,7 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
 import { defined } from '@relevo/base/assert';
 import type { Counter, Ports } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { isPaused } from './link.ts';
@@ -170,7 +170,7 @@ export class Fetcher {
       });
       const throttleMs = this.#allowedMs - clock.monotonicMs();
       if (throttleMs > 0 || asked.length === 0) {
-        await pause(
+        await sleepOrYield(
           timers,
           throttleMs > 0 ? Math.min(Math.ceil(throttleMs), LONG_POLL_MS) : SHORT_POLL_MS,
         );
@@ -183,9 +183,9 @@ export class Fetcher {
         asked.length < all.length ? SHORT_POLL_MS : LONG_POLL_MS,
       );
       if (bytes < SMALL_ANSWER_BYTES)
-        await pause(timers, LINGER_MS + all.length * LINGER_MS_PER_PARTITION);
+        await sleep(timers, LINGER_MS + all.length * LINGER_MS_PER_PARTITION);
       // A partition whose followers are slow is left out from then on.
-      await Promise.race([earlier, pause(timers, LONG_POLL_MS)]);
+      await Promise.race([earlier, sleep(timers, LONG_POLL_MS)]);
     }
     this.#loops.delete(node);
   }

@@ -2,7 +2,7 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { pause } from '@relevo/base/sleep';
+import { sleep } from '@relevo/base/sleep';
 import { checkNewMirror } from '@relevo/controller/mirror-commands';
 import type { MirrorChange } from '@relevo/controller/mirror-changes';
 import { checkHasMirrors, mirrorNamed } from '@relevo/controller/mirror-rules';
@@ -313,7 +313,7 @@ export class Mirrors {
         throw error;
       }
     };
-    return Promise.race([probe(), pause(timers, PROBE_MS).then(() => false)]);
+    return Promise.race([probe(), sleep(timers, PROBE_MS).then(() => false)]);
   }
 
   async #remove(

@@ -1,7 +1,7 @@
 /** Finds out what a new definition or a promotion would do. Nothing is changed here. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/topic-config';
@@ -154,7 +154,7 @@ export async function planPromotion(
 ): Promise<MirrorPlan & { readonly ends: Offsets }> {
   const { link } = mirror;
   const before = await lookAt(deps, link, entries);
-  await pause(deps.timers, quietMs);
+  await sleepOrYield(deps.timers, quietMs);
   const { metadata, stable, ends, groups } = await lookAt(deps, link, entries);
   const { partitionAt, reports } = await mirror.clusterProgress();
   const image = deps.image();

@@ -5,7 +5,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
@@ -47,7 +47,7 @@ export class SchemaRounds {
     if (registry === undefined) return schemaCopy.copy(this.#link);
     this.#next ??= this.#turns.run(async () => {
       // A promotion can shorten the pause.
-      while (this.#waitMs > 0) await pause(timers, Math.min(this.#waitMs, PAUSE.minMs));
+      while (this.#waitMs > 0) await sleepOrYield(timers, Math.min(this.#waitMs, PAUSE.minMs));
       this.#next = undefined;
       const coordinator = coordinatorOf(image()) ?? nodeId;
       if (coordinator === nodeId) return (this.#last = this.#round());

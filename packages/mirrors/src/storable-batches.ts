@@ -5,7 +5,7 @@
  */
 import { ByteReader, ByteWriter, BytesError, concatBytes, varlongSize } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn } from '@relevo/base/sleep';
 import { withRecords } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import * as layout from '@relevo/record/batch-header';
@@ -67,7 +67,7 @@ async function rebased(
   );
   const writer = new ByteWriter(batch.length).raw(head);
   while (reader.remaining > 0) {
-    if (++steps.count % STEPS_PER_TURN === 0) await pause(timers, 0);
+    if (++steps.count % STEPS_PER_TURN === 0) await nextTurn(timers);
     const end = reader.varint() + reader.position;
     const attributes = reader.int8();
     // The sum overflows as it does in Java.

@@ -6,7 +6,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, brokerId, partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkpointOf, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
@@ -288,7 +288,7 @@ class Verification {
           );
         continue;
       }
-      await pause(timers, this.#nextFetchMs - clock.monotonicMs());
+      await sleepOrYield(timers, this.#nextFetchMs - clock.monotonicMs());
       if (this.isStopped) return;
       this.#nextFetchMs = clock.monotonicMs();
       const positions = led.map((task) => ({
@@ -357,7 +357,7 @@ class Verification {
         const what = tasks.length === 1 ? tasks.map(nameOf).join() : 'the mirror';
         if (isFinal || clock.monotonicMs() >= endMs)
           throw new SourceError(`cannot verify ${what}: ${messageOf(error)}`, { cause: error });
-        await pause(timers, backoffMs(FAILOVER_RETRY, attempt, random));
+        await sleepOrYield(timers, backoffMs(FAILOVER_RETRY, attempt, random));
       }
     }
     throw new SourceError('the verification was stopped');

@@ -8,6 +8,7 @@
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { Message } from '@relevo/raft/messages';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
@@ -113,7 +114,7 @@ export class Peers {
       const isGone = result === 'refused' || silences === SILENCES_MAX;
       this.#options.onUnreachable(peer.id, isGone);
       if (isGone || againMs === undefined) break;
-      await new Promise<void>((resolve) => this.#deps.timers.after(againMs, resolve));
+      await sleep(this.#deps.timers, againMs);
     }
     peer.probing = false;
   }

@@ -12,6 +12,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Crc32c, Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import {
   RECORDS_PER_STEP,
   withBaseTimestamp,
@@ -185,7 +186,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
   }
 
   #pause(): Promise<void> {
-    return new Promise((resume) => this.#deps.timers.after(0, resume));
+    return sleep(this.#deps.timers, 0);
   }
 
   /** Passes on all ready batches from the front of the lane. */

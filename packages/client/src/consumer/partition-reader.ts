@@ -9,6 +9,7 @@
  * requests of an older generation are dropped.
  */
 import { Buffer } from 'node:buffer';
+import { Fifo } from '@relevo/base/fifo';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -24,7 +25,6 @@ import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { BatchSlice } from '@relevo/record/validate';
 import { RelevoError } from '../errors.ts';
-import { Fifo } from '../fifo.ts';
 import type { StartPosition } from './consumer-options.ts';
 
 /** How often a corrupt batch is fetched again before it is an error. */

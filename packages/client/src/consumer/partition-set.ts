@@ -9,13 +9,13 @@
  * the application caught the error once and ignored it.
  */
 import type { Buffer } from 'node:buffer';
+import { Fifo } from '@relevo/base/fifo';
 import { isMutated } from '@relevo/base/mutations';
 import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
 import { RelevoError, callError } from '../errors.ts';
-import { Fifo } from '../fifo.ts';
 import type { Figures } from '../figures.ts';
 import type { Metadata } from '../metadata.ts';
 import { isSchemaPending } from '../schemas/registry.ts';

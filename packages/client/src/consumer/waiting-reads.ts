@@ -1,6 +1,6 @@
+import { Fifo } from '@relevo/base/fifo';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
-import { Fifo } from '../fifo.ts';
 
 interface Waiter {
   /** False: there is nothing to return yet. */

@@ -2,7 +2,7 @@
  * Work that must be done in order within a lane, for example all records with the same key. Different lanes are worked on
  * at the same time.
  */
-import { Fifo } from '../fifo.ts';
+import { Fifo } from '@relevo/base/fifo';
 
 interface Lane<Item> {
   readonly name: string;

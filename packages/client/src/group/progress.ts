@@ -2,8 +2,8 @@
  * Which records of a partition were processed, and which offset can be committed. Records can be finished in any order, but
  * the committed offset never passes one that is not finished.
  */
+import { Fifo } from '@relevo/base/fifo';
 import { isMutated } from '@relevo/base/mutations';
-import { Fifo } from '../fifo.ts';
 
 /** A record, or several in a row, that the application got or will get. */
 export interface OpenRecords {

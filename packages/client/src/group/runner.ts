@@ -10,6 +10,7 @@
  * Those of paused partitions wait there.
  */
 import type { Buffer } from 'node:buffer';
+import { Fifo } from '@relevo/base/fifo';
 import { backoffMs } from '@relevo/base/retry';
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
@@ -18,7 +19,6 @@ import { DeadLetters } from '../consumer/dead-letters.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { RelevoError, callError } from '../errors.ts';
-import { Fifo } from '../fifo.ts';
 import type { Claim } from './claim.ts';
 import { Lanes } from './lanes.ts';
 import type { Work } from './lanes.ts';

@@ -6,8 +6,8 @@
  * So idle brokers cause no delay, and busy ones get fewer and larger rounds. Callers that are woken
  * by the last answer still get into the next round.
  */
+import { Fifo } from '@relevo/base/fifo';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
-import { Fifo } from '../fifo.ts';
 import type { PartitionWriter } from './partition-writer.ts';
 import type { ProducerBatch } from './producer-batch.ts';
 

@@ -2,9 +2,9 @@
  * Records that cannot be added to a batch yet, because their topic or schema is being looked up, or the buffer is full.
  * They keep their order: first they wait in the queue of their topic, then in the queue for memory.
  */
+import { Fifo } from '@relevo/base/fifo';
 import type { TopicView } from '../cluster-view.ts';
 import { RelevoError, callError } from '../errors.ts';
-import { Fifo } from '../fifo.ts';
 import type { Registry } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
 import { roughSize } from './prepared-record.ts';

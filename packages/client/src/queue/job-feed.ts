@@ -1,11 +1,11 @@
 /** Hands the jobs of a worker to its loops, within its concurrency. `run` has several loops; `for await` is one. */
+import { Fifo } from '@relevo/base/fifo';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { WorkSession } from '@relevo/client-core/work/work-session';
 import type { PartitionLeader, SessionDeps } from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
-import { Fifo } from '../fifo.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Metadata } from '../metadata.ts';
 import { Turns } from '../turns.ts';

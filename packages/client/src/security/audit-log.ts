@@ -1,6 +1,7 @@
 /** Reads the audit log. */
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import type { AuditEvent } from '@relevo/base/audit-event';
+import { sleep } from '@relevo/base/sleep';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { RelevoError } from '../errors.ts';
 import { checkNames, flag, within } from '../options.ts';
@@ -73,7 +74,7 @@ export async function* readAudit(
       else if (!follow || error.code !== 'TIMED_OUT') throw error;
     }
     if (!follow || call.signal?.aborted === true) return;
-    await new Promise<void>((resolve) => void deps.ports.timers.after(POLL_MS, resolve));
+    await sleep(deps.ports.timers, POLL_MS);
   }
 }
 

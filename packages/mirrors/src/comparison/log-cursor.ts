@@ -1,7 +1,7 @@
 /** Walks through a range of a log. A batch is decoded only on request, and batches without records are skipped. */
 import { defined } from '@relevo/base/assert';
 import type { Ports } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn } from '@relevo/base/sleep';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
@@ -45,7 +45,7 @@ export class LogCursor {
     const { log, start, end } = this.#range;
     [this.record, this.offset] = [undefined, Infinity];
     for (let next = this.#header?.nextOffset ?? start; next < end; next = this.header.nextOffset) {
-      if (++this.#steps % STEPS_PER_TURN === 0) await pause(this.#deps.timers, 0);
+      if (++this.#steps % STEPS_PER_TURN === 0) await nextTurn(this.#deps.timers);
       if (this.#unread.length === 0) this.#unread = await log.read(next);
       this.#header = readBatchHeader(this.#unread);
       const { sizeInBytes, recordCount, baseOffset } = this.#header;
@@ -67,6 +67,6 @@ export class LogCursor {
   nextRecord(): Promise<void> | undefined {
     if (!this.record?.next() || this.record.offset >= this.#range.end) return this.nextBatch();
     this.offset = this.record.offset;
-    return ++this.#steps % STEPS_PER_TURN === 0 ? pause(this.#deps.timers, 0) : undefined;
+    return ++this.#steps % STEPS_PER_TURN === 0 ? nextTurn(this.#deps.timers) : undefined;
   }
 }

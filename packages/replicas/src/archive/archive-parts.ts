@@ -4,7 +4,7 @@ import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
 import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Ports, Timers } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
@@ -54,6 +54,3 @@ export function continuesUploads(partition: Partition, pointer: ArchivePointer):
   if (manifest === undefined || endOffset <= partition.logStartOffset) return true;
   return partition.epochAt(endOffset - 1) === lastEpoch;
 }
-
-export const sleep = (timers: Timers, delayMs: number): Promise<void> =>
-  new Promise((resume) => timers.after(delayMs, resume));

@@ -15,10 +15,10 @@ import { defined } from '@relevo/base/assert';
 import { overDistance } from '@relevo/base/distance';
 import { isMutated } from '@relevo/base/mutations';
 import type { TimerHandle } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
-import { sleep } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import type { Uploader } from './uploader.ts';
 

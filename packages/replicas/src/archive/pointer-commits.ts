@@ -1,13 +1,13 @@
 /** Sends the new pointers of all partitions to the controller, many in one request, until their outcome is known. */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger, Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   CommitPointersRequest,
   CommitPointersResponse,
   PointerProposal,
 } from '@relevo/rpc/gen/cluster/archive';
-import { sleep } from './archive-parts.ts';
 
 const REQUEST_PROPOSALS_MAX = 1000;
 const RETRY_MS = 200;

@@ -11,6 +11,7 @@ import { defined } from '@relevo/base/assert';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { Semaphore } from '@relevo/base/semaphore';
+import { sleep } from '@relevo/base/sleep';
 import { storedPartition } from '@relevo/controller/partition-image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -26,7 +27,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import { appendFromLeader } from '../replication/leader-parts.ts';
-import { continuesUploads, sleep } from './archive-parts.ts';
+import { continuesUploads } from './archive-parts.ts';
 import type { ArchiveEnvironment } from './archive-parts.ts';
 
 const AT_ONCE = 16;

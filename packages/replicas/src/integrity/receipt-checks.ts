@@ -4,6 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Clock, Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import { ReceiptReader } from './receipt-reader.ts';
 import type { ReceiptCheck, ReceiptReaderDeps } from './receipt-reader.ts';
@@ -43,15 +44,14 @@ export class ReceiptChecks {
 
   async #run(claims: readonly ReceiptClaim[]): Promise<ReceiptCheck[]> {
     const { clock, timers } = this.#deps;
-    const sleep = (ms: number): Promise<void> => new Promise((wake) => void timers.after(ms, wake));
-    const reader = new ReceiptReader({ ...this.#deps, pause: () => sleep(0) });
+    const reader = new ReceiptReader({ ...this.#deps, pause: () => sleep(timers, 0) });
     const endMs = clock.monotonicMs() + REQUEST_MS;
     const findings: ReceiptCheck[] = [];
     let sleptMs = 0;
     for (const claim of claims) {
       findings.push(await reader.find(claim));
       const dueMs = Math.floor(reader.bytes / BYTES_PER_MS) - sleptMs;
-      if (dueMs > 0) await sleep(dueMs);
+      if (dueMs > 0) await sleep(timers, dueMs);
       sleptMs += dueMs;
       if (clock.monotonicMs() >= endMs) break;
     }

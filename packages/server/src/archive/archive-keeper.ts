@@ -9,6 +9,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
+import { sleep } from '@relevo/base/sleep';
 import { checkAllLocal } from '@relevo/controller/archive-commands';
 import { ARCHIVE_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -131,7 +132,7 @@ export class ArchiveKeeper {
         if (clock.monotonicMs() > endMs)
           throw unavailable(`no restore point was made: ${error.message}`);
       }
-      await new Promise<void>((resume) => timers.after(REQUEST_RETRY_MS, resume));
+      await sleep(timers, REQUEST_RETRY_MS);
     }
   }
 

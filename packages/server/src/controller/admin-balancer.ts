@@ -4,6 +4,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { reasonsNotToStop } from '@relevo/controller/balancer/can-stop';
 import { cannotDecommission, checkDecommission } from '@relevo/controller/balancer/decommission';
 import { EVEN } from '@relevo/controller/balancer/plan';
@@ -98,7 +99,7 @@ export class BalancerCalls implements Duty {
       await confirmed();
       checkMovesLevel(image());
       while (this.#balancer?.hasReports() === false && clock.monotonicMs() < endMs) {
-        await new Promise<void>((resume) => timers.after(REPORTS_LOOK_MS, resume));
+        await sleep(timers, REPORTS_LOOK_MS);
       }
       if (this.#balancer === undefined) throw notController(undefined);
       return call(this.#balancer);

@@ -4,6 +4,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { route } from '@relevo/base/ports';
 import type { Route, Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { isSecurityRecord } from '@relevo/controller/parts/security';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
 import { decodeRecords, validateData } from '../metadata/record-codec.ts';
@@ -45,9 +46,6 @@ export const securityRoute = ({
         );
       }
       // A deposed controller hears no heartbeats. Its refusal sends the caller to the new one.
-      await Promise.all([
-        confirmed(),
-        new Promise<void>((resolve) => void timers.after(POLL_MS, resolve)),
-      ]);
+      await Promise.all([confirmed(), sleep(timers, POLL_MS)]);
     }
   });

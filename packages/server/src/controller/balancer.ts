@@ -14,6 +14,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
 import { EVEN, EVEN_ENOUGH, isBalancers, plan } from '@relevo/controller/balancer/plan';
 import type { Obstacle, Plan, PlanRequest, PlannedMove } from '@relevo/controller/balancer/plan';
@@ -176,7 +177,7 @@ export class Balancer {
       if (next.done === true) return next.value;
       if ((taken += next.value) < SLICE_STEPS) continue;
       taken = 0;
-      await new Promise<void>((resume) => timers.after(0, resume));
+      await sleep(timers, 0);
     }
   }
 

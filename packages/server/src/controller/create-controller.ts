@@ -3,6 +3,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Route } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { LoadReports } from '@relevo/controller/cluster-load';
 import type { ClusterDefaults } from '@relevo/controller/commands';
 import type { SupportedFeatures } from '@relevo/controller/features';
@@ -209,7 +210,7 @@ export const quorumLeadership = (
   name: 'leadership of the quorum',
   stop: async () => {
     if (quorum?.status().isLeader !== true) return;
-    const limit = new Promise<void>((resolve) => timers.after(TRANSFER_LIMIT_MS, resolve));
+    const limit = sleep(timers, TRANSFER_LIMIT_MS);
     const transfer = quorum.transferLeadership().catch((error: unknown) => {
       // Normal when the whole cluster stops. Otherwise the others hold an election.
       logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });

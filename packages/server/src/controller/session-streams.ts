@@ -29,6 +29,7 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import type { ErrorCode } from '@relevo/base/errors';
+import { sleep } from '@relevo/base/sleep';
 import { leadershipsToMove } from '@relevo/controller/broker-commands';
 import type { BrokerImage, ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -455,7 +456,7 @@ export class SessionStreams {
         if (accepted > 0) return undefined;
         return `its stream broke, and nothing answers at ${peerAddress}`;
       }
-      await new Promise<void>((resolve) => timers.after(PROBE_AGAIN_MS, resolve));
+      await sleep(timers, PROBE_AGAIN_MS);
     }
   }
 

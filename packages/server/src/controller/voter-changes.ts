@@ -7,6 +7,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import {
   METADATA_VERSION,
   MOVES_LEVEL,
@@ -250,7 +251,7 @@ export class VoterChanges {
       if (clock.monotonicMs() >= endMs) {
         throw new ApiError('REQUEST_TIMED_OUT', `the voters were not changed: ${waitsFor}`);
       }
-      await new Promise<void>((resume) => timers.after(RETRY_MS, resume));
+      await sleep(timers, RETRY_MS);
     }
   }
 

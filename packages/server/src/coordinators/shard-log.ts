@@ -2,6 +2,7 @@
 import { ERRORS, ApiError } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { Shard } from '@relevo/coordination/shard';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
@@ -97,7 +98,7 @@ async function read(
     if (outcome.kind === 'diverging') break;
     const { code, message } = outcome;
     if (!ERRORS[code].retriable) return new ApiError(code, message);
-    await new Promise<void>((resume) => timers.after(RETRY_MS, resume));
+    await sleep(timers, RETRY_MS);
   }
   return NOTHING;
 }

@@ -7,6 +7,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Clock, Method, Random, Timers, Transport } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 import { ControllerService as methods } from '@relevo/rpc/gen/cluster/controller';
 import type {
   AllocateProducerIdsRequest,
@@ -160,7 +161,7 @@ export class ControllerClient {
       }
       hints = 0;
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, random);
-      await new Promise<void>((resume) => timers.after(waitMs, resume));
+      await sleep(timers, waitMs);
     }
     const { path = method.path } = options;
     const name = path.slice(path.lastIndexOf('/') + 1);

@@ -2,6 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 
 /** Repeats `call` after retriable errors while `goesOn`. A leader that was replaced does not try again. */
 export async function retrying<Result>(
@@ -16,7 +17,7 @@ export async function retrying<Result>(
     } catch (error) {
       const mayWork = error instanceof ApiError && error.retriable && !isFenced(error);
       if (!mayWork || !goesOn(error)) throw error;
-      await new Promise<void>((resume) => timers.after(backoffMs(policy, attempt, random), resume));
+      await sleep(timers, backoffMs(policy, attempt, random));
       if (!goesOn(error)) throw error;
     }
   }

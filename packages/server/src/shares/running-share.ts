@@ -9,6 +9,7 @@
 import { concatBytes } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
+import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { Demand } from '@relevo/coordination/shares/job-choice';
 import type { OpenedState, SharePartitionId } from '@relevo/coordination/shares/share-calls';
@@ -21,7 +22,7 @@ import type { AcknowledgeRequest } from '../peers/calls/queues.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { JobReader } from './job-reader.ts';
 import { isFenced, retrying } from './retries.ts';
-import { nextTurn, nowOf } from './share-deps.ts';
+import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
 import { StateStore } from './state-store.ts';
@@ -285,10 +286,7 @@ export class RunningShare {
     const goesOn = (): boolean => this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
     // The caller first says whether it is a member.
     await Promise.resolve();
-    const takeover =
-      takeoverInMs > 0
-        ? new Promise<void>((resume) => deps.timers.after(takeoverInMs, resume))
-        : undefined;
+    const takeover = takeoverInMs > 0 ? sleep(deps.timers, takeoverInMs) : undefined;
     const open = async (startOffset?: number): Promise<OpenedState | undefined> => {
       await takeover;
       return this.#state === 'loading' ? this.#store.open(startOffset, goesOn) : undefined;

@@ -1,5 +1,5 @@
 /** What the share partitions of one broker have in common. */
-import type { Ports, Timers } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { Now } from '@relevo/coordination/shard';
@@ -41,5 +41,4 @@ export const nowOf = ({ clock }: ShareDeps): Now => ({
   wallMs: clock.wallMs(),
 });
 
-export const nextTurn = (timers: Timers): Promise<void> =>
-  new Promise((resume) => timers.soon(resume));
+export { nextTurn } from '@relevo/base/sleep';

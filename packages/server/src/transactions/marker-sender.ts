@@ -8,6 +8,7 @@ import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BumpCause } from '@relevo/coordination/transactions/transaction';
 import type { MarkerOrder } from '@relevo/coordination/transactions/transaction-calls';
@@ -131,9 +132,7 @@ export class MarkerSender {
           });
         }
       }
-      await new Promise<void>((resume) =>
-        timers.after(backoffMs(FAILOVER_RETRY, failures, random), resume),
-      );
+      await sleep(timers, backoffMs(FAILOVER_RETRY, failures, random));
     }
     return false;
   }

@@ -6,6 +6,7 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Channel, Ports, Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { RelevoError } from '@relevo/client';
 import {
   GroupsService,
@@ -147,7 +148,7 @@ class Commits {
         return await call(channel);
       } catch (error) {
         last = error;
-        await new Promise<void>((resume) => this.#timers.after(20, resume));
+        await sleep(this.#timers, 20);
       }
     }
     throw new Error(`no coordinator of group ${this.group} answers: ${messageOf(last)}`);

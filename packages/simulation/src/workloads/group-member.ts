@@ -1,5 +1,6 @@
 /** An instance of a service: a process with a consumer of the group. */
-import type { Ports, Timers } from '@relevo/base/ports';
+import type { Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { Relevo, RelevoError, serializers } from '@relevo/client';
 import type { AssignmentChange, ConsumedRecord, GroupConsumer } from '@relevo/client';
 import type { GroupLedger, NumberedRecord } from '../checkers/group-ledger.ts';
@@ -125,7 +126,7 @@ export class GroupMember implements GroupInstance {
       const { ledger, workMs } = this.#options;
       const numbered = numberedRecord(record);
       ledger.got({ member: id, epoch: rank + (epochs.get(record.partition) ?? -1) }, numbered);
-      await pause(ports.timers, this.#prng.between(0, workMs));
+      await sleep(ports.timers, this.#prng.between(0, workMs));
       ledger.processed(numbered);
     };
     if (style === 'run') {
@@ -144,9 +145,6 @@ export class GroupMember implements GroupInstance {
     }
   }
 }
-
-const pause = (timers: Timers, ms: number): Promise<void> =>
-  new Promise((resolve) => timers.after(ms, resolve));
 
 function numberedRecord({ partition, offset, key, value }: TextRecord): NumberedRecord {
   return { partition, offset, key: key ?? '', number: Number(value) };

@@ -1,5 +1,6 @@
 /** What the clients of the scenarios `transactions` and `queues` have in common. */
 import type { Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
 import { report } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
@@ -92,8 +93,7 @@ export function bootActor<On extends Stage>(
   });
 }
 
-export const pause = ({ ports }: Actor, ms: number): Promise<void> =>
-  new Promise((resolve) => ports.timers.after(ms, resolve));
+export const pause = ({ ports }: Actor, ms: number): Promise<void> => sleep(ports.timers, ms);
 
 export const connectSdk = ({ ports, stage: { brokers } }: Actor): Promise<Relevo> =>
   Relevo.over(

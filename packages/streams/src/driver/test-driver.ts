@@ -1,4 +1,5 @@
 import { Buffer } from 'node:buffer';
+import { Semaphore } from '@relevo/base/semaphore';
 import { stringHeaders } from '@relevo/client';
 import type { Serializer, Topic, TopicRecord } from '@relevo/client';
 import {
@@ -21,7 +22,6 @@ import type { Field } from '../operators/operator.ts';
 import { outputOf as plainValue } from '../output-format.ts';
 import { storesOf } from '../queries.ts';
 import type { OpenStore } from '../queries.ts';
-import { Semaphore } from '../semaphore.ts';
 import type { Graph } from '../topology/graph.ts';
 import { Plan } from '../topology/plan.ts';
 import { decodeFields, nameOf } from '../typed-topics.ts';
@@ -137,7 +137,7 @@ export class TestDriver {
   send(topic: string, records: TestInput | readonly TestInput[]): Promise<void>;
   send(to: string | Topic, records: TestInput | readonly TestInput[]): Promise<void> {
     const topic = nameOf(to);
-    return this.#calls.run(async () => {
+    return this.#calls.runEagerly(async () => {
       const sources = sourcesOf(this.#clean.plan.graph);
       const source = sources.find((each) => each.topic === topic);
       if (source === undefined)
@@ -153,7 +153,7 @@ export class TestDriver {
 
   /** Lets time pass without records, so that windows close and timers fire. Rejects like `send`. */
   advance(duration: Duration): Promise<void> {
-    return this.#calls.run(() => this.#run(msOf('the time to advance', duration)));
+    return this.#calls.runEagerly(() => this.#run(msOf('the time to advance', duration)));
   }
 
   /**
@@ -161,7 +161,7 @@ export class TestDriver {
    * differ from those of this driver.
    */
   compareWithBacklog(): Promise<void> {
-    return this.#calls.run(() =>
+    return this.#calls.runEagerly(() =>
       compareWithBacklog(this.#clean, this.#newPlan, this.#history, this.#seed),
     );
   }

@@ -3,10 +3,10 @@
  * every transaction of an earlier owner is decided, or can no longer commit.
  */
 import { assert } from '@relevo/base/assert';
+import { Semaphore } from '@relevo/base/semaphore';
 import { RelevoError, serializers } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 import type { Counters } from '../metrics.ts';
-import { Semaphore } from '../semaphore.ts';
 import type { Change, ChangelogPosition, LocalStore, Storage } from '../state/local-store.ts';
 import { mistake } from '../topology/graph.ts';
 import type { Deployment } from './deployment.ts';
@@ -74,7 +74,7 @@ export class Restorer {
     try {
       const rest =
         position.offset < until
-          ? await this.#turns.run(() => this.#read(restore, store, signal))
+          ? await this.#turns.runEagerly(() => this.#read(restore, store, signal))
           : [];
       await store.write(rest, { offset: until, currentMs: startedMs });
     } catch (error) {

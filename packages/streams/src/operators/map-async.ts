@@ -3,10 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
+import { Semaphore } from '@relevo/base/semaphore';
 import { deferred, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
 import { durationText } from '../durations.ts';
-import { Semaphore } from '../semaphore.ts';
 import { withValue } from './operator.ts';
 import type { CreateOperator, Event, OperatorContext } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
@@ -33,7 +33,7 @@ export function mapAsync(step: AsyncStep): CreateOperator {
 
     const run = async (event: Event): Promise<unknown> => {
       await lastByKey.get(event.key);
-      return allTasks.run(() => callWithRetries(step, event, context));
+      return allTasks.runEagerly(() => callWithRetries(step, event, context));
     };
 
     return {

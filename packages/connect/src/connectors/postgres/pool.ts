@@ -1,17 +1,16 @@
 /** The partitions of a worker share a few connections. */
+import { Semaphore } from '@relevo/base/semaphore';
 import { onAbort } from '@relevo/client/internal';
 import type { Session } from './session.ts';
 
 export class Pool {
   readonly #connect: () => Session;
-  readonly #size: number;
+  readonly #slots: Semaphore;
   readonly #idle: Session[] = [];
-  readonly #waiting: (() => void)[] = [];
-  #users = 0;
   #isClosed = false;
 
   constructor(connect: () => Session, size: number) {
-    this.#size = size;
+    this.#slots = new Semaphore(size);
     this.#connect = connect;
   }
 
@@ -20,7 +19,8 @@ export class Pool {
     signal: AbortSignal,
     work: (session: Session) => Promise<Result>,
   ): Promise<Result> {
-    if (++this.#users > this.#size) await new Promise<void>((turn) => this.#waiting.push(turn));
+    const turn = this.#slots.reserve();
+    if (turn !== undefined) await turn;
     let session = this.#idle.pop();
     const stopListening = onAbort(signal, () => session?.close());
     try {
@@ -34,8 +34,7 @@ export class Pool {
       stopListening();
       if (this.#isClosed) session?.close();
       else if (session !== undefined) this.#idle.push(session);
-      this.#users--;
-      this.#waiting.shift()?.();
+      this.#slots.release();
     }
   }
 

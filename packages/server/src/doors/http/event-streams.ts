@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
 import { ApiError } from '@relevo/base/errors';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { STREAMS_MAX } from '@relevo/http-api/limits';
 import type { FastifyReply } from 'fastify';
@@ -48,7 +48,7 @@ export class EventStreams {
         claim.stalled(() => raw.destroy());
         if (!hasRoom) await once(raw, 'drain', { signal });
         // A socket can drain without a turn of the event loop.
-        await pause(timers, waitMs);
+        await sleepOrYield(timers, waitMs);
         claim.resumed();
         claim.set(pageBytes);
       }

@@ -2,7 +2,7 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Timers } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn } from '@relevo/base/sleep';
 import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
 import { RawJson, excessIn, lazyMembers, losesDigits } from '@relevo/http-api/json-text';
 import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
@@ -85,7 +85,7 @@ export async function recordsIn(
     });
     if (records.length + headers < turnEnd) continue;
     turnEnd += PARTS_PER_TURN;
-    await pause(timers, 0);
+    await nextTurn(timers);
   }
   return records;
 }

@@ -9,7 +9,7 @@ import type { Socket } from 'node:net';
 import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { BODY_BYTES_MAX, RECORDS_BODY_BYTES_MAX } from '@relevo/http-api/limits';
 import type { Route } from '@relevo/http-api/route';
@@ -187,7 +187,7 @@ export class Requests {
     const { quotas, timers } = this.#deps;
     const waitMs = Math.max(delayMs, this.#counted.has(socket) ? 0 : quotas.connect(caller));
     this.#counted.add(socket);
-    if (waitMs > 0) await pause(timers, waitMs);
+    if (waitMs > 0) await sleepOrYield(timers, waitMs);
   }
 }
 

@@ -11,6 +11,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { HeldBytes } from '@relevo/base/held-bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import { canonicalHost, userOf } from '../../services/core/caller.ts';
 import type { Caller } from '../../services/core/caller.ts';
@@ -279,7 +280,7 @@ export class Connection implements SocketEvents, OutboundEvents {
       connect,
     );
     const delayMs = quotas.connect(callerOf(login.principal));
-    if (delayMs > 0) await new Promise<void>((resolve) => void timers.after(delayMs, resolve));
+    if (delayMs > 0) await sleep(timers, delayMs);
     if (this.#state === 'closed') return undefined;
     this.#login = sessions.open(login, (revocation) => this.#fail(revocation));
     return callerOf(this.#login.principal);

@@ -1,6 +1,7 @@
 /** The listeners for MQTT clients and their connections, as a component of a broker. */
 import { HeldBytes } from '@relevo/base/held-bytes';
 import type { Listener, Ports, Socket, TimerHandle, WebSocketOptions } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import type { Component } from '../../component.ts';
 import { securityOf } from '../../config/listener-security.ts';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
@@ -84,9 +85,7 @@ export class MqttDoor implements Component {
       leftMs > 0 && !this.#budget.isEmpty;
       leftMs -= GRACE_CHECK_EVERY_MS
     ) {
-      await new Promise<void>(
-        (resolve) => void this.#deps.timers.after(GRACE_CHECK_EVERY_MS, resolve),
-      );
+      await sleep(this.#deps.timers, GRACE_CHECK_EVERY_MS);
     }
     for (const connection of this.#connections)
       connection.refuse('shuttingDown', 'the broker was shut down');

@@ -1,5 +1,6 @@
 /** Tells how much of the partitions that this one leads a group has not read yet. */
 import type { Clock, Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -56,7 +57,7 @@ export class BacklogServer {
       const unread = isRead ? {} : await (isLocal ? read() : this.#inTime(untilMs, read));
       found.push({ ...bounds, ...unread });
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
-        await new Promise<void>((resume) => this.#deps.timers.soon(resume));
+        await nextTurn(this.#deps.timers);
       }
     }
     return found;

@@ -17,6 +17,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { GroupGaps } from './group-gaps.ts';
@@ -131,7 +132,7 @@ export class GroupMonitor {
       if (type === 'share') continue;
       // It may have been deleted, or have moved to another broker.
       const found = await groups.callHere('describeGroup', { group }).catch(() => undefined);
-      await new Promise<void>((resume) => timers.soon(resume));
+      await nextTurn(timers);
       if (this.#isClosed) return;
       if (found === undefined) continue;
       this.#count(found, counted);

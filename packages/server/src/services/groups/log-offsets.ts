@@ -3,6 +3,7 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { Clock, Random } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { ReadEnd } from '@relevo/replicas/partition-io';
@@ -47,7 +48,7 @@ export class LogOffsets {
       if (typeof outcome === 'number') return outcome;
       if (!ERRORS[outcome.code].retriable || clock.monotonicMs() >= endMs) throw outcome;
       const waitMs = backoffMs(FAILOVER_RETRY, attempt, random);
-      await new Promise<void>((resume) => void timers.after(waitMs, resume));
+      await sleep(timers, waitMs);
     }
   }
 

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/partition-image';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
@@ -190,7 +190,7 @@ export class Scanner {
   /** Counts `work` towards the time for scans. */
   async inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     const { clock, timers, produces } = this.#deps;
-    await pause(timers, this.#readyMs - clock.monotonicMs());
+    await sleepOrYield(timers, this.#readyMs - clock.monotonicMs());
     const startMs = clock.monotonicMs();
     try {
       return await work();

@@ -7,7 +7,7 @@
  * the sessions that are behind and have room again, and each chunk serves all whose position is in it.
  */
 import type { Timers } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn } from '@relevo/base/sleep';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import { FilterTree } from './filter-tree.ts';
@@ -92,7 +92,7 @@ export class Feed {
           [...this.#cursors.values()].filter(({ reader }) => reader === 'live'),
           chunk,
         );
-      for (let { records } = chunk; ; await pause(timers, 0)) {
+      for (let { records } = chunk; ; await nextTurn(timers)) {
         records = this.#offer(records, subscriptions, 'live');
         this.#next = records[0]?.offset ?? chunk.next;
         if (records.length === 0) break;
@@ -111,7 +111,7 @@ export class Feed {
       const chunk = await logs.read(this.partition, from, this.#stop.signal);
       if (chunk === undefined) break;
       if (chunk.next < from) this.#truncate(chunk.next);
-      for (let { records } = chunk; from < chunk.next; await pause(timers, 0)) {
+      for (let { records } = chunk; from < chunk.next; await nextTurn(timers)) {
         records = this.#serveBehind({ ...chunk, records }, from);
         from = records[0]?.offset ?? chunk.next;
       }

@@ -8,7 +8,7 @@ import { partitionName } from '@relevo/base/ids';
 import { covers } from '@relevo/base/mqtt-names';
 import { isMutated } from '@relevo/base/mutations';
 import type { Counter, Logger } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   Offsets,
@@ -308,6 +308,6 @@ export class Inbox implements Subscriber {
       !condition() && !this.#owner.isDetached;
       ms = Math.min(2 * ms + 1, POLL_MAX_MS)
     )
-      await pause(this.#deps.timers, ms);
+      await sleepOrYield(this.#deps.timers, ms);
   }
 }

@@ -6,7 +6,7 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { TopicImage } from '@relevo/controller/image';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { AppendAnswer, LeaderAppend, Leaders } from '../../peers/leaders.ts';
@@ -115,10 +115,10 @@ class Lane {
   async #run(): Promise<void> {
     const { timers } = this.#deps;
     this.#isBusy = true;
-    await pause(timers, 0);
+    await nextTurn(timers);
     while (this.#waiting.length > 0) {
       const entries = this.#take();
-      await (entries.length === 0 ? pause(timers, POLL_MS) : this.#write(entries));
+      await (entries.length === 0 ? sleep(timers, POLL_MS) : this.#write(entries));
     }
     this.#isBusy = false;
   }

@@ -3,7 +3,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
@@ -123,7 +123,7 @@ export class MappedLogs {
         };
         if (this.#exists(partition))
           logger.warn('MQTT messages cannot be read, still trying', facts);
-        await pause(timers, RETRY_MS);
+        await sleep(timers, RETRY_MS);
       }
     }
     return undefined;

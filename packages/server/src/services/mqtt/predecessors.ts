@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import { pause } from '@relevo/base/sleep';
+import { sleep } from '@relevo/base/sleep';
 import type { ConnectionId, StoredClient, Will } from '@relevo/coordination/mqtt/session-calls';
 import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard';
 import { willKey } from '@relevo/coordination/mqtt/will-index';
@@ -91,7 +91,7 @@ export class Predecessors {
   async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
     const settled = Promise.allSettled([call]);
     for (let waitedMs = 0; waitedMs < CONFIRMED_MS; waitedMs += LOOK_MS) {
-      const [outcome] = (await Promise.race([settled, pause(this.#deps.timers, LOOK_MS)])) ?? [];
+      const [outcome] = (await Promise.race([settled, sleep(this.#deps.timers, LOOK_MS)])) ?? [];
       if (outcome?.status === 'fulfilled') return outcome.value;
       if (outcome !== undefined || this.#isFenced(broker)) break;
     }

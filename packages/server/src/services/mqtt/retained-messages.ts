@@ -3,7 +3,7 @@ import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   Followed,
@@ -67,7 +67,7 @@ export class RetainedMessages {
       logger.warn('MQTT subscriptions wait for their retained messages', {
         reason: messageOf(error),
       });
-      await pause(timers, RETRY_MS);
+      await sleep(timers, RETRY_MS);
       return [{ messages: [], after: query.after }];
     }
   }

@@ -1,7 +1,7 @@
 /** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn } from '@relevo/base/sleep';
 import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
@@ -79,7 +79,7 @@ export class SessionStore {
   }
 
   async #write(): Promise<void> {
-    await pause(this.#deps.timers, 0);
+    await nextTurn(this.#deps.timers);
     this.#isLastWaiting = false;
     const { id, progress } = this.#session;
     const subscriptions = this.isSavingSubscriptions ? this.#session.subscriptions : undefined;

@@ -6,7 +6,7 @@
  * Requests run one after the other, so a device can subscribe to an answer and publish its question at once.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { pause } from '@relevo/base/sleep';
+import { nextTurn, sleep } from '@relevo/base/sleep';
 import type {
   OfConnection,
   Progress,
@@ -261,7 +261,7 @@ export class Session implements DeviceSession {
     for (const { items, done } of group) done(outcomes.splice(0, items.length));
     this.wake();
     // Waiting messages are sent before the next change begins.
-    await pause(this.#deps.timers, 0);
+    await nextTurn(this.#deps.timers);
   }
 
   #enqueue(request: Request): void {
@@ -277,7 +277,7 @@ export class Session implements DeviceSession {
     try {
       for (let first; (first = this.#requests[0]) !== undefined;) {
         if (!this.isConfirmedSince(clock.monotonicMs() - CONFIRMED_MS))
-          await pause(timers, POLL_MS);
+          await sleep(timers, POLL_MS);
         else await this.#serveGroup(first);
       }
     } catch (error) {

@@ -4,7 +4,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { MessageStream } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { BrokerStream } from '../../peers/broker-calls.ts';
@@ -78,7 +78,7 @@ export class ShareMember {
       this.#isJoined = false;
       this.#stream = undefined;
       this.#finished.length = 0;
-      await pause(timers, backoffMs(NODE_STREAM_RETRY, attempt, random));
+      await sleepOrYield(timers, backoffMs(NODE_STREAM_RETRY, attempt, random));
     }
   }
 

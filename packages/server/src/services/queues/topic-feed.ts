@@ -5,6 +5,7 @@
  * and then waits for jobs.
  */
 import type { TimerHandle } from '@relevo/base/ports';
+import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { LockedJobs } from '@relevo/client-core/work/leader-messages';
 import type { TopicImage } from '@relevo/controller/image';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
@@ -109,8 +110,7 @@ export class TopicFeed {
       // The metadata has changed meanwhile.
       if (partitions !== this.#unstarted) continue;
       this.#unstarted = partitions.filter((_, index) => started[index] !== true);
-      if (this.#unstarted.length > 0)
-        await new Promise<void>((resume) => void timers.after(REFUSED_MS, resume));
+      if (this.#unstarted.length > 0) await sleep(timers, REFUSED_MS);
     }
     this.#isStarting = false;
   }
@@ -127,7 +127,7 @@ export class TopicFeed {
       await this.#feed(partitions);
       // A worker with much credit must not keep the event loop to itself.
       if (this.#credit > 0 && wasWaiting === this.#isDrained) {
-        await new Promise<void>((resume) => this.#deps.timers.soon(resume));
+        await nextTurn(this.#deps.timers);
       }
     }
     this.#isRunning = false;

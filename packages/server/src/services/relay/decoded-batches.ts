@@ -1,6 +1,7 @@
 /** Decodes a leader's response once for all consumers that requested it. */
 import type { Crc32c, Timers } from '@relevo/base/ports';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { nextTurn } from '@relevo/base/sleep';
 import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { ATTRIBUTES_AT, COMPRESSION_MASK, readBatchHeader } from '@relevo/record/batch-header';
@@ -145,8 +146,7 @@ export class BatchDecoder {
       if (compression !== 'none' && !isHuge) progress.memoryBytes += cursor.bytes.length;
       for (let count = 1; cursor.next(); count++) {
         const isSkipped = cursor.offset < progress.from;
-        if (count % (isSkipped ? SKIPPED_PER_TURN : RECORDS_PER_TURN) === 0)
-          await new Promise<void>((resume) => timers.soon(resume));
+        if (count % (isSkipped ? SKIPPED_PER_TURN : RECORDS_PER_TURN) === 0) await nextTurn(timers);
         if (isSkipped) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
         const record = plainRecord(cursor, origin);

@@ -14,6 +14,7 @@ import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Random, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type { BatchNumbers, LeaderAnswer, Pending } from '@relevo/client-core/partition-producer';
@@ -92,7 +93,7 @@ export class LeaderWriter {
         if (failure === undefined) return;
         last = failure;
         const waitMs = Math.min(leftMs, backoffMs(FAILOVER_RETRY, attempt, random));
-        await new Promise<void>((resume) => timers.after(waitMs, resume));
+        await sleep(timers, waitMs);
       }
     } catch (error) {
       if (this.#producer.queue.length > 0) this.#producer.giveUp(pending);

@@ -8,6 +8,7 @@ import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
+import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, TopicImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { whyNoLeader } from '@relevo/controller/no-leader';
@@ -232,7 +233,7 @@ export class PlainConsumer {
    * the sink.
    */
   async #untilRoom(): Promise<void> {
-    await new Promise<void>((resume) => this.#deps.timers.soon(resume));
+    await nextTurn(this.#deps.timers);
     await this.#whileBlocked();
   }
 

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import { ALL_SUBJECTS } from '@relevo/controller/parts/schemas';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
 import {
@@ -164,7 +164,7 @@ export class SchemaChanges {
     for (let count = 0; clock.monotonicMs() < endMs; count++) {
       const result = await attempt(count);
       if (result !== undefined) return result;
-      await pause(timers, backoffMs(FAILOVER_RETRY, count, random));
+      await sleepOrYield(timers, backoffMs(FAILOVER_RETRY, count, random));
     }
     throw new ApiError('REQUEST_TIMED_OUT', 'others keep changing this subject: try again');
   }

@@ -7,6 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relevo/base/ports';
 import type { ScramMechanism } from '@relevo/base/scram';
+import { sleep } from '@relevo/base/sleep';
 import type { Credential } from '@relevo/controller/parts/security';
 import { mechanismsOf } from '../../config/listener-security.ts';
 import type { ListenerSecurity } from '../../config/listener-security.ts';
@@ -291,7 +292,7 @@ export class Logins {
     const { clock, timers } = this.#deps;
     const leftMs =
       startMs + this.#config['connection.failed.authentication.delay.ms'] - clock.monotonicMs();
-    return new Promise((resolve) => void timers.after(Math.max(0, leftMs), resolve));
+    return sleep(timers, Math.max(0, leftMs));
   }
 }
 

@@ -5,7 +5,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { pause } from '@relevo/base/sleep';
+import { sleepOrYield } from '@relevo/base/sleep';
 import type { TopicImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
@@ -119,7 +119,7 @@ export class GroupTakes {
     if (committed.size < topic.partitions.length)
       return this.#place(take, topic, committed, request);
     const free = offsets.filter(({ isLeased }) => !isLeased);
-    if (free.length === 0) await pause(timers, request.waitMs);
+    if (free.length === 0) await sleepOrYield(timers, request.waitMs);
     free.push(...free.splice(0, Math.floor(random.float() * free.length)));
     const positions = new Map(
       free.map(({ partition, from }) => [partition, { offset: from, leaderEpoch: -1 }]),

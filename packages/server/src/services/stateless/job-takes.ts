@@ -7,7 +7,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { TimerHandle } from '@relevo/base/ports';
-import { pause } from '@relevo/base/sleep';
+import { sleep } from '@relevo/base/sleep';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type {
@@ -117,7 +117,7 @@ export class JobTakes {
       const leftMs = endMs - clock.monotonicMs();
       // Even a take that does not wait outlasts a failover.
       if (error !== undefined && (!error.retriable || leftMs < -WAIT_MS)) throw error;
-      if (error !== undefined) await pause(timers, RETRY_MS);
+      if (error !== undefined) await sleep(timers, RETRY_MS);
       else if (leftMs <= 0) break;
     }
     return [];

@@ -1,6 +1,7 @@
 /** What operators ask the coordinators of transactions (KIP-664). All calls reject with an ApiError. */
 import { ApiError } from '@relevo/base/errors';
 import type { Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import {
   STEPS_PER_SLICE,
   TopicPatterns,
@@ -79,7 +80,7 @@ export class TransactionAdmin {
       steps += stepsToMatch(compiled.programSize(), transaction.transactionalId);
       if (steps < STEPS_PER_SLICE) continue;
       steps = 0;
-      await new Promise<void>((resume) => timers.soon(resume));
+      await nextTurn(timers);
     }
     return found;
   }

@@ -12,6 +12,7 @@ import type { Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
+import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { BatchError } from '@relevo/record/batch-error';
 import { readSentHeader } from '@relevo/record/batch-header';
@@ -131,9 +132,7 @@ export class TransactionalAppends {
         if (!(error instanceof ApiError)) return { kind: 'refused', ...this.#failed(error) };
         if (!error.retriable) return { kind: 'refused', code: error.code, message: error.message };
         failure = error.message;
-        await new Promise<void>((resume) =>
-          timers.after(backoffMs(FAILOVER_RETRY, attempt, random), resume),
-        );
+        await sleep(timers, backoffMs(FAILOVER_RETRY, attempt, random));
       }
       const latest = partitions.verify(write.at, write.producerId, write.producerEpoch);
       const isValid = latest === guard || isMutated('verified-only-before-append');

@@ -5,6 +5,7 @@
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { MetadataApi } from '@relevo/kafka/gen/apis';
 import { metadataRequest, metadataRequestTopic } from '@relevo/kafka/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka/gen/metadata-response';
@@ -93,7 +94,7 @@ export class KafkaClient {
   }
 
   pause(ms: number): Promise<void> {
-    return new Promise((resolve) => this.ports.timers.after(ms, resolve));
+    return sleep(this.ports.timers, ms);
   }
 
   topicId(topic: string): string {

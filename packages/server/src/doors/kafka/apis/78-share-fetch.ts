@@ -3,6 +3,7 @@
  * both. Version 2 adds the acquire mode (KIP-1206) and renewals (KIP-1222). Any record ends the wait, whatever `minBytes` is.
  */
 import type { Timers } from '@relevo/base/ports';
+import { sleep } from '@relevo/base/sleep';
 import { ShareFetchApi } from '@relevo/kafka/gen/apis';
 import type { ShareFetchRequest } from '@relevo/kafka/gen/share-fetch-request';
 import { partitionData, shareFetchResponse } from '@relevo/kafka/gen/share-fetch-response';
@@ -101,5 +102,5 @@ function answersOf({
 
 async function pause({ timers }: ShareFetchDeps, { maxWaitMs }: ShareFetchRequest): Promise<void> {
   if (maxWaitMs <= 0) return;
-  await new Promise<void>((resume) => timers.after(Math.min(maxWaitMs, REFUSAL_PAUSE_MS), resume));
+  await sleep(timers, Math.min(maxWaitMs, REFUSAL_PAUSE_MS));
 }
