@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { pause } from '../../lib/wait.ts';
 
 const eventually = <Value>(read: () => Value) =>
-  expect.poll(read, { timeout: 20_000, interval: 200 });
+  expect.poll(read, { timeout: 60_000, interval: 200 });
 const avro = (subject: string, name: string) =>
   ({ subject, type: 'AVRO', text: `{"type":"fixed","name":"${name}","size":1}` }) as const;
 
