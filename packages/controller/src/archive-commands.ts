@@ -13,6 +13,7 @@ import type { ClusterImage } from './image.ts';
 import { storedPartition } from './partition-image.ts';
 import { NO_POINTER, flawOfPointer, hasRemotePart, pointerOf } from './parts/archive.ts';
 import type { PointerChange } from './parts/archive.ts';
+import { labelOf } from './topic-image.ts';
 
 /** A proposal that is refused once is refused for ever, so a late copy of it does nothing. */
 export function decideCommitPointers(
@@ -60,9 +61,10 @@ export function checkScope({ archive }: ClusterImage, scope: ArchiveScope | unde
 export function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
   for (const [topicId, ofTopic] of pointers) {
     if (![...ofTopic.values()].some((one) => hasRemotePart(one) || one.seed)) continue;
+    const topic = storedTopics.get(topicId);
     throw new ApiError(
       'POLICY_VIOLATION',
-      `topic "${storedTopics.get(topicId)?.name}" has records only in the present store: copy its objects to the ` +
+      `topic "${topic ? labelOf(topic) : topicId}" has records only in the present store: copy its objects to the ` +
         'new one, or delete those records or purge the topic first',
     );
   }

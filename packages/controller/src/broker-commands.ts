@@ -50,7 +50,7 @@ import type {
 import { changePartition, conditionsOf, rulesOf } from './elections.ts';
 import type { BrokerCondition, Conditions, PartitionChange } from './elections.ts';
 import { checkFeatures } from './feature-commands.ts';
-import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import type { BrokerImage, ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
 import type { BrokerStateRecord } from './parts/brokers.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
@@ -342,7 +342,7 @@ function changeWhere(
   conditions: Conditions,
   wanted: (
     partition: PartitionImage,
-    topic: TopicImage,
+    topic: StoredTopic,
   ) => Pick<PartitionChange, 'isr' | 'lost' | 'offline'> | undefined,
 ): PartitionChangeRecord[] {
   const changes: PartitionChangeRecord[] = [];

@@ -10,6 +10,7 @@ import { BROKER_REMOVAL_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { BrokerImage, ClusterImage } from './image.ts';
 import type { MetadataRecord } from './records.ts';
 import { replay } from './replay.ts';
+import { labelOf } from './topic-image.ts';
 
 /** Partitions and brokers named in a refusal. */
 const NAMES_MAX = 5;
@@ -74,7 +75,9 @@ export function removalRecords(image: ClusterImage, broker: BrokerImage): Metada
 
 function partitionsOn(image: ClusterImage, id: BrokerId): readonly string[] {
   const found: string[] = [];
-  for (const { name, partitions } of image.storedTopics.values()) {
+  for (const topic of image.storedTopics.values()) {
+    const { partitions } = topic;
+    const name = labelOf(topic);
     partitions.forEach(({ replicas }, partition) => {
       if (replicas.includes(id)) found.push(partitionName(name, partition));
     });

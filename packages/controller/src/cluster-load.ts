@@ -3,7 +3,7 @@
  * metadata log: it changes all the time, and a new controller has it again within seconds.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, StoredTopic } from './image.ts';
 
 /** A read-only view that follows the reports. Figures are a second or two old. */
 export interface ClusterLoad {
@@ -100,7 +100,7 @@ export class LoadReports implements ClusterLoad {
   }
 
   partition(topicId: string, partition: number): ReplicaLoad | undefined {
-    const topics: ReadonlyMap<string, TopicImage> = this.#image().storedTopics;
+    const topics: ReadonlyMap<string, StoredTopic> = this.#image().storedTopics;
     const placement = topics.get(topicId)?.partitions[partition];
     let largest: ReplicaLoad | undefined;
     for (const id of placement?.replicas ?? []) {

@@ -19,7 +19,7 @@ import type { BalancerImage } from './parts/balancer.ts';
 import type { ListenerAddress } from './parts/brokers.ts';
 import type { SecurityChange } from './parts/security.ts';
 import type { MetadataRecord } from './records.ts';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, LiveTopic } from './image.ts';
 import type { ArchiveChange, ArchivePointer, PointChange, PointerChange } from './parts/archive.ts';
 import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { TopicSettings } from './topic-config.ts';
@@ -170,7 +170,7 @@ export interface CreateTopic {
   readonly validateOnly: boolean;
   /** Random, from the caller; breaks ties in the placement. */
   readonly seed: number;
-  /** For a service of the brokers; see `TopicImage`. Needs a reserved name. */
+  /** For a service of the brokers; see `LiveTopic`. Needs a reserved name. */
   readonly internal: boolean;
 }
 
@@ -465,7 +465,7 @@ export interface ChangeArchive {
 }
 
 export interface TopicFromPoint {
-  readonly source: TopicImage;
+  readonly source: LiveTopic;
   readonly topicId: Uuid;
   readonly name: string;
   readonly pointers: readonly ArchivePointer[];

@@ -6,7 +6,7 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { isEligible } from './image.ts';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, StoredTopic } from './image.ts';
 import { addingOf } from './moves.ts';
 import { movingPartitions } from './moving-partitions.ts';
 
@@ -64,10 +64,10 @@ export function copiesLedBy(image: ClusterImage, id: BrokerId, throttleOf: Throt
   return { copies, shares };
 }
 
-const parsed = new WeakMap<TopicImage['config'], Record<Side, ReadonlySet<string>>>();
+const parsed = new WeakMap<StoredTopic['config'], Record<Side, ReadonlySet<string>>>();
 
 /** `partition:broker`, or `*`. */
-function throttledReplicas({ config }: TopicImage): Record<Side, ReadonlySet<string>> {
+function throttledReplicas({ config }: StoredTopic): Record<Side, ReadonlySet<string>> {
   const listOf = (side: Side): ReadonlySet<string> =>
     new Set(config.get(`${side}.replication.throttled.replicas`)?.match(/[^\s,]+/g));
   const lists = parsed.get(config) ?? { leader: listOf('leader'), follower: listOf('follower') };

@@ -10,7 +10,7 @@
  */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import { isEligible } from './image.ts';
 import { handBackTarget, rackPolicyOf } from './racks.ts';
 import { fullDelta } from './replay.ts';
@@ -91,7 +91,7 @@ export class HandBackSchedule {
 
   #look(
     image: ClusterImage,
-    { id: topicId, config }: TopicImage,
+    { id: topicId, config }: StoredTopic,
     partition: number,
     state: PartitionImage,
     nowMs: number,

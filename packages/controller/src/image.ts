@@ -6,11 +6,11 @@ import { NO_BROKER, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { BrokerImage } from './parts/brokers.ts';
 import type { PartitionImage } from './parts/partitions.ts';
-import type { TopicImage } from './parts/topics.ts';
+import type { HiddenTopic, LiveTopic, StoredTopic } from './topic-image.ts';
 import { FIELDS } from './records.ts';
 import type { MetadataState } from './records.ts';
 
-export type { BrokerImage, PartitionImage, TopicImage };
+export type { BrokerImage, HiddenTopic, LiveTopic, PartitionImage, StoredTopic };
 
 /** The files in `parts/` define the other fields. */
 export interface ClusterImage extends MetadataState {

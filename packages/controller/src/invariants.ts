@@ -3,9 +3,10 @@
  * simulator use this to check everything.
  */
 import { NO_BROKER } from '@relevo/base/ids';
-import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import { isNeverLed } from './image.ts';
 import { flawOfAssignment } from './parts/assignment.ts';
+import { labelOf } from './topic-image.ts';
 
 /** One sentence per violation; empty if there are none. */
 export function violationsOf(image: ClusterImage): string[] {
@@ -24,14 +25,14 @@ export function violationsOf(image: ClusterImage): string[] {
   if (image.topicsById.size !== image.topicsByName.size) found.push('topic names are not unique');
   for (const topic of image.storedTopics.values()) {
     if (image.deletedTopics.has(topic.id))
-      found.push(`${topic.name} has the id of a deleted topic`);
+      found.push(`${labelOf(topic)} has the id of a deleted topic`);
     if (image.topicsByStorageName.get(topic.storageName) !== topic)
-      found.push(`${topic.name} is not found by its storage name`);
+      found.push(`${labelOf(topic)} is not found by its storage name`);
     if (topic.deletion === undefined && image.topicsByName.get(topic.name) !== topic)
       found.push(`${topic.name} is not found by its name`);
     topic.partitions.forEach((partition, number) => {
       for (const violation of partitionViolations(image, partition)) {
-        found.push(`${topic.name}-${number} ${violation}: ${JSON.stringify(partition)}`);
+        found.push(`${labelOf(topic)}-${number} ${violation}: ${JSON.stringify(partition)}`);
       }
     });
   }
@@ -78,21 +79,21 @@ export function regressionsOf(before: ClusterImage, after: ClusterImage): string
   for (const topic of before.storedTopics.values()) {
     const isGone = !after.storedTopics.has(topic.id);
     if (isGone && !after.deletedTopics.has(topic.id))
-      found.push(`${topic.name} is missing but not listed as deleted`);
+      found.push(`${labelOf(topic)} is missing but not listed as deleted`);
     const now = after.storedTopics.get(topic.id);
     if (now !== undefined) found.push(...topicRegressions(topic, now));
   }
   return found;
 }
 
-function topicRegressions(before: TopicImage, after: TopicImage): string[] {
+function topicRegressions(before: StoredTopic, after: StoredTopic): string[] {
   const found: string[] = [];
   if (after.partitions.length < before.partitions.length)
-    found.push(`${before.name} has fewer partitions`);
+    found.push(`${labelOf(before)} has fewer partitions`);
   before.partitions.forEach((was, number) => {
     const now = after.partitions[number];
     if (now === undefined || now === was) return;
-    const name = `${before.name}-${number}`;
+    const name = `${labelOf(before)}-${number}`;
     if (now.leaderEpoch < was.leaderEpoch) found.push(`${name}: the leader epoch decreased`);
     if (now.partitionEpoch < was.partitionEpoch)
       found.push(`${name}: the partition epoch decreased`);

@@ -13,7 +13,7 @@ import type {
 } from './commands.ts';
 import { changePartition, conditionsOf, isLedByPreferred, rulesOf } from './elections.ts';
 import type { Conditions } from './elections.ts';
-import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import type { ClusterImage, PartitionImage, LiveTopic, StoredTopic } from './image.ts';
 import { preferredLeader } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
@@ -65,7 +65,7 @@ function notYet(partition: PartitionImage, preferred: BrokerId, conditions: Cond
 }
 
 function noSuchPartition(
-  topic: TopicImage,
+  topic: LiveTopic,
   partition: number,
 ): Pick<ElectionOutcome, 'error' | 'message' | 'leader'> {
   return {
@@ -92,7 +92,7 @@ export function decideHandBack(
 
 function towardsPreferred(
   image: ClusterImage,
-  topic: TopicImage,
+  topic: StoredTopic,
   partition: number,
   defaults: ClusterDefaults,
 ): PartitionChangeRecord | undefined {

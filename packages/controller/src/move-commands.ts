@@ -3,6 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerId, partitionName } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
 import { isMutated } from '@relevo/base/mutations';
+import { isTopicName } from '@relevo/base/topic-name';
 import type {
   AlterMoves,
   AlterMovesAnswer,
@@ -15,13 +16,13 @@ import { changePartition, conditionsOf, mustHandOver, rulesOf } from './election
 import type { ElectionRules } from './elections.ts';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
 import { isNeverLed } from './image.ts';
-import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import { afterMove, movingTo, replicationFactorOf, targetOf } from './moves.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import { topicNamed } from './refusals.ts';
 import { REPLICATION_FACTOR_MAX } from './topic-commands.ts';
-import { idInLabel } from './topic-names.ts';
+import { hiddenLabel, labelOf } from './topic-image.ts';
 
 /** Maximum number of partitions in one request. */
 const TARGETS_MAX = 100_000;
@@ -102,7 +103,7 @@ function changeFor(
   ) {
     throw new ApiError(
       'INVALID_REPLICA_ASSIGNMENT',
-      `${partitionName(topic.name, partition)} would span ${describeRackShortage(to, rules.racks)}: ` +
+      `${partitionName(labelOf(topic), partition)} would span ${describeRackShortage(to, rules.racks)}: ` +
         'choose brokers in more racks, or lower that setting first',
     );
   }
@@ -131,10 +132,17 @@ function changeFor(
   });
 }
 
-/** The list of moves shows a hidden topic by its label, so that label can cancel a move. */
-function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): TopicImage | undefined {
-  const id = topicId ?? idInLabel(topic);
-  return id === undefined ? image.topicsByName.get(topic) : image.storedTopics.get(id);
+const topicsByLabel = new WeakMap<ClusterImage, ReadonlyMap<string, StoredTopic>>();
+
+/** The list of moves shows a hidden topic by its label, so the label can cancel a move, also after an undo. */
+function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTopic | undefined {
+  if (topicId !== undefined) return image.storedTopics.get(topicId);
+  if (isTopicName(topic)) return image.topicsByName.get(topic);
+  const byLabel =
+    topicsByLabel.get(image) ??
+    new Map([...image.storedTopics.values()].map((stored) => [hiddenLabel(stored), stored]));
+  topicsByLabel.set(image, byLabel);
+  return byLabel.get(topic);
 }
 
 /** Looking for a similar name is too slow for each of many partitions. */

@@ -11,6 +11,7 @@ import type { MovingPartition } from './moving-partitions.ts';
 import { rackPolicyOf } from './racks.ts';
 import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
+import { labelOf } from './topic-image.ts';
 
 const UNKNOWN_MS = -1;
 /** A disk with less than this above its reserve cannot take the next piece. */
@@ -61,7 +62,7 @@ export function progressOfMoves(
   const wanted = new Set(topics);
   let longestMs = waitingBytes > 0 && wanted.size === 0 ? timeFor(all) : 0;
   const moves = measured
-    .filter(({ moving }) => wanted.size === 0 || wanted.has(moving.topic.name))
+    .filter(({ moving }) => wanted.size === 0 || wanted.has(labelOf(moving.topic)))
     .map(({ moving, own, ofLeader, totalBytes = -1 }) => {
       const stalled = stallOf(moving, image, load, defaults);
       const isKnown = stalled === '' && totalBytes >= 0;

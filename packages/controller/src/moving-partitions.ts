@@ -1,15 +1,15 @@
-import type { ClusterImage, PartitionImage, TopicImage } from './image.ts';
+import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import type { Move } from './parts/assignment.ts';
 
 export interface MovingPartition {
-  readonly topic: TopicImage;
+  readonly topic: StoredTopic;
   readonly partition: number;
   readonly placement: PartitionImage;
   readonly move: Move;
 }
 
 /** Images share the topics that have not changed, so only the others are searched again. */
-const found = new WeakMap<TopicImage, readonly MovingPartition[]>();
+const found = new WeakMap<StoredTopic, readonly MovingPartition[]>();
 
 export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {
   for (const topic of image.storedTopics.values()) {
@@ -19,7 +19,7 @@ export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition
   }
 }
 
-function movingIn(topic: TopicImage): readonly MovingPartition[] {
+function movingIn(topic: StoredTopic): readonly MovingPartition[] {
   const moving: MovingPartition[] = [];
   topic.partitions.forEach((placement, partition) => {
     const { move } = placement;

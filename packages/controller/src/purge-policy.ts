@@ -2,9 +2,8 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterLoad } from './cluster-load.ts';
 import { METADATA_VERSION, UNDO_LEVEL, levelOf } from './features.ts';
-import type { ClusterImage } from './image.ts';
+import type { ClusterImage, HiddenTopic } from './image.ts';
 import type { ClusterState } from './parts/cluster.ts';
-import type { HiddenTopic } from './parts/topics.ts';
 
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
 /** A disk is filling below this many reserves of free space. Below two, retention stops waiting for groups. */

@@ -10,10 +10,11 @@ import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
 import type { RackRule } from '@relevo/base/in-sync';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from './features.ts';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, StoredTopic } from './image.ts';
 import { removingOf, targetOf } from './moves.ts';
 import type { Assignment } from './parts/assignment.ts';
 import type { TopicSettings } from './topic-config.ts';
+import { labelOf } from './topic-image.ts';
 
 export interface RackPolicy extends RackRule {
   /** The racks that should lead, the best first. */
@@ -69,7 +70,7 @@ export function handBackTarget(
 export function checkRackSettings(
   image: ClusterImage,
   { before, after }: { readonly before: TopicSettings; readonly after: TopicSettings },
-  topic?: TopicImage,
+  topic?: StoredTopic,
 ): void {
   const known = racksOf(image.brokers.keys(), image);
   const accepted = [...known, ...preferredRacksOf(before)];
@@ -91,7 +92,7 @@ export function checkRackSettings(
     if (spansRacks(replicas, policy)) return;
     throw new ApiError(
       'INVALID_CONFIG',
-      `${partitionName(topic.name, number)} would refuse all writes with acks=all. Its replicas span ` +
+      `${partitionName(labelOf(topic), number)} would refuse all writes with acks=all. Its replicas span ` +
         `${describeRackShortage(replicas, policy)}: first move or add replicas, or give that topic a lower value`,
     );
   });

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import { nearest } from '@relevo/base/nearest';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, LiveTopic } from './image.ts';
 
 /** Refuses a broker that is not registered or has another epoch now. */
 export function checkBroker(
@@ -22,7 +22,7 @@ export function checkBroker(
 }
 
 /** The topic with this name. The error for an unknown name suggests a similar one. */
-export function topicNamed(image: ClusterImage, name: string): TopicImage {
+export function topicNamed(image: ClusterImage, name: string): LiveTopic {
   const topic = image.topicsByName.get(name);
   if (topic !== undefined) return topic;
   const guess = nearest(name, image.topicsByName.keys());

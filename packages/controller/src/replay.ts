@@ -11,7 +11,7 @@
 import { assert } from '@relevo/base/assert';
 import type { LogIndex, Term } from '@relevo/base/ids';
 import { EMPTY_IMAGE } from './image.ts';
-import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
+import type { BrokerImage, ClusterImage, StoredTopic } from './image.ts';
 import { TopicsDraft, missingIn } from './parts/topics.ts';
 import type { PartitionDelta, TopicChanges } from './parts/topics.ts';
 import { definitionOf } from './records.ts';
@@ -89,7 +89,7 @@ export function difference(before: ClusterImage, after: ClusterImage): MetadataD
       brokers.push({ before: known, after: broker });
     }
   }
-  const reconfiguredTopics: TopicImage[] = [];
+  const reconfiguredTopics: StoredTopic[] = [];
   const partitions: PartitionDelta[] = [];
   for (const topic of after.storedTopics.values()) {
     const known = before.storedTopics.get(topic.id);

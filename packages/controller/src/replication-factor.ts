@@ -11,7 +11,7 @@ import type {
   SetReplicationFactor,
   SetReplicationFactorAnswer,
 } from './commands.ts';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, LiveTopic } from './image.ts';
 import { checkMovesLevel, decideAlterMoves } from './move-commands.ts';
 import { targetOf } from './moves.ts';
 import { resizeReplicas } from './placement.ts';
@@ -53,7 +53,7 @@ export function decideSetReplicationFactor(
   return { ...decided, response: { moves } };
 }
 
-function checkFactor(image: ClusterImage, { partitions }: TopicImage, wanted: number): void {
+function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: number): void {
   const live = new Set(liveBrokers(image).map(({ id }) => id));
   const isAway = (id: BrokerId): boolean => !live.has(id) && !image.decommissioning.has(id);
   const most = partitions.reduce(
@@ -70,7 +70,7 @@ function checkFactor(image: ClusterImage, { partitions }: TopicImage, wanted: nu
 }
 
 /** The topic stays writable below it (`minInSync`), but with fewer copies than were asked for. */
-function checkMinInSync(topic: TopicImage, wanted: number, defaults: ClusterDefaults): void {
+function checkMinInSync(topic: LiveTopic, wanted: number, defaults: ClusterDefaults): void {
   const least = topicSettings(topic.config, defaults.topic).minInsyncReplicas;
   if (wanted >= least || topic.partitions.every((each) => targetOf(each).length <= wanted)) return;
   throw new ApiError(

@@ -21,7 +21,7 @@ import type {
   TopicFromPoint,
 } from './commands.ts';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from './features.ts';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, LiveTopic } from './image.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
 import { MIRROR_FIELDS } from './parts/mirrors.ts';
 import { sizeOf } from './parts/schemas.ts';
@@ -41,6 +41,7 @@ import {
 } from './topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
+import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 
 /** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
@@ -117,10 +118,10 @@ const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
     .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
 
 export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
-  const topic = [...storedTopics.values()].find(({ name }) => name !== AUDIT_TOPIC);
+  const topic = [...storedTopics.values()].find((stored) => labelOf(stored) !== AUDIT_TOPIC);
   if (topic === undefined && !archive?.restoredFrom && schemas.size === 0) return;
   const other = archive?.restoredFrom ? 'was restored before' : 'has schemas';
-  const what = topic === undefined ? other : `has the topic "${topic.name}"`;
+  const what = topic === undefined ? other : `has the topic "${labelOf(topic)}"`;
   throw new ApiError(
     'POLICY_VIOLATION',
     `a restore overwrites nothing, and this cluster ${what}: start one with empty data directories and keep clients ` +
@@ -140,7 +141,7 @@ export function checkNew(
   throw new ApiError('TOPIC_ALREADY_EXISTS', message);
 }
 
-export const restoredFactor = (image: ClusterImage, source: TopicImage): number =>
+export const restoredFactor = (image: ClusterImage, source: LiveTopic): number =>
   Math.min(factorOfTopic(source), liveBrokers(image).length);
 
 /** A restored `min.insync.racks` falls to the number of live racks, but not below this cluster's own default. */

@@ -1,7 +1,7 @@
 /** Which topics are tiered, and Kafka's rules for their settings (KIP-405, KIP-950). Without a store none of this applies. */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, StoredTopic } from './image.ts';
 import { hasRemotePart } from './parts/archive.ts';
 import type { PointerChange } from './parts/archive.ts';
 import { hasRetention, isCompacted } from './topic-config.ts';
@@ -13,7 +13,7 @@ const AS_TOTAL = -2;
 /** Whether uploaded records may leave the disks. */
 export const isTiered = (
   { archive }: ClusterImage,
-  { internal }: TopicImage,
+  { internal }: StoredTopic,
   settings: TopicSettings,
 ): boolean =>
   archive !== undefined &&

@@ -37,7 +37,7 @@ import {
   ZONES_LEVEL,
   levelOf,
 } from './features.ts';
-import type { BrokerImage, ClusterImage, TopicImage } from './image.ts';
+import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from './image.ts';
 import { isEligible, isNeverLed } from './image.ts';
 import { FOLLOWED_SETTINGS, checkNotMirrored } from './mirror-rules.ts';
 import { targetOf } from './moves.ts';
@@ -55,6 +55,7 @@ import {
   topicSettings,
 } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
+import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 
 /** A topic is created in one log entry, which must not exceed a few MiB. */
@@ -136,7 +137,7 @@ export function storageNameFor(
 }
 
 /** The same request again: the caller did not get the first answer. */
-const alreadyCreated = (topic: TopicImage): Decision<CreateTopicAnswer> => ({
+const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
   records: [],
   atomic: true,
   response: {
@@ -147,7 +148,7 @@ const alreadyCreated = (topic: TopicImage): Decision<CreateTopicAnswer> => ({
 });
 
 /** The replication factor of new partitions: that of the first one, after its move. */
-export const factorOfTopic = ({ partitions: [first] }: TopicImage): number =>
+export const factorOfTopic = ({ partitions: [first] }: LiveTopic): number =>
   first === undefined ? 0 : targetOf(first).length;
 
 const isReserved = (name: string): boolean =>
@@ -168,7 +169,7 @@ function checkInternal(image: ClusterImage, name: string): void {
 }
 
 /** The topic, unless only the brokers may change it. */
-function ownTopic(image: ClusterImage, name: string): TopicImage {
+function ownTopic(image: ClusterImage, name: string): LiveTopic {
   const topic = topicNamed(image, name);
   if (!topic.internal) return topic;
   throw new ApiError(
@@ -226,10 +227,10 @@ export function checkTopicId(
     throw new ApiError('INVALID_REQUEST', message);
   }
   const holder = image.storedTopics.get(topicId);
-  if (holder === undefined || holder.name === name) return;
+  if (holder === undefined || labelOf(holder) === name) return;
   throw new ApiError(
     'INVALID_REQUEST',
-    `the topic id ${topicId} belongs to topic "${holder.name}": use a new one for "${name}"`,
+    `the topic id ${topicId} belongs to topic "${labelOf(holder)}": use a new one for "${name}"`,
   );
 }
 
@@ -501,7 +502,7 @@ export function decideCreatePartitions(
 
 function chosenForNew(
   image: ClusterImage,
-  topic: TopicImage,
+  topic: LiveTopic,
   { partitions, seed }: CreatePartitions,
   racks: RackPolicy,
 ): BrokerId[][] {
@@ -515,7 +516,7 @@ function chosenForNew(
 
 function checkChosenForNew(
   image: ClusterImage,
-  topic: TopicImage,
+  topic: LiveTopic,
   command: CreatePartitions,
   assignment: readonly (readonly BrokerId[])[],
 ): void {
@@ -577,7 +578,7 @@ export function decideAlterTopicConfig(
  */
 export function electionsAfter(
   image: ClusterImage,
-  topic: TopicImage,
+  topic: StoredTopic,
   rules: ElectionRules,
 ): readonly MetadataRecord[] {
   const conditions = conditionsOf(image);

@@ -1,10 +1,6 @@
 /** Refuses invalid topic names. */
 import { ApiError } from '@relevo/base/errors';
 import { TOPIC_NAME_MAX, isTopicName } from '@relevo/base/topic-name';
-import type { Uuid } from '@relevo/base/ids';
-
-/** Keeps a label within the length of a name. */
-const LABELLED_NAME_MAX = 200;
 
 /** Throws INVALID_TOPIC_EXCEPTION for names that Kafka does not allow either. */
 export function checkTopicName(name: string): void {
@@ -27,11 +23,3 @@ export function checkTopicName(name: string): void {
 export function checkNameLength(name: string): void {
   if (name.length > TOPIC_NAME_MAX) checkTopicName(name);
 }
-
-/** What messages call a hidden topic. It is not a valid name. */
-export const hiddenLabel = (name: string, id: Uuid): string =>
-  `${name.slice(0, LABELLED_NAME_MAX)} (deleted, id ${id})`;
-
-/** The id in a `hiddenLabel`. An invalid one just finds no topic. */
-export const idInLabel = (text: string): Uuid | undefined =>
-  / \(deleted, id (.{22})\)$/.exec(text)?.[1] as Uuid | undefined;

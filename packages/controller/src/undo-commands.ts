@@ -4,7 +4,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { unchanged } from './activation.ts';
 import { decided } from './commands.ts';
 import type { Decision, DeletionRef, Nothing, PurgeTopic, RestoreTopic } from './commands.ts';
-import type { ClusterImage, TopicImage } from './image.ts';
+import type { ClusterImage, StoredTopic } from './image.ts';
 import { checkNotMirrored } from './mirror-rules.ts';
 import type { MetadataRecord } from './records.ts';
 import { checkNotReserved } from './topic-commands.ts';
@@ -27,7 +27,7 @@ export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): 
 
 /** New leader epochs tell the earlier batches from later ones, in every replica. */
 export function restorationOf(
-  { id: topicId, partitions }: TopicImage,
+  { id: topicId, partitions }: StoredTopic,
   name: string,
 ): MetadataRecord[] {
   const afterEpochs = partitions.map(({ leaderEpoch }) => leaderEpoch);
@@ -42,7 +42,7 @@ export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Deci
   return decided([{ kind: 'topicRemoval', topicId: hiddenTopic(image, command).id }]);
 }
 
-function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): TopicImage {
+function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): StoredTopic {
   const topic = image.hiddenTopics.get(topicId);
   if (topic?.deletion.deletedMs === deletedMs) return topic;
   const fate = image.storedTopics.has(topicId) ? 'restored' : 'purged';

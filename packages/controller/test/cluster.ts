@@ -15,7 +15,7 @@ import type {
 } from '#compiled/commands';
 import { decide } from '#compiled/decide';
 import { EMPTY_IMAGE } from '#compiled/image';
-import type { ClusterImage, PartitionImage, TopicImage } from '#compiled/image';
+import type { ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
 import { SUPPORTED_FEATURES } from '#compiled/features';
 import { regressionsOf, violationsOf } from '#compiled/invariants';
 import type { MetadataRecord } from '#compiled/records';
@@ -128,7 +128,7 @@ export class Cluster {
     return known.epoch;
   }
 
-  create(name: string, more: Partial<CreateTopic> = {}): TopicImage {
+  create(name: string, more: Partial<CreateTopic> = {}): LiveTopic {
     this.run(creation(name, this.image.topicsById.size + 1 + this.log.length, more));
     return this.topic(name);
   }
@@ -140,7 +140,7 @@ export class Cluster {
     for (let entries = 1; ; entries++) if (!this.run({ kind: 'electFirst' }).isMore) return entries;
   }
 
-  topic(name: string): TopicImage {
+  topic(name: string): LiveTopic {
     const topic = this.image.topicsByName.get(name);
     if (topic === undefined) throw new Error(`no topic ${name}`);
     return topic;

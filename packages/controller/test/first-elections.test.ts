@@ -1,7 +1,7 @@
 /** Large topics are created in one log entry and get their leaders in steps. */
 import { NO_BROKER } from '@relevo/base/ids';
 import { isNeverLed } from '#compiled/image';
-import type { TopicImage } from '#compiled/image';
+import type { LiveTopic } from '#compiled/image';
 import { imageHash } from '#compiled/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/snapshot';
 import { describe, expect, test } from 'vitest';
@@ -18,7 +18,7 @@ function three(): Cluster {
   return cluster;
 }
 
-const led = (topic: TopicImage): number[] =>
+const led = (topic: LiveTopic): number[] =>
   topic.partitions.flatMap((partition, number) => (isNeverLed(partition) ? [] : [number]));
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, number) => number);

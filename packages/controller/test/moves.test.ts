@@ -35,6 +35,17 @@ describe('a move', () => {
     expect(cluster.partition('t').move).toBeUndefined();
   });
 
+  test('of a deleted topic is cancelled by its label, also when a new topic has the name', () => {
+    const cluster = on([1, 2, 3]);
+    cluster.move('t', [1, 2, 4]);
+    const topicId = cluster.image.topicsByName.get('t').id;
+    cluster.apply([{ kind: 'topicHiding', topicId, deletedMs: 1 }]);
+    cluster.create('t', { assignment: [ids(1, 2, 3)] });
+    expect(cluster.move('t', [])).toBe('NO_REASSIGNMENT_IN_PROGRESS');
+    expect(cluster.move(`t (deleted, id ${topicId})`, [])).toBe('NONE');
+    expect(cluster.image.hiddenTopics.get(topicId).partitions[0].move).toBeUndefined();
+  });
+
   test('waits for all new replicas, and then the removed leader hands over', () => {
     const cluster = on([1, 2, 3]);
     cluster.move('t', [5, 4, 3]);

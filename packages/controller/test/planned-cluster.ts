@@ -4,7 +4,7 @@ import { EVEN, plan } from '#compiled/balancer/plan';
 import type { Plan, PlanRequest } from '#compiled/balancer/plan';
 import type { ClusterLoad } from '#compiled/cluster-load';
 import { EMPTY_IMAGE } from '#compiled/image';
-import type { BrokerImage, ClusterImage, PartitionImage, TopicImage } from '#compiled/image';
+import type { BrokerImage, ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
 import { neverLed } from '#compiled/parts/partitions';
 import { placeReplicas } from '#compiled/placement';
 import { id, ids, topicId } from './cluster.ts';
@@ -12,11 +12,11 @@ import { id, ids, topicId } from './cluster.ts';
 export const MIB = 2 ** 20;
 export const GIB = 2 ** 30;
 
-type Topic = TopicImage & { partitions: PartitionImage[]; sizes: number[] };
+type Topic = LiveTopic & { partitions: PartitionImage[]; sizes: number[] };
 
 export class PlannedCluster {
   readonly brokers = new Map<BrokerId, BrokerImage>();
-  readonly topics = new Map<TopicImage['id'], Topic>();
+  readonly topics = new Map<LiveTopic['id'], Topic>();
   /** `others`: bytes of other programs. Default: a disk without limit. */
   readonly disks = new Map<number, { size: number; others?: number }>();
   readonly image: ClusterImage = {

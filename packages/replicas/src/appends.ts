@@ -19,7 +19,7 @@ import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
 import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { batchLimit, batchTooLarge } from '@relevo/controller/size-limits';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import { isRepeated } from '@relevo/log/producers/batch-decision';
@@ -74,7 +74,7 @@ export interface AppendsDeps {
   readonly image: () => ClusterImage;
   /** A client needs the partition now: if it is queued to be opened, open it next. */
   readonly prioritize: (topicId: string, partition: number) => void;
-  readonly settingsOf: (topic: TopicImage) => TopicSettings;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly lease: Lease;
 }
 

@@ -20,7 +20,7 @@ import {
   levelOf,
 } from '@relevo/controller/features';
 import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/elections';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { addingOf } from '@relevo/controller/moves';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -215,7 +215,7 @@ export class PartitionManager implements PartitionIo {
     const checks = new DamageChecks({ ...deps, metrics });
     this.#damageChecks = checks;
     const { topicDefaults } = options;
-    const settingsOf = (topic: TopicImage): TopicSettings => this.#reconciler.settingsOf(topic);
+    const settingsOf = (topic: StoredTopic): TopicSettings => this.#reconciler.settingsOf(topic);
     const applyRetention = (partition: Partition): void => void this.#retention.applyTo(partition);
     const archive = new BrokerArchive(
       { ...deps, table, localId, settingsOf, applyRetention },
@@ -371,7 +371,7 @@ export class PartitionManager implements PartitionIo {
   }
 
   /** Clients lose a hidden topic at once. A restored one comes back with its next leader epoch. */
-  #hide(topic: TopicImage | undefined): void {
+  #hide(topic: StoredTopic | undefined): void {
     topic?.partitions.forEach((_, number) => {
       const partition = this.#table.find(topic.id, number);
       if (partition === undefined) return;

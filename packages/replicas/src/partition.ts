@@ -28,7 +28,7 @@ import type {
   Situation,
   SubscriptionEffect,
 } from '@relevo/broker/replica-state';
-import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
@@ -36,6 +36,7 @@ import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { rackPolicyOf } from '@relevo/controller/racks';
 import { isTiered } from '@relevo/controller/tiering';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { labelOf } from '@relevo/controller/topic-image';
 import { LogError } from '@relevo/log/files/log-error';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -75,7 +76,7 @@ export interface PartitionDeps extends GroupCommitDeps, DistanceDeps {
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
   readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: TopicImage) => TopicSettings;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly leaderOptions: LeaderReplicaOptions;
 }
 
@@ -90,7 +91,7 @@ const ZERO = 0 as Offset;
 
 export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly topicId: Uuid;
-  /** These three follow the image; see `TopicImage`. */
+  /** These three follow the image; see `StoredTopic`. */
   topic = '';
   isHidden = false;
   restoredAfterEpoch: number | undefined;
@@ -109,22 +110,22 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly #notCopied = new Set<BrokerId>();
   #highWatermark: Offset = ZERO;
 
-  constructor(topic: TopicImage, number: number, deps: PartitionDeps) {
+  constructor(topic: StoredTopic, number: number, deps: PartitionDeps) {
     this.topicId = topic.id;
     this.storageName = topic.storageName;
     this.number = number;
     this.name = partitionName(topic.storageName, number);
     this.topicChanged(topic);
     this.#deps = deps;
-    this.traffic = deps.trafficOf(topic.id, topic.name);
+    this.traffic = deps.trafficOf(topic.id, labelOf(topic));
     this.state = new ReplicaState(deps.leaderOptions.localId, deps);
     this.groupCommit = new GroupCommit(this, deps);
   }
 
-  topicChanged({ name, deletion, restoredAfterEpochs }: TopicImage): void {
-    this.topic = name;
-    this.isHidden = deletion !== undefined;
-    this.restoredAfterEpoch = restoredAfterEpochs?.[this.number];
+  topicChanged(topic: StoredTopic): void {
+    this.topic = labelOf(topic);
+    this.isHidden = topic.deletion !== undefined;
+    this.restoredAfterEpoch = topic.restoredAfterEpochs?.[this.number];
   }
 
   get leader(): LeaderRole | undefined {

@@ -32,7 +32,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { METADATA_VERSION, PORTABLE_NAMES_LEVEL, levelOf } from '@relevo/controller/features';
 import { isNeverLed } from '@relevo/controller/image';
-import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { minInSyncOf } from '@relevo/controller/moves';
 import { rackPolicyOf } from '@relevo/controller/racks';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -98,7 +98,7 @@ export class Reconciler {
    * Settings by topic. The image's topics are immutable, so changed settings come with a new
    * object.
    */
-  #settings = new WeakMap<TopicImage, TopicSettings>();
+  #settings = new WeakMap<StoredTopic, TopicSettings>();
   /** The defaults that `#settings` were made with. */
   #defaults: TopicSettings;
   readonly #byName = new Map<string, Partition>();
@@ -211,7 +211,7 @@ export class Reconciler {
   }
 
   /** The effective settings of the topic. */
-  settingsOf(topic: TopicImage): TopicSettings {
+  settingsOf(topic: StoredTopic): TopicSettings {
     let settings = this.#settings.get(topic);
     if (settings === undefined) {
       settings = topicSettings(topic.config, this.#deps.topicDefaults);
@@ -235,7 +235,7 @@ export class Reconciler {
     for (const topic of image().storedTopics.values()) this.#addAll(topic);
   };
 
-  #addAll(topic: TopicImage): void {
+  #addAll(topic: StoredTopic): void {
     for (const number of topic.partitions.keys()) this.#add(topic.id, number);
   }
 
@@ -309,7 +309,7 @@ export class Reconciler {
     this.#assign(replica, wanted, settings);
   }
 
-  #host(topic: TopicImage, number: number): Partition | undefined {
+  #host(topic: StoredTopic, number: number): Partition | undefined {
     const partition = new Partition(topic, number, this.#deps.partition);
     // A replica of a deleted topic with the same name that is still in the queue.
     const other = this.#byName.get(partition.name);

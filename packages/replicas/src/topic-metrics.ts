@@ -9,6 +9,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Measured, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
+import { labelOf } from '@relevo/controller/topic-image';
 import { logSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { TopicTraffic, Traffic } from './topic-traffic.ts';
@@ -125,7 +126,8 @@ export class TopicMetrics {
     const shown = new Set(this.#hasOthers ? names.sort().slice(0, this.#topicsMax) : names);
     for (const [id, { traffic }] of this.#topics) {
       // A topic may have been hidden, or restored under another name.
-      const name = storedTopics.get(id)?.name;
+      const stored = storedTopics.get(id);
+      const name = stored && labelOf(stored);
       if (name === undefined) {
         this.#topics.delete(id);
         continue;

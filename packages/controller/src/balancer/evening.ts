@@ -4,7 +4,7 @@
  * The replicas are chosen so that topics and bytes even out on the way. What is left of the difference
  * in bytes is removed by swaps, which keep the numbers.
  */
-import type { TopicImage } from '../image.ts';
+import type { StoredTopic } from '../image.ts';
 import { costOf, lowest } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 import { largestFirst } from './repairs.ts';
@@ -88,8 +88,8 @@ export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
   }
 }
 
-function byTopic(replicas: readonly Replica[]): Map<TopicImage, Replica[]> {
-  const groups = new Map<TopicImage, Replica[]>();
+function byTopic(replicas: readonly Replica[]): Map<StoredTopic, Replica[]> {
+  const groups = new Map<StoredTopic, Replica[]>();
   for (const replica of replicas) {
     const { topic } = replica.partition;
     if (groups.get(topic)?.push(replica) === undefined) groups.set(topic, [replica]);

@@ -6,7 +6,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { keepsMinRacks } from '@relevo/base/in-sync';
 import type { BrokerLoad } from '../cluster-load.ts';
-import type { TopicImage } from '../image.ts';
+import type { StoredTopic } from '../image.ts';
 import type { MoveReason } from '../parts/assignment.ts';
 import { leaderRank } from '../racks.ts';
 import type { RackPolicy } from '../racks.ts';
@@ -26,13 +26,13 @@ export interface Broker {
   /** The following are as after the moves. */
   replicas: number;
   bytes: number;
-  readonly topics: Map<TopicImage, number>;
+  readonly topics: Map<StoredTopic, number>;
   /** The replicas that goals may take from it. */
   readonly movable: Replica[];
 }
 
 export interface Partition {
-  readonly topic: TopicImage;
+  readonly topic: StoredTopic;
   readonly racks: RackPolicy;
   readonly number: number;
   readonly bytes: number;

@@ -5,7 +5,7 @@
  * A leadership stays within the best of the topic's preferred racks that has a replica.
  */
 import { defined } from '@relevo/base/assert';
-import type { TopicImage } from '../image.ts';
+import type { StoredTopic } from '../image.ts';
 import { leaderRank } from '../racks.ts';
 import { isUneven } from './evening.ts';
 import type { Tolerance } from './evening.ts';
@@ -18,7 +18,7 @@ const SAMPLE = 32;
 interface Leader {
   readonly broker: Broker;
   count: number;
-  readonly topics: Map<TopicImage, number>;
+  readonly topics: Map<StoredTopic, number>;
   /** The partitions that it can pass on, by the broker that would lead them. */
   readonly offers: Map<Leader, Set<Partition>>;
 }

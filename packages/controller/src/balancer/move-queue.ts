@@ -6,6 +6,7 @@ import type { ClusterImage, PartitionImage } from '../image.ts';
 import { addingOf, targetOf } from '../moves.ts';
 import { fullDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
+import { labelOf } from '../topic-image.ts';
 import { DISK_USE, roomOf } from './layout.ts';
 import { canCopy, emptiesBroker, isBalancers } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
@@ -34,7 +35,13 @@ export class MoveQueue {
       if (before?.move === undefined && after.move === undefined) continue;
       const key = `${topic.id} ${partition}`;
       if (after.move === undefined || !isBalancers(after.move)) this.running.delete(key);
-      else this.running.set(key, { topicId: topic.id, topic: topic.name, partition, state: after });
+      else
+        this.running.set(key, {
+          topicId: topic.id,
+          topic: labelOf(topic),
+          partition,
+          state: after,
+        });
     }
     for (const { id, partitions } of delta.purgedTopics) {
       partitions.forEach((_, partition) => this.running.delete(`${id} ${partition}`));

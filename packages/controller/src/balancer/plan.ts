@@ -23,6 +23,7 @@ import type { Move, MoveReason } from '../parts/assignment.ts';
 import { byLeaderRank, rackPolicyOf } from '../racks.ts';
 import { topicSettings } from '../topic-config.ts';
 import type { TopicSettings } from '../topic-config.ts';
+import { labelOf } from '../topic-image.ts';
 import { anneal } from './annealing.ts';
 import { evenBytes, evenReplicas } from './evening.ts';
 import type { Tolerance } from './evening.ts';
@@ -199,7 +200,7 @@ function* emptyBrokers(
       const purge = deletion
         ? `; or erase the deleted topic with "relevo topic purge ${deletion.name}"`
         : '';
-      const text = `${partitionName(first.topic.name, first.number)}${others} ${why(first)}${purge}`;
+      const text = `${partitionName(labelOf(first.topic), first.number)}${others} ${why(first)}${purge}`;
       obstacles.push({ brokerId, kind, text });
     };
     const led = replicas.filter(({ partition }) => canCopy(stateOf(partition)));
@@ -268,7 +269,7 @@ function* movesOf(layout: Layout): Steps<PlannedMove[]> {
     if (to[0] === current[0] && to.every((id) => current.includes(id))) continue;
     (reason === 'balance' ? others : urgent).push({
       topicId: topic.id,
-      topic: topic.name,
+      topic: labelOf(topic),
       partition: number,
       from: current,
       to,

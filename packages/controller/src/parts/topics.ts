@@ -13,7 +13,9 @@ import { uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../deleted-topics.ts';
-import { checkTopicName, hiddenLabel } from '../topic-names.ts';
+import { isHiddenTopic, isLiveTopic, lastNameOf } from '../topic-image.ts';
+import type { HiddenTopic, LiveTopic, StoredTopic } from '../topic-image.ts';
+import { checkTopicName } from '../topic-names.ts';
 import { dropPointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
 import { flawOfText } from './limits.ts';
@@ -26,45 +28,14 @@ import type { EditedPartitions, PartitionImage, PartitionRecord } from './partit
 
 export interface TopicsState {
   /** The live topics, which are all that clients may see. */
-  readonly topicsById: ReadonlyMap<Uuid, TopicImage>;
-  readonly topicsByName: ReadonlyMap<string, TopicImage>;
+  readonly topicsById: ReadonlyMap<Uuid, LiveTopic>;
+  readonly topicsByName: ReadonlyMap<string, LiveTopic>;
   readonly hiddenTopics: ReadonlyMap<Uuid, HiddenTopic>;
   /** The live and the hidden topics, for code that manages replicas. */
-  readonly storedTopics: ReadonlyMap<Uuid, TopicImage>;
-  readonly topicsByStorageName: ReadonlyMap<string, TopicImage>;
+  readonly storedTopics: ReadonlyMap<Uuid, StoredTopic>;
+  readonly topicsByStorageName: ReadonlyMap<string, StoredTopic>;
   /** Ids of deleted topics. They are never used again. */
   readonly deletedTopics: DeletedTopics;
-}
-
-export interface TopicImage {
-  readonly id: Uuid;
-  /** A hidden topic has a label here that is not a valid name: `orders (deleted, id …)`. */
-  readonly name: string;
-  /**
-   * Names the topic in directories, committed offsets and transactions. It never changes, so hiding and restoring move no
-   * data. It is the topic's first name, with a suffix if another stored topic was using that.
-   */
-  readonly storageName: string;
-  /** Present while the topic is hidden. */
-  readonly deletion?: TopicDeletion | undefined;
-  /** The leader epoch of each partition just before the last restoration. Absent: there was none. */
-  readonly restoredAfterEpochs?: readonly number[] | undefined;
-  /** Written by services of the brokers. Clients can only read it. */
-  readonly internal: boolean;
-  /** Settings of the topic itself, without defaults; see `topic-config.ts`. */
-  readonly config: ReadonlyMap<string, string>;
-  readonly partitions: readonly PartitionImage[];
-}
-
-export interface TopicDeletion {
-  /** The name that the topic had. */
-  readonly name: string;
-  /** The wall time of the controller. No two hidden topics have the same. */
-  readonly deletedMs: number;
-}
-
-export interface HiddenTopic extends TopicImage {
-  readonly deletion: TopicDeletion;
 }
 
 export type TopicRecord =
@@ -79,7 +50,7 @@ export interface TopicCreationRecord {
   readonly kind: 'topicCreation';
   readonly topicId: Uuid;
   readonly name: string;
-  /** See `TopicImage`. */
+  /** See `StoredTopic`. */
   readonly internal: boolean;
   /** Default: `name`. */
   readonly storageName?: string | undefined;
@@ -97,7 +68,7 @@ export interface TopicRestorationRecord {
   readonly kind: 'topicRestoration';
   readonly topicId: Uuid;
   readonly name: string;
-  /** See `TopicImage.restoredAfterEpochs`. */
+  /** See `StoredTopic.restoredAfterEpochs`. */
   readonly afterEpochs: readonly number[];
 }
 
@@ -210,19 +181,19 @@ export const TOPIC_RECORDS: RecordDefinitions<
 /** Topics are as after the change; removed topics as before it. */
 export interface TopicChanges {
   /** Topics that have become live. One with another name than before is also among the removed ones. */
-  readonly createdTopics: readonly TopicImage[];
+  readonly createdTopics: readonly LiveTopic[];
   /** Topics that are no longer live. */
-  readonly removedTopics: readonly TopicImage[];
+  readonly removedTopics: readonly LiveTopic[];
   /** Topics that are no longer stored. */
-  readonly purgedTopics: readonly TopicImage[];
+  readonly purgedTopics: readonly StoredTopic[];
   /** Existing topics with changed settings. */
-  readonly reconfiguredTopics: readonly TopicImage[];
+  readonly reconfiguredTopics: readonly StoredTopic[];
   /** Changed partitions of all stored topics, including new partitions. */
   readonly partitions: readonly PartitionDelta[];
 }
 
 export interface PartitionDelta {
-  readonly topic: TopicImage;
+  readonly topic: StoredTopic;
   readonly partition: number;
   /** Undefined if the partition is new. */
   readonly before: PartitionImage | undefined;
@@ -231,13 +202,15 @@ export interface PartitionDelta {
 
 interface TopicDraft extends EditedPartitions {
   readonly id: Uuid;
+  /** The name that the topic has, or had before it was hidden. */
   name: string;
   readonly storageName: string;
-  deletion?: TopicDeletion | undefined;
+  /** Undefined while the topic is live. */
+  deletedMs?: number | undefined;
   restoredAfterEpochs?: readonly number[] | undefined;
   readonly internal: boolean;
   /** From the base image; undefined if the topic is new. */
-  readonly before: TopicImage | undefined;
+  readonly before: StoredTopic | undefined;
   config: ReadonlyMap<string, string>;
   configChanged: boolean;
 }
@@ -249,7 +222,7 @@ interface TopicDraft extends EditedPartitions {
 export class TopicsDraft {
   readonly #base: TopicsState;
   readonly #drafts = new Map<Uuid, TopicDraft>();
-  readonly #removed = new Map<Uuid, TopicImage>();
+  readonly #removed = new Map<Uuid, StoredTopic>();
   /** Whether a name is taken, where the records have changed that. */
   readonly #names = new Map<string, boolean>();
   readonly #storageNames = new Map<string, boolean>();
@@ -265,8 +238,11 @@ export class TopicsDraft {
     if (known !== undefined) return known;
     const before = this.#removed.has(id) ? undefined : this.#base.storedTopics.get(id);
     assert(before !== undefined, 'the topic of a record exists', { topicId: id });
+    const { deletion, ...fields } = before;
     const draft: TopicDraft = {
-      ...before,
+      ...fields,
+      name: lastNameOf(before),
+      deletedMs: deletion?.deletedMs,
       before,
       configChanged: false,
       partitions: [...before.partitions],
@@ -300,19 +276,18 @@ export class TopicsDraft {
 
   hide({ topicId, deletedMs }: TopicHidingRecord): void {
     const topic = this.edit(topicId);
-    assert(topic.deletion === undefined, 'only a live topic is hidden', { topicId });
+    assert(topic.deletedMs === undefined, 'only a live topic is hidden', { topicId });
     this.#names.set(topic.name, false);
-    topic.deletion = { name: topic.name, deletedMs };
-    topic.name = hiddenLabel(topic.name, topicId);
+    topic.deletedMs = deletedMs;
   }
 
   /** In a snapshot, the topic is live already. */
   restore({ topicId, name, afterEpochs }: TopicRestorationRecord): void {
     const topic = this.edit(topicId);
-    this.#names.set(topic.name, false);
+    if (topic.deletedMs === undefined) this.#names.set(topic.name, false);
     this.#takeName(name);
     topic.name = name;
-    topic.deletion = undefined;
+    topic.deletedMs = undefined;
     topic.restoredAfterEpochs = afterEpochs;
   }
 
@@ -323,10 +298,10 @@ export class TopicsDraft {
   }
 
   remove(id: Uuid): void {
-    const { before, name, storageName } = this.edit(id);
+    const { before, name, storageName, deletedMs } = this.edit(id);
     this.#drafts.delete(id);
     this.#deleted.push(id);
-    this.#names.set(name, false);
+    if (deletedMs === undefined) this.#names.set(name, false);
     this.#storageNames.set(storageName, false);
     if (before !== undefined) this.#removed.set(id, before);
   }
@@ -345,12 +320,17 @@ export class TopicsDraft {
   }
 
   finish(): { state: TopicsState; changes: TopicChanges } {
-    const reconfiguredTopics: TopicImage[] = [];
+    const reconfiguredTopics: StoredTopic[] = [];
     const partitions: PartitionDelta[] = [];
     const purgedTopics = [...this.#removed.values()];
     const replaced = [...purgedTopics];
-    const edited: TopicImage[] = [];
-    for (const { before, configChanged, touched, ...topic } of this.#drafts.values()) {
+    const edited: StoredTopic[] = [];
+    for (const draft of this.#drafts.values()) {
+      const { before, configChanged, touched, name, deletedMs, ...fields } = draft;
+      const topic =
+        deletedMs === undefined
+          ? { name, ...fields }
+          : { deletion: { name, deletedMs }, ...fields };
       edited.push(topic);
       if (before !== undefined) replaced.push(before);
       if (before !== undefined && configChanged) reconfiguredTopics.push(topic);
@@ -371,54 +351,61 @@ export class TopicsDraft {
   }
 }
 
-const isHidden = (topic: TopicImage): topic is HiddenTopic => topic.deletion !== undefined;
-const isLive = (topic: TopicImage): boolean => !isHidden(topic);
-
 /** The live ones of `topics` that are not live under the same name in `other`. */
-export const missingIn = (other: TopicsState, topics: Iterable<TopicImage>): TopicImage[] =>
-  [...topics].filter(
-    (topic) => isLive(topic) && other.topicsById.get(topic.id)?.name !== topic.name,
-  );
+export const missingIn = (other: TopicsState, topics: Iterable<StoredTopic>): LiveTopic[] =>
+  [...topics]
+    .filter(isLiveTopic)
+    .filter((topic) => other.topicsById.get(topic.id)?.name !== topic.name);
 
 /** The maps of `base`, with the topics `added` in place of the `dropped` ones. */
 function reindexed(
   base: TopicsState,
-  dropped: readonly TopicImage[],
-  added: readonly TopicImage[],
+  dropped: readonly StoredTopic[],
+  added: readonly StoredTopic[],
 ): Omit<TopicsState, 'deletedTopics'> {
-  const update = <Key extends 'id' | 'name' | 'storageName', Topic extends TopicImage>(
-    map: ReadonlyMap<TopicImage[Key], Topic>,
-    key: Key,
-    topics: readonly Topic[],
-  ): ReadonlyMap<TopicImage[Key], Topic> => {
-    if (topics.length === 0 && !dropped.some((topic) => map.has(topic[key]))) return map;
-    const copy = new Map(map);
-    // A topic that stays keeps its place in the order.
-    for (const topic of topics) copy.set(topic[key], topic);
-    for (const topic of dropped) if (copy.get(topic[key]) === topic) copy.delete(topic[key]);
-    return copy;
-  };
-  const topicsById = update(base.topicsById, 'id', added.filter(isLive));
-  const topicsByName = update(base.topicsByName, 'name', added.filter(isLive));
-  const hiddenTopics = update(base.hiddenTopics, 'id', added.filter(isHidden));
+  const [liveDropped, liveAdded] = [dropped.filter(isLiveTopic), added.filter(isLiveTopic)];
+  const topicsById = updated(base.topicsById, 'id', liveDropped, liveAdded);
+  const topicsByName = updated(base.topicsByName, 'name', liveDropped, liveAdded);
+  const hiddenTopics = updated(
+    base.hiddenTopics,
+    'id',
+    dropped.filter(isHiddenTopic),
+    added.filter(isHiddenTopic),
+  );
   // Equal maps are shared, so that a cluster without hidden topics copies only two.
   const areNamesSame =
     (base.topicsByStorageName === base.topicsByName || base.storedTopics.size === 0) &&
-    added.every(({ name, storageName }) => name === storageName);
+    added.every((topic) => isLiveTopic(topic) && topic.name === topic.storageName);
   return {
     topicsById,
     topicsByName,
     hiddenTopics,
-    storedTopics: hiddenTopics.size === 0 ? topicsById : update(base.storedTopics, 'id', added),
+    storedTopics:
+      hiddenTopics.size === 0 ? topicsById : updated(base.storedTopics, 'id', dropped, added),
     topicsByStorageName: areNamesSame
       ? topicsByName
-      : update(base.topicsByStorageName, 'storageName', added),
+      : updated(base.topicsByStorageName, 'storageName', dropped, added),
   };
 }
 
-function topicRecords(topic: TopicImage): (TopicRecord | PartitionRecord)[] {
+/** Returns `map` itself if no topic was dropped or added, and else a changed copy. */
+function updated<Topic extends StoredTopic, Key extends keyof Topic>(
+  map: ReadonlyMap<Topic[Key], Topic>,
+  key: Key,
+  dropped: readonly Topic[],
+  added: readonly Topic[],
+): ReadonlyMap<Topic[Key], Topic> {
+  if (added.length === 0 && dropped.length === 0) return map;
+  const copy = new Map(map);
+  // A topic that stays keeps its place in the order.
+  for (const topic of added) copy.set(topic[key], topic);
+  for (const topic of dropped) if (copy.get(topic[key]) === topic) copy.delete(topic[key]);
+  return copy;
+}
+
+function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
   const { id: topicId, internal, config, partitions, storageName, deletion } = topic;
-  const { name } = deletion ?? topic;
+  const name = lastNameOf(topic);
   const records: (TopicRecord | PartitionRecord)[] = [
     {
       kind: 'topicCreation',

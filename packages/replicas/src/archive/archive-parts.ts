@@ -6,7 +6,7 @@ import type { DistanceDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
@@ -32,7 +32,7 @@ export interface ArchiveEnvironment
   readonly table: PartitionTable;
   readonly objects: Objects;
   readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: TopicImage) => TopicSettings;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
 export interface ArchiveParts extends ArchiveEnvironment {

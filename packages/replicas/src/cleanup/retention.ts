@@ -18,7 +18,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
 import type { LowestFloor } from '@relevo/broker/group-floors';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/tiering';
 import { topicSettings } from '@relevo/controller/topic-config';
@@ -55,7 +55,7 @@ export interface RetentionDeps {
 
 export class Retention {
   readonly #deps: RetentionDeps;
-  readonly #settings = new WeakMap<TopicImage, TopicSettings>();
+  readonly #settings = new WeakMap<StoredTopic, TopicSettings>();
   /** Leaders that have deleted what a group needs, and for which this was logged. */
   readonly #gaveUp = new WeakSet<LeaderRole>();
   readonly #kept = new WeakMap<LeaderRole, Kept>();

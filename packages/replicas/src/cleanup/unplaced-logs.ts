@@ -19,7 +19,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { mayLackChanges } from '@relevo/controller/activation';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
-import type { ClusterImage, PartitionImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves';
 import { rackPolicyOf } from '@relevo/controller/racks';
 import type { TopicSettings } from '@relevo/controller/topic-config';
@@ -39,7 +39,7 @@ export interface UnplacedLogsDeps {
   readonly logger: Logger;
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
-  readonly settingsOf: (topic: TopicImage) => TopicSettings;
+  readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly localId: BrokerId;
   readonly strays: StrayDirectories;
   /** Asks the reconciler to look at the partition. */

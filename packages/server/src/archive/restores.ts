@@ -15,7 +15,7 @@ import type { Acl } from '@relevo/base/rights';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
 import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { RoleMember } from '@relevo/controller/parts/security';
@@ -180,7 +180,7 @@ class Restore {
   }
 
   add(
-    source: TopicImage,
+    source: LiveTopic,
     { topicId, name }: { readonly topicId: Uuid; readonly name: string },
     outcomes?: TransactionOutcomes,
   ): RestoredTopic {
@@ -266,7 +266,7 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
 /** `inherited` has the cluster's settings at the point, if they come back too. */
 function rackWarnings(
   deps: ArchiveDeps,
-  topics: Iterable<TopicImage>,
+  topics: Iterable<LiveTopic>,
   inherited?: ReadonlyMap<string, string>,
 ): string[] {
   const image = deps.image();

@@ -10,6 +10,7 @@ import { expectedMs } from '@relevo/controller/move-estimate';
 import { progressOfMoves } from '@relevo/controller/move-progress';
 import { topicNamed } from '@relevo/controller/refusals';
 import type { TopicSettings } from '@relevo/controller/topic-config';
+import { labelOf } from '@relevo/controller/topic-image';
 import { listMovesResponse, runningMove } from '@relevo/rpc/gen/client/moves';
 import type { ListMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
@@ -84,7 +85,7 @@ function listMoves(deps: MoveRoutesDeps, topics: readonly string[]): ListMovesRe
   });
   return listMovesResponse({
     ...status,
-    moves: moves.map((each) => runningMove({ ...each, ...each.move, topic: each.topic.name })),
+    moves: moves.map((each) => runningMove({ ...each, ...each.move, topic: labelOf(each.topic) })),
     remainingMs,
   });
 }

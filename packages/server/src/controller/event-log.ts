@@ -11,6 +11,7 @@ import { targetOf } from '@relevo/controller/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
 import { absenceLevel } from '@relevo/base/absence-level';
+import { labelOf } from '@relevo/controller/topic-image';
 
 /** At most this many changes of one kind get lines of their own. */
 const LINES_MAX = 3;
@@ -82,7 +83,7 @@ export class EventLog {
     for (const { before, after, topic, partition } of known) {
       if (before?.uncleanEpoch === after.uncleanEpoch) continue;
       this.#logger.warn('unclean leader election: acknowledged records may have been lost', {
-        partition: partitionName(topic.name, partition),
+        partition: partitionName(labelOf(topic), partition),
         best: after.isr[0],
         leaderEpoch: after.leaderEpoch,
       });
@@ -108,7 +109,7 @@ export class EventLog {
     );
     this.#topics(
       'topic settings changed',
-      delta.reconfiguredTopics.map(({ name }) => ({ topic: name })),
+      delta.reconfiguredTopics.map((topic) => ({ topic: labelOf(topic) })),
     );
   }
 
@@ -150,7 +151,7 @@ export class EventLog {
       for (const { topic, partition, before, after } of same.length > LINES_MAX ? [] : same) {
         const move = after.move ?? before?.move;
         this.#logger.info(event, {
-          partition: partitionName(topic.name, partition),
+          partition: partitionName(labelOf(topic), partition),
           from: move?.from ?? before?.replicas,
           to: targetOf(after),
           ...(move !== undefined && { reason: move.reason }),
@@ -169,7 +170,7 @@ export class EventLog {
     }
     for (const { topic, partition, before, after } of changes) {
       this.#logger.info(event, {
-        partition: partitionName(topic.name, partition),
+        partition: partitionName(labelOf(topic), partition),
         from: before?.leader,
         to: after.leader,
         leaderEpoch: after.leaderEpoch,
@@ -187,7 +188,7 @@ export class EventLog {
     }
     for (const { topic, partition, before, after } of changes) {
       this.#logger[level](event, {
-        partition: partitionName(topic.name, partition),
+        partition: partitionName(labelOf(topic), partition),
         from: before?.isr,
         to: after.isr,
       });

@@ -8,7 +8,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { DECISION_BYTES_MAX } from '@relevo/base/limits';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/features';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { CallTable, RequestOf, ResponseOf } from '@relevo/coordination/shard';
 import { whyNoLeader } from '@relevo/controller/no-leader';
@@ -97,7 +97,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   }
 
   /** Undefined: nobody has needed it yet. */
-  get topic(): TopicImage | undefined {
+  get topic(): LiveTopic | undefined {
     return this.#deps.internalTopics.find(this.#options.call.name);
   }
 
@@ -185,7 +185,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   }
 
   /** Waits for enough brokers: the replication factor cannot be raised later (KIP-115). */
-  async #create(): Promise<TopicImage> {
+  async #create(): Promise<LiveTopic> {
     const { image, internalTopics } = this.#deps;
     const { name } = this.#options.call;
     const { names, level, partitions, replicationFactor } = this.#options;

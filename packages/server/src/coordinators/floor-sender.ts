@@ -8,7 +8,7 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch } from '@relevo/base/ids';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
@@ -42,7 +42,7 @@ type GroupOffset = Omit<LowestOffset, 'group'>;
 
 /** Asks the coordinators of `topic` on this broker. Those that refuse are left out. */
 export async function offsetsOfCoordinators(
-  topic: TopicImage | undefined,
+  topic: LiveTopic | undefined,
   io: Pick<PartitionIo, 'led'>,
   ask: (partition: number) => Promise<readonly LowestOffset[]>,
 ): Promise<readonly CoordinatorOffsets[]> {
@@ -78,7 +78,7 @@ export interface FloorSenderDeps {
 
 export class FloorSender {
   readonly #deps: FloorSenderDeps;
-  readonly #protects = new WeakMap<TopicImage, boolean>();
+  readonly #protects = new WeakMap<LiveTopic, boolean>();
   #sequence = 0;
   /** As of the last report. */
   #told: Lowest = new Map();
@@ -184,7 +184,7 @@ export class FloorSender {
     }
   }
 
-  #isProtected(topic: TopicImage): boolean {
+  #isProtected(topic: LiveTopic): boolean {
     let isProtected = this.#protects.get(topic);
     if (isProtected === undefined) {
       const settings = topicSettings(topic.config, this.#deps.topicDefaults);
@@ -212,7 +212,7 @@ function lowestOf(offsets: readonly CoordinatorOffsets[]): Lowest {
 
 /** Partitions that no group reads are included: their leaders must know. */
 function floorsByLeader(
-  topics: readonly TopicImage[],
+  topics: readonly LiveTopic[],
   lowest: Lowest,
 ): ReadonlyMap<BrokerId, readonly TopicFloors[]> {
   const byLeader = new Map<BrokerId, TopicFloors[]>();

@@ -1,14 +1,15 @@
 import type { Uuid } from '@relevo/base/ids';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
+import { labelOf } from '@relevo/controller/topic-image';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 
 /** The topics that groups can read: those of clients, in the current cluster image. */
 export class ImageCatalog implements TopicCatalog {
   readonly #image: () => ClusterImage;
   /** Commits look up a topic for each offset. */
-  readonly #known = new WeakMap<TopicImage, CatalogTopic>();
+  readonly #known = new WeakMap<StoredTopic, CatalogTopic>();
 
   constructor(image: () => ClusterImage) {
     this.#image = image;
@@ -40,11 +41,12 @@ export class ImageCatalog implements TopicCatalog {
     for (const { name, internal } of this.#image().topicsById.values()) if (!internal) yield name;
   }
 
-  #of(topic: TopicImage | undefined): CatalogTopic | undefined {
+  #of(topic: StoredTopic | undefined): CatalogTopic | undefined {
     if (topic === undefined || topic.internal) return undefined;
     const known = this.#known.get(topic);
     if (known !== undefined) return known;
-    const { id: topicId, name, storageName, partitions } = topic;
+    const { id: topicId, storageName, partitions } = topic;
+    const name = labelOf(topic);
     const racks = (partition: number): readonly string[] => {
       const { brokers } = this.#image();
       const all = (partitions[partition]?.replicas ?? []).map((id) => brokers.get(id)?.rack ?? '');
@@ -59,8 +61,8 @@ export class ImageCatalog implements TopicCatalog {
 /** The topics of clients that were created, deleted or have got more partitions. */
 export function changedTopics(delta: MetadataDelta): ReadonlySet<string> {
   const names = new Set<string>();
-  const note = ({ name, internal }: TopicImage): void => {
-    if (!internal) names.add(name);
+  const note = (topic: StoredTopic): void => {
+    if (!topic.internal) names.add(labelOf(topic));
   };
   delta.createdTopics.forEach(note);
   delta.removedTopics.forEach(note);

@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 
 export interface InternalTopicsDeps {
@@ -30,7 +30,7 @@ export class InternalTopics {
   }
 
   /** Undefined: it does not exist yet, as far as this broker knows. */
-  find(name: string): TopicImage | undefined {
+  find(name: string): LiveTopic | undefined {
     const topic = this.#deps.image().topicsByName.get(name);
     return topic?.internal === true ? topic : undefined;
   }

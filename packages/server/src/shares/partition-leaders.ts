@@ -1,11 +1,11 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
 
-export function topicAt(image: ClusterImage, at: PartitionAddress): TopicImage | undefined {
+export function topicAt(image: ClusterImage, at: PartitionAddress): LiveTopic | undefined {
   // An invalid id is just not found.
   return image.topicsById.get(at.topicId as Uuid);
 }

@@ -3,6 +3,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { TRANSACTIONS_LEVEL } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';
+import { labelOf } from '@relevo/controller/topic-image';
 import type {
   MarkerOrder,
   TransactionCalls,
@@ -87,7 +88,10 @@ function createCoordinators(
     newShard: () =>
       new TransactionShard(settings, {
         topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
-        nameOf: (stored) => deps.image().topicsByStorageName.get(stored)?.name ?? stored,
+        nameOf: (storageName) => {
+          const topic = deps.image().topicsByStorageName.get(storageName);
+          return topic === undefined ? storageName : labelOf(topic);
+        },
         newOrderId: () => ++lastOrderId,
       }),
     notify,

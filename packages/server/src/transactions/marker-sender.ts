@@ -10,6 +10,7 @@ import type { Counter, Ports } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
+import { labelOf } from '@relevo/controller/topic-image';
 import type { BumpCause } from '@relevo/coordination/transactions/transaction';
 import type { MarkerOrder } from '@relevo/coordination/transactions/transaction-calls';
 import type { BrokerCall } from '../peers/broker-calls.ts';
@@ -100,7 +101,7 @@ export class MarkerSender {
     if (topic.deletion !== undefined && isMutated('hidden-topics-get-no-markers')) return;
     const { leader, leaderEpoch } = known;
     if (leader === NO_BROKER) {
-      const message = `${partitionName(topic.name, partition)} has no leader: ${whyNoLeader(known)}`;
+      const message = `${partitionName(labelOf(topic), partition)} has no leader: ${whyNoLeader(known)}`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message);
     }
     const { orderId, producerId, producerEpoch, result, version: transactionVersion } = order;

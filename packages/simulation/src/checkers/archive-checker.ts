@@ -6,9 +6,10 @@ import { Buffer } from 'node:buffer';
 import { bytesEqual } from '@relevo/base/bytes';
 import { partitionName } from '@relevo/base/ids';
 import { TRANSACTIONS_TOPIC } from '@relevo/base/transactions-topic';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
+import { labelOf } from '@relevo/controller/topic-image';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { SimulatedStore, StoreRequest } from '../world/simulated-store.ts';
@@ -155,7 +156,9 @@ export class ArchiveChecker {
           hasRemotePart(was) &&
           (pointer.startOffset < was.startOffset || pointer.endOffset < was.endOffset)
         )
-          throw new Error(`B1: the pointer of ${partitionName(topic.name, partition)} goes back`);
+          throw new Error(
+            `B1: the pointer of ${partitionName(labelOf(topic), partition)} goes back`,
+          );
         add(`pointer ${pointer.version} of ${topic.id}/${partition}`, (walk) =>
           this.#checkPointer(cluster, walk, topic, partition, pointer),
         );
@@ -174,7 +177,7 @@ export class ArchiveChecker {
   #checkPointer(
     cluster: Watched,
     walk: BucketWalk,
-    topic: TopicImage,
+    topic: StoredTopic,
     partition: number,
     pointer: ArchivePointer,
   ): void {
@@ -191,7 +194,7 @@ export class ArchiveChecker {
     }
     if (pointer.manifest === undefined) return;
     const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
-    const what = `the upload of ${partitionName(topic.name, partition)}`;
+    const what = `the upload of ${partitionName(labelOf(topic), partition)}`;
     checkCopy(what, walk.batches(pointer), below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
       isCompacted,

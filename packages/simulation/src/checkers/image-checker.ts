@@ -5,6 +5,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/image-hash';
 import { regressionsOf, violationsOf } from '@relevo/controller/invariants';
 import { topicSettings } from '@relevo/controller/topic-config';
+import { labelOf } from '@relevo/controller/topic-image';
 
 export class ImageChecker {
   /** The image with the highest index so far. */
@@ -40,7 +41,9 @@ export class ImageChecker {
       if (was?.epoch === epoch && was.incarnationId !== incarnationId)
         yield `K8: broker ${id} has registered again with the same epoch`;
     }
-    for (const { name, partitions, config } of image.storedTopics.values()) {
+    for (const topic of image.storedTopics.values()) {
+      const { partitions, config } = topic;
+      const name = labelOf(topic);
       if (topicSettings(config).uncleanLeaderElectionEnable) continue;
       const number = partitions.findIndex(({ uncleanEpoch }) => uncleanEpoch >= 0);
       if (number >= 0)

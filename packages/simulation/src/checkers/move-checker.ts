@@ -1,6 +1,7 @@
 /** Checks what a change of the replicas may do (M1, M2), and what it must leave behind (M3). */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
+import { labelOf } from '@relevo/controller/topic-image';
 import { withJournal } from '@relevo/log/tools/journal-view';
 import { show } from './metadata-watcher.ts';
 import { directoryOf } from './replica-checker.ts';
@@ -11,7 +12,9 @@ export function* checkMoves(
   after: ClusterImage,
   count: (what: string) => void,
 ): Generator<string> {
-  for (const { id, name, partitions } of after.storedTopics.values()) {
+  for (const topic of after.storedTopics.values()) {
+    const { id, partitions } = topic;
+    const name = labelOf(topic);
     const earlier = before.storedTopics.get(id)?.partitions;
     if (earlier === undefined || earlier === partitions) continue;
     for (const [number, state] of partitions.entries()) {

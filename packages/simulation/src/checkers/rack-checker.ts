@@ -3,6 +3,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { storedPartition } from '@relevo/controller/partition-image';
+import { labelOf } from '@relevo/controller/topic-image';
 import type { World } from '../world/world.ts';
 import type { Damage } from './damage.ts';
 import type { PartitionChecker } from './partition-checker.ts';
@@ -56,7 +57,9 @@ export class RackChecker {
     const { storedTopics, brokerSettings } = this.#cluster.image;
     const { rackOf } = this.#racks;
     const byDefault = brokerSettings.get(ALL_BROKERS)?.get(PREFERRED) ?? configured;
-    for (const { name, config, partitions } of storedTopics.values()) {
+    for (const topic of storedTopics.values()) {
+      const { config, partitions } = topic;
+      const name = labelOf(topic);
       const preferred = (config.get(PREFERRED) ?? byDefault).split(',');
       for (const [number, { leader, replicas }] of partitions.entries()) {
         const best = preferred.find((rack) => replicas.map(rackOf).includes(rack));
@@ -68,7 +71,9 @@ export class RackChecker {
 
   #checkElectable(before: ClusterImage): void {
     const { world, image, damage } = this.#cluster;
-    for (const { id: topicId, name, partitions } of image.storedTopics.values()) {
+    for (const topic of image.storedTopics.values()) {
+      const { id: topicId, partitions } = topic;
+      const name = labelOf(topic);
       for (const [number, state] of partitions.entries()) {
         const was = storedPartition(before, topicId, number);
         // An image may contain several changes.

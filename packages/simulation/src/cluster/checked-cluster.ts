@@ -1,9 +1,10 @@
 /** The cluster of all scenarios: production nodes, the checkers that watch them, and the wait for their health. */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
+import { labelOf } from '@relevo/controller/topic-image';
 import { parsePartitionName } from '@relevo/log/files/file-names';
 import type { StartOptions } from '@relevo/server/node-types';
 import type { LedPartition, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
@@ -134,7 +135,9 @@ export class CheckedCluster extends SimulatedCluster {
     for (const id of decommissioning)
       found.push(`M4: the decommission of broker ${id} does not end`);
     if (balancer.rebalance !== 'none') found.push('M4: the rebalance does not end');
-    for (const { name, partitions } of this.image.storedTopics.values()) {
+    for (const topic of this.image.storedTopics.values()) {
+      const { partitions } = topic;
+      const name = labelOf(topic);
       for (const [number, state] of partitions.entries()) {
         const { leader, isr, replicas } = state;
         if (state.move !== undefined)
@@ -213,7 +216,7 @@ export class CheckedCluster extends SimulatedCluster {
     };
   }
 
-  #stored(storageName: string): TopicImage | undefined {
+  #stored(storageName: string): StoredTopic | undefined {
     return this.image.topicsByStorageName.get(storageName);
   }
 

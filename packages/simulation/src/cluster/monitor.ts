@@ -1,6 +1,7 @@
 /** Calls the checkers whenever something that they check can have changed. `../checkers/README.md` has the table. */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
+import { labelOf } from '@relevo/controller/topic-image';
 import type { Damage } from '../checkers/damage.ts';
 import { ImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';
@@ -87,7 +88,7 @@ export class Monitor {
         if (leader >= 0 && leader !== was?.leader) this.#world.tally.elections++;
         this.#world.note(
           'leader',
-          partitionName(topic.name, number),
+          partitionName(labelOf(topic), number),
           `leader ${leader}, epoch ${leaderEpoch}, in sync ${isr.join()} of ${replicas.join()}`,
         );
       });

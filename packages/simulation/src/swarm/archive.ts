@@ -3,7 +3,7 @@
  * At the end it deletes records, waits for the garbage collection, and reads all that was restored once more.
  */
 import { defined } from '@relevo/base/assert';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type { ArchiveChecker, ModelPoint } from '../checkers/archive-checker.ts';
 import { check, report } from '../cluster/run.ts';
@@ -119,7 +119,7 @@ export class ArchiveWorkload {
     ]);
   }
 
-  #topics(): TopicImage[] {
+  #topics(): LiveTopic[] {
     return [...this.#swarm.cluster.image.topicsById.values()].filter(
       ({ internal, config }) => !internal && config.get('cleanup.policy') !== 'compact',
     );
@@ -236,5 +236,5 @@ export class ArchiveWorkload {
   }
 }
 
-const mayLose = ({ config }: TopicImage): boolean =>
+const mayLose = ({ config }: LiveTopic): boolean =>
   topicSettings(config).uncleanLeaderElectionEnable;

@@ -1,6 +1,6 @@
 /** Checks which directories are on disk at the end of a run. */
 import type { Relevo } from '@relevo/client';
-import type { TopicImage } from '@relevo/controller/image';
+import type { StoredTopic } from '@relevo/controller/image';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import { digestDirectory, partitionDirectory } from '@relevo/log/files/partition-directory';
 import { readTopicId } from '@relevo/log/files/partition-metadata';
@@ -17,7 +17,7 @@ export interface TidyOptions {
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
   /** The hidden and the live topics now. Default: each listed topic has directories with its name. */
-  readonly stored?: () => Iterable<TopicImage>;
+  readonly stored?: () => Iterable<StoredTopic>;
   /** Whether the broker logged that it keeps the directory with this name. */
   readonly isLogged: (broker: number, directory: string) => boolean;
 }

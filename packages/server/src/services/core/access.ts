@@ -15,7 +15,7 @@ import { ANONYMOUS } from '@relevo/base/ports';
 import type { Counter, Principal } from '@relevo/base/ports';
 import { CLUSTER_NAME } from '@relevo/base/rights';
 import type { Action, ResourceType } from '@relevo/base/rights';
-import { EMPTY_IMAGE, type ClusterImage, type TopicImage } from '@relevo/controller/image';
+import { EMPTY_IMAGE, type ClusterImage, type LiveTopic } from '@relevo/controller/image';
 import type { QuotaName } from '@relevo/controller/parts/security';
 import { topicNamed } from '@relevo/controller/refusals';
 import type { AclMode } from '../../config/security-config.ts';
@@ -228,7 +228,7 @@ export function refusalOf(operation: Operation, type: ResourceType, name: string
 export type Known = { readonly access: Access; readonly image: () => ClusterImage };
 
 /** Throws like `topicNamed`, but suggests no name that may be hidden from the caller. */
-export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): TopicImage =>
+export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): LiveTopic =>
   image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);
 
 const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {

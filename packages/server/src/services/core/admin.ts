@@ -15,7 +15,7 @@ import type {
 } from '@relevo/controller/commands';
 import { CHOSEN_REPLICAS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/features';
 import { isEligible } from '@relevo/controller/image';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { topicNamed } from '@relevo/controller/refusals';
 import { settingWarnings } from '@relevo/controller/setting-warnings';
 import {
@@ -100,7 +100,7 @@ export interface CreatedTopic extends CreateTopicAnswer {
 }
 
 export interface DescribedTopic {
-  readonly topic: TopicImage;
+  readonly topic: LiveTopic;
   /** Empty: the caller may not see them. */
   readonly config: readonly DescribedSetting[];
 }
@@ -277,7 +277,7 @@ export class Admin {
 
   async #warningsAfter(topic: string, change: WholeValues): Promise<string[]> {
     const { image, defaults } = this.#deps;
-    const config = (): TopicImage['config'] => image().topicsByName.get(topic)?.config ?? new Map();
+    const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
     const warnings = (): string[] =>
       settingWarnings(config(), change, defaults.topic, this.#hasStore);
     // This broker may not have heard yet of an earlier change that gives these an effect.
@@ -450,7 +450,7 @@ export class Admin {
 
   #visibleSettings(
     caller: Caller,
-    { name, config }: Pick<TopicImage, 'name' | 'config'>,
+    { name, config }: Pick<LiveTopic, 'name' | 'config'>,
   ): readonly DescribedSetting[] | undefined {
     const { access, defaults } = this.#deps;
     if (!access.allows(caller, 'describeSettings', 'topic', name)) return undefined;

@@ -1,7 +1,7 @@
 /** Lists, restores and purges deleted topics. The rights are those of the name that a topic had. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import type { HiddenTopic } from '@relevo/controller/parts/topics';
+import type { HiddenTopic } from '@relevo/controller/image';
 import { oldestFirst, undoPeriodMs } from '@relevo/controller/purge-policy';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkDeletionEnabled } from '../../config/deletion-switch.ts';

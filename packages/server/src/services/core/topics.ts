@@ -15,7 +15,7 @@ import type {
   BrokerImage,
   ClusterImage,
   PartitionImage,
-  TopicImage,
+  LiveTopic,
 } from '@relevo/controller/image';
 import type { Standing } from '../../lifecycle/standing.ts';
 import { addressOn } from '../../metadata/broker-address.ts';
@@ -30,7 +30,7 @@ import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
 
 export type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-export type Topic = TopicImage;
+export type Topic = LiveTopic;
 export type TopicPartition = PartitionImage;
 
 /** A name, or an id. */

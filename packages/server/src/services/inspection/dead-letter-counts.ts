@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Known } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
@@ -57,7 +57,7 @@ export class DeadLetterCounts {
   ): Promise<ReadonlyMap<string, DeadLetterCount>> {
     const { access, image, clock, timers } = this.#deps;
     const counts = new Map<string, DeadLetterCount>();
-    const pending: (readonly [string, TopicImage])[] = [];
+    const pending: (readonly [string, LiveTopic])[] = [];
     for (const queue of queues) {
       const name = deadLetterTopicIn(image().groupSettings.get(queue) ?? new Map<string, string>());
       if (name === '') continue;
@@ -90,7 +90,7 @@ export class DeadLetterCounts {
     return counts;
   }
 
-  async #count(queue: string, topic: TopicImage, untilMs: number): Promise<DeadLetterCount> {
+  async #count(queue: string, topic: LiveTopic, untilMs: number): Promise<DeadLetterCount> {
     let [count, isComplete] = [0, true];
     try {
       const written = await this.#deps.pages.ranges(topic, 'latest', undefined, 'committed');

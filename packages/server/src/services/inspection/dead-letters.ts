@@ -4,7 +4,7 @@ import { deadLetterIn, errorIdOf } from '@relevo/client-core/work/dead-letter';
 import type { DeadLetter } from '@relevo/client-core/work/dead-letter';
 import { isRedriveId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition, matchesError } from '@relevo/client-core/work/redrive-position';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Caller } from '../core/caller.ts';
 import type { Claim } from '../core/memory-pool.ts';
@@ -196,7 +196,7 @@ export class DeadLetters {
     return { letters, isComplete: rest === undefined };
   }
 
-  async #waiting(topic: TopicImage, only: string | undefined): Promise<Waiting> {
+  async #waiting(topic: LiveTopic, only: string | undefined): Promise<Waiting> {
     if (only !== undefined) {
       const backlogs = await backlogsOf(this.#deps, topic, only);
       return {
@@ -222,7 +222,7 @@ export class DeadLetters {
     };
   }
 
-  async #wholeTopic(topic: TopicImage): Promise<Scan[]> {
+  async #wholeTopic(topic: LiveTopic): Promise<Scan[]> {
     const ranges = await this.#deps.pages.ranges(topic, 'earliest');
     return ranges.map((range) => ({ ...range, topicId: topic.id, to: range.from, bytes: 0 }));
   }

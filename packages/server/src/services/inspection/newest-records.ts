@@ -3,7 +3,7 @@
  * start. A page takes the newest of the partitions' last records, again and again.
  */
 import type { Clock } from '@relevo/base/ports';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Skipped } from '../../peers/calls/search.ts';
 import type { Access } from '../core/access.ts';
@@ -25,7 +25,7 @@ const BUDGET_MS = 5_000;
 const LATE_OFFSETS = 2_000;
 
 export interface NewestRequest {
-  readonly topic: TopicImage;
+  readonly topic: LiveTopic;
   /** By partition: only records before this offset are read. It may be beyond the log. */
   readonly ends: ReadonlyMap<number, number>;
   readonly beforeMs: number | undefined;

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { OffsetRange } from '../../peers/calls/search.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
@@ -21,13 +21,13 @@ export interface Backlog {
 }
 
 /** The group whose offsets say how far dead letters were sent back. `relevo queue redrive` uses the same. */
-export const positionGroup = (topic: TopicImage, group: string): string =>
+export const positionGroup = (topic: LiveTopic, group: string): string =>
   redriveId(group || `${topic.name}:`);
 
 /** Returns one backlog for each partition, up to its present end. */
 export async function backlogsOf(
   { groups, pages }: PositionsDeps,
-  topic: TopicImage,
+  topic: LiveTopic,
   group: string,
   { requireStable = false }: { readonly requireStable?: boolean } = {},
 ): Promise<Backlog[]> {

@@ -7,7 +7,7 @@ import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { METADATA_VERSION, REDRIVE_MARKS_LEVEL, levelOf } from '@relevo/controller/features';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
 import type { ProducerClaim } from '@relevo/coordination/transactions/transaction-calls';
 import type { GroupHost } from '../../coordinators/group-host.ts';
@@ -120,7 +120,7 @@ export class Redrives {
 
   async #execute(
     caller: Caller,
-    topic: TopicImage,
+    topic: LiveTopic,
     transactionalId: string,
     request: Redrive,
   ): Promise<Redriven> {
@@ -170,7 +170,7 @@ export class Redrives {
 
   /** Stops at the present ends, so jobs that fail again wait for the next redrive. */
   async #steps(
-    topic: TopicImage,
+    topic: LiveTopic,
     request: Redrive,
     write?: (step: Step, backlog: Backlog) => Promise<void>,
   ): Promise<Redriven> {
@@ -231,7 +231,7 @@ export class Redrives {
     }
   }
 
-  #backlogs(topic: TopicImage, { group, execute }: Redrive): Promise<Backlog[]> {
+  #backlogs(topic: LiveTopic, { group, execute }: Redrive): Promise<Backlog[]> {
     return patiently(this.#deps, () =>
       backlogsOf(this.#deps, topic, group, { requireStable: execute }),
     );

@@ -5,7 +5,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { guessTypedKey } from '@relevo/base/typed-key';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { partitionForKey } from '@relevo/record/murmur2';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type {
@@ -71,7 +71,7 @@ export class Search {
 
   async run(
     caller: Caller,
-    topic: TopicImage,
+    topic: LiveTopic,
     request: SearchRequest,
     claim: Claim,
   ): Promise<Omit<Found, 'records'> & { readonly records: readonly DecodedRecord[] }> {
@@ -127,7 +127,7 @@ export class Search {
 
   /** The partition of a key comes first, but is only a guess: clients hash in different ways. */
   #byLeader(
-    topic: TopicImage,
+    topic: LiveTopic,
     { covered, filter: { key } }: SearchRequest,
   ): ReadonlyMap<BrokerId, readonly Covered[]> {
     const likely =

@@ -7,7 +7,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { nextTurn, sleep } from '@relevo/base/sleep';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { AppendAnswer, LeaderAppend, Leaders } from '../../peers/leaders.ts';
 import type { LeaderWriter } from '../relay/leader-writer.ts';
@@ -37,7 +37,7 @@ export interface Author {
 }
 
 export interface PlacedRecord {
-  readonly topic: TopicImage;
+  readonly topic: LiveTopic;
   readonly partition: number;
   readonly record: JobRecord;
   /** The largest batch that the topic accepts. */
@@ -62,7 +62,7 @@ interface Batch {
 export class JointWrites {
   readonly #deps: JointWritesDeps;
   /** By topic id and partition. */
-  readonly #lanes = new Map<TopicImage['id'], (Lane | undefined)[]>();
+  readonly #lanes = new Map<LiveTopic['id'], (Lane | undefined)[]>();
 
   constructor(deps: JointWritesDeps) {
     this.#deps = deps;
@@ -100,7 +100,7 @@ class Lane {
   #guard = '';
   #guardMs = -Infinity;
 
-  constructor(topic: TopicImage, partition: number, deps: JointWritesDeps) {
+  constructor(topic: LiveTopic, partition: number, deps: JointWritesDeps) {
     this.#deps = deps;
     this.#writer = deps.relay.producer.writerFor(topic, partition, {
       append: (leader, request) => this.#append(leader, request),

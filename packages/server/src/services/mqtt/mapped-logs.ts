@@ -4,7 +4,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
@@ -44,7 +44,7 @@ export interface MappedLogsDeps extends PatienceDeps, AutoTopicsDeps {
   readonly retained: Pick<Coordinators<RetainedCalls>, 'call'>;
 }
 
-export const partitionsOf = (topic: TopicImage | undefined): Partition[] =>
+export const partitionsOf = (topic: LiveTopic | undefined): Partition[] =>
   topic?.partitions.map((_, number) => ({
     key: `${topic.id}/${number}`,
     topic: topic.name,
@@ -63,7 +63,7 @@ export class MappedLogs {
   readonly #deps: MappedLogsDeps;
   readonly #creator: AutoTopics;
   readonly #opened = new Map<string, { readonly id: string; readonly origins: Offsets }>();
-  readonly #opening = new Map<string, Promise<TopicImage>>();
+  readonly #opening = new Map<string, Promise<LiveTopic>>();
 
   constructor(deps: MappedLogsDeps) {
     this.#deps = deps;
@@ -71,13 +71,13 @@ export class MappedLogs {
   }
 
   /** Undefined: it needs `open`. */
-  opened(name: string): TopicImage | undefined {
+  opened(name: string): LiveTopic | undefined {
     const topic = this.#deps.image().topicsByName.get(name);
     return topic?.id === this.#opened.get(name)?.id ? topic : undefined;
   }
 
   /** Creates the topic if needed, and makes sure that its retained messages are kept. */
-  async open(name: string): Promise<TopicImage> {
+  async open(name: string): Promise<LiveTopic> {
     const known = this.opened(name) ?? this.#opening.get(name);
     if (known !== undefined) return known;
     const opening = patiently(this.#deps, () => this.#open(name)).finally(() =>
@@ -138,7 +138,7 @@ export class MappedLogs {
     return image().topicsByName.has(name);
   }
 
-  async #open(name: string): Promise<TopicImage> {
+  async #open(name: string): Promise<LiveTopic> {
     const { relay, retained } = this.#deps;
     await this.#creator.ensure(CLUSTER, name);
     const topic = await relay.producer.topic(name);

@@ -4,7 +4,7 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import type { Logger } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { ProducerIds } from '../core/producer-ids.ts';
@@ -86,7 +86,7 @@ export class OutboxWriter {
   }
 
   async #write(
-    topic: TopicImage,
+    topic: LiveTopic,
     lane: Lane,
     { id, epoch }: BatchProducer,
     entries: readonly OutboxEntry[],

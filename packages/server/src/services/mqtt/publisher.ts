@@ -8,7 +8,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { Message } from '../../peers/calls/mqtt.ts';
@@ -126,7 +126,7 @@ export class Publisher {
 export function place(
   { relay, mapping }: PublisherDeps,
   record: KeyedRecord,
-  topic: TopicImage,
+  topic: LiveTopic,
 ): PlacedRecord | ApiError {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
   const measured = jobRecord(record, 0, wallMs, NO_LIMIT);
@@ -147,7 +147,7 @@ export async function payloadRefusal(
   { relay }: PublisherDeps,
   caller: Caller,
   message: Message,
-  topic: TopicImage,
+  topic: LiveTopic,
 ): Promise<ApiError | undefined> {
   if (message.retain && message.payload.length === 0) return undefined;
   const record = recordOf(message, utf8Encode(caller.clientId));

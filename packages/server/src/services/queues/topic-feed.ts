@@ -7,7 +7,7 @@
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { LockedJobs } from '@relevo/client-core/work/leader-messages';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { AcquireOutcome, AcquireRefusal, ShareMember } from '../../peers/calls/queues.ts';
 import type { Caller } from '../core/caller.ts';
@@ -46,7 +46,7 @@ export class TopicFeed {
   readonly #owner: FeedOwner;
   readonly #deps: WorkerDeps;
   readonly #refused = new Set<number>();
-  #topic: TopicImage | undefined;
+  #topic: LiveTopic | undefined;
   #led: readonly PartitionAddress[] = [];
   /** The partitions in which the queue may have no start offset yet. */
   #unstarted: readonly PartitionAddress[] = [];

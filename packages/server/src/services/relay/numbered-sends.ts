@@ -10,7 +10,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { isProducerIdIssued } from '@relevo/controller/producer-id-commands';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import type { BatchNumbers } from '@relevo/client-core/partition-producer';
@@ -100,7 +100,7 @@ export class NumberedSends {
    * known.
    */
   async write(
-    topic: TopicImage,
+    topic: LiveTopic,
     numbers: CallNumbers,
     part: Pick<Part, 'call' | 'records'>,
   ): Promise<Written> {
@@ -125,7 +125,7 @@ export class NumberedSends {
     }
   }
 
-  #writer({ id: topicId, name: topic }: TopicImage, numbers: CallNumbers): LeaderWriter {
+  #writer({ id: topicId, name: topic }: LiveTopic, numbers: CallNumbers): LeaderWriter {
     const { clock, image } = this.#deps;
     const { partition, producerId: id } = numbers;
     const startMs = clock.monotonicMs();

@@ -9,7 +9,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
@@ -92,7 +92,7 @@ export class PlainConsumer {
   readonly #caller: Caller;
   readonly #request: Required<ConsumeRequest>;
   readonly #sink: RecordSink;
-  readonly #topic: TopicImage;
+  readonly #topic: LiveTopic;
   readonly #positions: readonly Position[];
   readonly #reads = new Set<ReadAhead>();
   /** The bytes of the responses that wait for their turn. */

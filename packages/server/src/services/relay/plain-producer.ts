@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { batchLimit } from '@relevo/controller/size-limits';
 import type { SizeLimit } from '@relevo/controller/size-limits';
 import { checkNameLength } from '@relevo/controller/topic-names';
@@ -120,7 +120,7 @@ export class PlainProducer {
   }
 
   async #sendNumbered(
-    topic: TopicImage,
+    topic: LiveTopic,
     call: Call,
     records: readonly PlainRecord[],
     numbers: CallNumbers,
@@ -143,7 +143,7 @@ export class PlainProducer {
   }
 
   async writeNumbered(
-    topic: TopicImage,
+    topic: LiveTopic,
     call: Call,
     portion: Portion,
     numbers: CallNumbers,
@@ -162,7 +162,7 @@ export class PlainProducer {
 
   /** A writer with a producer id of its own. */
   writerFor(
-    { id: topicId, name: topic }: TopicImage,
+    { id: topicId, name: topic }: LiveTopic,
     partition: number,
     leaders: LeaderWriterDeps['leaders'],
   ): LeaderWriter {
@@ -172,7 +172,7 @@ export class PlainProducer {
   }
 
   /** For the next call. */
-  layoutOf(topic: TopicImage): Layout {
+  layoutOf(topic: LiveTopic): Layout {
     const partitions = topic.partitions.length;
     const batchBytes = this.limitOf(topic).bytes;
     return {
@@ -189,12 +189,12 @@ export class PlainProducer {
     return topicSettings(image().topicsByName.get(name)?.config ?? new Map(), topicDefaults);
   }
 
-  limitOf(topic: TopicImage): SizeLimit {
+  limitOf(topic: LiveTopic): SizeLimit {
     const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
     return batchLimit(this.#deps.image().features, maxMessageBytes);
   }
 
-  #portions(topic: TopicImage, records: readonly PlainRecord[]): Portion[] {
+  #portions(topic: LiveTopic, records: readonly PlainRecord[]): Portion[] {
     return portionsOf(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
   }
 
@@ -202,7 +202,7 @@ export class PlainProducer {
   async topic(
     name: string,
     named: readonly Pick<PlainRecord, 'partition'>[] = [],
-  ): Promise<TopicImage> {
+  ): Promise<LiveTopic> {
     const known = this.#deps.image().topicsByName.get(name);
     if (known && named.every(({ partition = 0 }) => partition < known.partitions.length))
       return known;
@@ -215,7 +215,7 @@ export class PlainProducer {
   }
 
   /** Queues all records of the call, or throws and queues none if there is no room. */
-  #enqueue(topic: TopicImage, call: Call, records: readonly PlainRecord[]): Enqueued[] {
+  #enqueue(topic: LiveTopic, call: Call, records: readonly PlainRecord[]): Enqueued[] {
     const portions = this.#portions(topic, records);
     assertRoomInAll(this.#held, portions);
     for (const partition of new Set(portions.map((each) => each.partition))) {
@@ -225,7 +225,7 @@ export class PlainProducer {
     return portions.map((portion) => this.#push(topic, call, portion));
   }
 
-  #push(topic: TopicImage, call: Call, portion: Portion): Enqueued {
+  #push(topic: LiveTopic, call: Call, portion: Portion): Enqueued {
     const lane = this.#lane(topic, portion.partition);
     let giveUp = (): void => undefined;
     const response = new Promise<Written>((resolve, reject) => {
@@ -242,7 +242,7 @@ export class PlainProducer {
     return { portion, response, giveUp: () => giveUp() };
   }
 
-  #lane(topic: TopicImage, partition: number): Lane {
+  #lane(topic: LiveTopic, partition: number): Lane {
     // Receipts have the name, and a restored topic may have another.
     const key = `${topic.id}/${topic.name}/${partition}`;
     let lane = this.#lanes.get(key);

@@ -5,7 +5,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type {
   Objection,
@@ -50,13 +50,13 @@ interface Findings {
 
 export class PayloadChecks {
   readonly #deps: PayloadChecksDeps;
-  readonly #rules = new WeakMap<TopicImage, readonly PartRule[]>();
+  readonly #rules = new WeakMap<LiveTopic, readonly PartRule[]>();
 
   constructor(deps: PayloadChecksDeps) {
     this.#deps = deps;
   }
 
-  isOn(topic: TopicImage): boolean {
+  isOn(topic: LiveTopic): boolean {
     return this.#rulesOf(topic).length > 0;
   }
 
@@ -71,7 +71,7 @@ export class PayloadChecks {
   /** Counts the invalid records, and returns their refusal. Clients without an SDK may not retry, so it waits for a failover. */
   async refusalOf(
     caller: Caller,
-    topic: TopicImage,
+    topic: LiveTopic,
     records: readonly UncheckedRecord[],
   ): Promise<ApiError | undefined> {
     if (caller === CLUSTER || !this.isOn(topic)) return undefined;
@@ -82,7 +82,7 @@ export class PayloadChecks {
 
   async #check(
     caller: Caller,
-    topic: TopicImage,
+    topic: LiveTopic,
     open: () => RecordSource,
     catchUp: () => Promise<void>,
   ): Promise<Objection | undefined> {
@@ -140,7 +140,7 @@ export class PayloadChecks {
     return found;
   }
 
-  #rulesOf(topic: TopicImage): readonly PartRule[] {
+  #rulesOf(topic: LiveTopic): readonly PartRule[] {
     let rules = this.#rules.get(topic);
     if (rules === undefined) this.#rules.set(topic, (rules = rulesOf(topic)));
     return rules;
@@ -148,7 +148,7 @@ export class PayloadChecks {
 }
 
 /** A rule that refuses comes before one that counts, because a record has only one mismatch. */
-export function rulesOf({ name: topic, config }: TopicImage): PartRule[] {
+export function rulesOf({ name: topic, config }: LiveTopic): PartRule[] {
   const settings = topicSettings(config);
   const rules = (['key', 'value'] as const).flatMap((part) => {
     const confluent = part === 'key' ? 'confluentKey' : 'confluentValue';

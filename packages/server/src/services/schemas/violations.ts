@@ -2,7 +2,7 @@
 import type { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import type { Connections } from '../../peers/connections.ts';
 import { askViolations } from '../../peers/violation-calls.ts';
 import type { Violation } from '../../peers/violation-calls.ts';
@@ -42,7 +42,7 @@ export class Violations {
     );
   }
 
-  add(caller: Caller, topic: TopicImage, records: number, lastMessage: string): void {
+  add(caller: Caller, topic: LiveTopic, records: number, lastMessage: string): void {
     const { clock, logger } = this.#deps;
     const { host = '', protocol } = caller;
     const who = {
@@ -65,7 +65,7 @@ export class Violations {
     this.#total.add(records);
   }
 
-  missed({ name: topic }: TopicImage, { message: reason }: ApiError): void {
+  missed({ name: topic }: LiveTopic, { message: reason }: ApiError): void {
     this.#deps.logger.warn('records were written without counting the invalid ones', {
       topic,
       reason,

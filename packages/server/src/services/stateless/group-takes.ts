@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
@@ -104,7 +104,7 @@ export class GroupTakes {
 
   async #round(
     caller: Caller,
-    topic: TopicImage,
+    topic: LiveTopic,
     request: GroupTake,
   ): Promise<TakenRecords | 'nothing' | 'again'> {
     const { pages, random, timers } = this.#deps;
@@ -150,7 +150,7 @@ export class GroupTakes {
   /** Commits an offset for each partition that has none, or one that is not in its log any more. */
   async #place(
     take: Omit<Taken, 'spans'>,
-    topic: TopicImage,
+    topic: LiveTopic,
     committed: ReadonlyMap<number, Committed>,
     { start }: GroupTake,
   ): Promise<'again'> {

@@ -16,7 +16,7 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Ports } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/features';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
@@ -150,7 +150,7 @@ export class KeyedSends {
   async #carryOut(
     key: string,
     plan: Plan,
-    topic: TopicImage,
+    topic: LiveTopic,
     batches: readonly Batch[],
   ): Promise<Plan> {
     const { relay, clock } = this.#deps;
@@ -172,7 +172,7 @@ export class KeyedSends {
   }
 
   #receipts(
-    topic: TopicImage,
+    topic: LiveTopic,
     batches: readonly Batch[],
     { written }: Plan,
     { receiptTokens }: KeyedSend,
@@ -224,7 +224,7 @@ function checkDigest(plan: Plan, digest: string): void {
   );
 }
 
-function withTrace(topic: TopicImage, { records, trace }: KeyedSend, plan: Plan): Plan {
+function withTrace(topic: LiveTopic, { records, trace }: KeyedSend, plan: Plan): Plan {
   if (trace === undefined) return plan;
   try {
     for (const share of RECORD_SHARES) {
@@ -243,7 +243,7 @@ function withTrace(topic: TopicImage, { records, trace }: KeyedSend, plan: Plan)
   return plan;
 }
 
-function batchesOf({ name }: TopicImage, records: readonly PlainRecord[], plan: Plan): Batch[] {
+function batchesOf({ name }: LiveTopic, records: readonly PlainRecord[], plan: Plan): Batch[] {
   const identity = { producerId: producerId(plan.id), producerEpoch: producerEpoch(plan.epoch) };
   const before = new Map<number, readonly [batches: number, records: number]>();
   const plain = portionsOf(name, records, plan);

@@ -2,7 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { OffsetRange, Skipped } from '../../peers/calls/search.ts';
@@ -34,7 +34,7 @@ export type Start =
 export type Positions = ReadonlyMap<number, NextOffset>;
 
 export interface PageRequest {
-  readonly topic: TopicImage;
+  readonly topic: LiveTopic;
   readonly positions: Positions;
   readonly upTo: ReadEnd;
   readonly limit: number;
@@ -75,7 +75,7 @@ export class Pages {
     name: string,
     id?: string,
     partitions: Iterable<number> = [],
-  ): Promise<TopicImage> {
+  ): Promise<LiveTopic> {
     this.#deps.access.check(caller, 'fetch', 'topic', name);
     const topic = await this.#deps.relay.producer.topic(
       name,
@@ -88,7 +88,7 @@ export class Pages {
 
   /** From `start` to the present end. `partitions` default: all. */
   async ranges(
-    topic: TopicImage,
+    topic: LiveTopic,
     start: Start,
     partitions?: readonly number[],
     upTo: ReadEnd = 'stable',
@@ -117,7 +117,7 @@ export class Pages {
 
   /** Like `ranges`, but it names what cannot be read now, and a partition that fails does not fail the others. */
   async readable(
-    topic: TopicImage,
+    topic: LiveTopic,
     start: Start,
     partitions: Iterable<number> = topic.partitions.keys(),
     upTo: ReadEnd = 'stable',
@@ -271,7 +271,7 @@ export const deletedBefore = (start: Start, partition: number, from: number): Sk
     : [];
 
 export function checkPartition(
-  { name, partitions: { length } }: TopicImage,
+  { name, partitions: { length } }: LiveTopic,
   partition: number,
 ): void {
   if (partition >= 0 && partition < length) return;

@@ -11,7 +11,7 @@ import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
 import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controller/features';
-import type { ClusterImage, TopicImage } from '@relevo/controller/image';
+import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import type { Standing } from '../../lifecycle/standing.ts';
@@ -206,7 +206,7 @@ export class PartitionProducers {
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
-  #topic(name: string): TopicImage {
+  #topic(name: string): LiveTopic {
     const topic = this.#deps.image().topicsByName.get(name);
     if (topic !== undefined) return topic;
     throw new ApiError(

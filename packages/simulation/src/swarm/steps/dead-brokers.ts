@@ -6,6 +6,7 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { targetOf } from '@relevo/controller/moves';
+import { labelOf } from '@relevo/controller/topic-image';
 import { repeat } from '../../workloads/rig.ts';
 import { CALL, mayFail } from './operations.ts';
 import type { Swarm } from './step-context.ts';
@@ -72,7 +73,7 @@ async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promis
     world.count('dead broker: repaired');
     return cluster.revive(dead);
   }
-  for (const { name: topic } of waiting) {
+  for (const topic of waiting.map(labelOf)) {
     world.note('admin', 'scenario', `${topic} gives up broker ${dead}`);
     await client.admin.alterTopicConfig({ topic, set: { [UNCLEAN]: true }, ...CALL });
     world.count('dead broker: given up');

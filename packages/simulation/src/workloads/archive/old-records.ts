@@ -1,7 +1,7 @@
 /** Reads tiered partitions at random offsets and times, and compares the answers with what was committed (B1). */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
-import type { TopicImage } from '@relevo/controller/image';
+import type { LiveTopic } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import { difference, recordsIn, textOf, visibleRecords } from '../../checkers/commits.ts';
 import type { PlainRecord } from '../../checkers/commits.ts';
@@ -16,7 +16,7 @@ const READ_MS = 1_000;
 /** The topic must keep its name, and have no unclean elections. Faults may keep the reader from getting anything. */
 export async function readOldRecords(
   { world, cluster, client }: Rig,
-  image: TopicImage,
+  image: LiveTopic,
   prng: Prng,
 ): Promise<void> {
   const { id: topicId, name: topic, storageName } = image;
