@@ -14,6 +14,7 @@ const SIMULATIONS = [
 /** The packages whose tests take longest, and the rules of the repository. `npm run test:integration`. */
 const INTEGRATION = [
   'packages/{cli,kafka,log,mirrors,quorum,rpc,runtime,server}/test/**/*.test.ts',
+  'packages/replicas/test/partitions/*.test.ts',
   'packages/client/test/{group,queue,receipts,transactions}/*.test.ts',
   'test/*.test.ts',
   'test/{ci,rules,faults/chaos}/*.test.ts',

@@ -10,7 +10,7 @@ import { createPorts } from '@relevo/runtime/ports';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { sentBatch } from '../../packages/server/test/partitions/sent-batches.ts';
+import { sentBatch } from '../../packages/replicas/test/partitions/sent-batches.ts';
 import { CODEC_STREAMS } from '../../packages/runtime/test/codec-streams.ts';
 import type { CodecStream } from '../../packages/runtime/test/codec-streams.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';

@@ -175,10 +175,18 @@ const importsStayInTheLayers: Rule = (files) =>
 const SHARED =
   /\/test\/[a-z-]+-contract\.ts$|\/coordination\/test\/coordinator\.ts$|\/quorum-world\.ts$|\/test\/lib\/history-seeds\.ts$/;
 
+/** The tests of replicas write and read through doors, so they may import the server's simulated brokers and their clients. */
+const SHARED_WITH_REPLICAS =
+  /\/server\/test\/(partitions\/[a-z-]+|gateway\/plain-world|kafka\/records-client)\.ts$/;
+
 const testsImportPackagesByName: Rule = (files) =>
   eachSource(files, /^packages\/[^/]+\/(test|[^/]+\.ts)/, (path, text) =>
     importsOf(text)
       .filter((specifier) => !SHARED.test(specifier))
+      .filter(
+        (specifier) =>
+          !(path.startsWith('packages/replicas/') && SHARED_WITH_REPLICAS.test(specifier)),
+      )
       .flatMap((specifier) => relativeFault(path, specifier, `packages/${path.split('/')[1]}/`)),
   );
 

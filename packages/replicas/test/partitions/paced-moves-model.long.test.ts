@@ -4,8 +4,8 @@ import { DEFAULT_DISK_LATENCY } from '@relevo/simulation/simulated-disk';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { DEFAULT_LINK } from '@relevo/simulation/simulated-network';
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient, WorldOptions } from './partition-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient, WorldOptions } from '../../../server/test/partitions/partition-world.ts';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

@@ -2,7 +2,11 @@ import { errorCodeOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { describe, expect, test } from 'vitest';
-import { LAG_MS, LATE_MS, PartitionWorld } from './partition-world.ts';
+import {
+  LAG_MS,
+  LATE_MS,
+  PartitionWorld,
+} from '../../../server/test/partitions/partition-world.ts';
 
 const ALL = [1, 2, 3];
 const values = (count: number, prefix = 'v'): string[] =>

@@ -1,7 +1,7 @@
 /** Records that nobody reads are checked in the background, and a damaged log is copied again. */
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import { ALL, inSync, replicated } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import { ALL, inSync, replicated } from '../../../server/test/partitions/replicated-world.ts';
 
 const LOG = '/data/orders-0/00000000000000000000.log';
 const HOUR_MS = 3_600_000;

@@ -4,9 +4,16 @@ import { acceptLoss } from '@relevo/log/tools/accept-loss';
 import { RESERVE_BYTES } from '@relevo/log/files/free-space';
 import { writeTopicId } from '@relevo/log/files/partition-metadata';
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, events, inSync, leading, replicated, values } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import {
+  ALL,
+  events,
+  inSync,
+  leading,
+  replicated,
+  values,
+} from '../../../server/test/partitions/replicated-world.ts';
 
 describe('replicas follow the image', () => {
   test('a deleted topic loses its logs, and a new one with the same name starts empty', async () => {

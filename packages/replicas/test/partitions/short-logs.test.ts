@@ -1,8 +1,15 @@
 import { ERRORS } from '@relevo/base/errors';
 import { batchesOf } from '@relevo/record/validate';
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import { ALL, events, inSync, leading, replicated, values } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import {
+  ALL,
+  events,
+  inSync,
+  leading,
+  replicated,
+  values,
+} from '../../../server/test/partitions/replicated-world.ts';
 
 describe('after a restart of all brokers, some of which have lost the end of their log', () => {
   const LOG = '/data/orders-0/00000000000000000000.log';

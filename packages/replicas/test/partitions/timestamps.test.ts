@@ -8,10 +8,10 @@ import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { describe, expect, test } from 'vitest';
 import { sentBatch } from './sent-batches.ts';
 import type { SentBatch } from './sent-batches.ts';
-import { RecordsClient, codeOf } from '../kafka/records-client.ts';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, replicated } from './replicated-world.ts';
+import { RecordsClient, codeOf } from '../../../server/test/kafka/records-client.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import { ALL, replicated } from '../../../server/test/partitions/replicated-world.ts';
 
 const IN_1960 = -315_619_200_000;
 const APPEND_TIME = { 'message.timestamp.type': 'LogAppendTime' };

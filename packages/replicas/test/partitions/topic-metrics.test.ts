@@ -1,6 +1,6 @@
 /** Metrics by topic. In this world, metrics.topics.max is 2. */
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 
 /** The values of a metric on broker 1, by topic. */
 const byTopic = (world: PartitionWorld, name: string): Record<string, number> =>

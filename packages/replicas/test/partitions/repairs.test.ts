@@ -1,8 +1,15 @@
 /** Damaged replicas get single batches from each other, and stay in use. */
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, events, inSync, leading, replicated, values } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import {
+  ALL,
+  events,
+  inSync,
+  leading,
+  replicated,
+  values,
+} from '../../../server/test/partitions/replicated-world.ts';
 
 const LOG = '/data/orders-0/00000000000000000000.log';
 const REPAIRED = 'repaired a damaged segment';

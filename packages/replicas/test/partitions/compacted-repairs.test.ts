@@ -3,10 +3,10 @@ import { defined } from '@relevo/base/assert';
 import { offsetFileName } from '@relevo/log/files/file-names';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, leading } from './replicated-world.ts';
-import { TransactionWriter } from './transaction-writer.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import { ALL, leading } from '../../../server/test/partitions/replicated-world.ts';
+import { TransactionWriter } from '../../../server/test/partitions/transaction-writer.ts';
 
 const VALUE = 'x'.repeat(5000);
 const BATCH_BYTES = 5074;

@@ -2,9 +2,9 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { compactOn, inSync, leading } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import { compactOn, inSync, leading } from '../../../server/test/partitions/replicated-world.ts';
 
 const BATCHES = 16;
 const END = 2 * BATCHES;

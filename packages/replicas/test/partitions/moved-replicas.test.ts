@@ -2,9 +2,16 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, events, inSync, leading, replicated, values } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import {
+  ALL,
+  events,
+  inSync,
+  leading,
+  replicated,
+  values,
+} from '../../../server/test/partitions/replicated-world.ts';
 
 /** Starts with `orders` on the brokers 1 to 3, and an empty broker 4. */
 function scenario(

@@ -1,7 +1,12 @@
 import type { LogLine } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import { ALL, events, inSync, replicated } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import {
+  ALL,
+  events,
+  inSync,
+  replicated,
+} from '../../../server/test/partitions/replicated-world.ts';
 
 describe('damage under a running leader', () => {
   const LOG = '/data/orders-0/00000000000000000000.log';

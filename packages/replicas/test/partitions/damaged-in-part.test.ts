@@ -3,9 +3,15 @@
  * can replace it.
  */
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, inSync, leading, replicated, values } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import {
+  ALL,
+  inSync,
+  leading,
+  replicated,
+  values,
+} from '../../../server/test/partitions/replicated-world.ts';
 
 const LOG = '/data/orders-0/00000000000000000000.log';
 const SCRUB = { scrub: { intervalMs: 5000, bytesPerSecond: 2 ** 20 } };

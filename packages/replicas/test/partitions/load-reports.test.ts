@@ -4,7 +4,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { ReportLoadRequest } from '@relevo/rpc/gen/cluster/load';
 import { LoadReporter } from '@relevo/replicas/load-reporter';
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 
 const ONE = brokerId(1);
 

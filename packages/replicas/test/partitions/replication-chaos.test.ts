@@ -1,8 +1,8 @@
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { describe, expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
 
 const ALL = [1, 2, 3];
 const PARTITIONS = [0, 1];

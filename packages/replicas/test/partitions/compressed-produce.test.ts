@@ -5,8 +5,8 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
 
 const values = (count: number, prefix = 'v'): string[] =>
   Array.from({ length: count }, (_, at) => `${prefix}${at}`);

@@ -1,10 +1,13 @@
 /** Transactions in replicated partitions: guards, markers, and read_committed through both doors. */
 import { FetchService, Isolation, listOffsetsPartition } from '@relevo/rpc/gen/client/fetch';
 import { describe, expect, test } from 'vitest';
-import { withOrders } from '../gateway/plain-world.ts';
-import { RecordsClient } from '../kafka/records-client.ts';
-import type { PartitionWorld, TestClient } from './partition-world.ts';
-import { TransactionWriter } from './transaction-writer.ts';
+import { withOrders } from '../../../server/test/gateway/plain-world.ts';
+import { RecordsClient } from '../../../server/test/kafka/records-client.ts';
+import type {
+  PartitionWorld,
+  TestClient,
+} from '../../../server/test/partitions/partition-world.ts';
+import { TransactionWriter } from '../../../server/test/partitions/transaction-writer.ts';
 
 const ALL = [1, 2, 3];
 const ORDERS = [{ topic: 'orders' }];

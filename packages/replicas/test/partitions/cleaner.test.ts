@@ -6,8 +6,8 @@ import { nextOffsetAt } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
 
 const ALL = [1, 2, 3];
 const KEYS = 5;

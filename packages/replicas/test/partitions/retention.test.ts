@@ -10,9 +10,9 @@ import {
   topicFloors,
 } from '@relevo/rpc/gen/cluster/group-floors';
 import { describe, expect, test } from 'vitest';
-import { PartitionWorld } from './partition-world.ts';
-import type { TestClient } from './partition-world.ts';
-import { ALL, leading, replicated } from './replicated-world.ts';
+import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
+import type { TestClient } from '../../../server/test/partitions/partition-world.ts';
+import { ALL, leading, replicated } from '../../../server/test/partitions/replicated-world.ts';
 
 const OFFSETS_TOPIC = '__consumer_offsets';
 /** A segment has two batches of one record, and retention keeps the active one. */
