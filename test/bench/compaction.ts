@@ -152,7 +152,7 @@ function startLoad(log: PartitionLog): { stop(): Promise<Waits> } {
   };
   const read = async (): Promise<void> => {
     const since = nowMs();
-    await log.read(log.logStartOffset, 65_536, log.logEndOffset, true);
+    await log.read(log.localLogStartOffset, 65_536, log.logEndOffset, true);
     waits.read = Math.max(waits.read, nowMs() - since);
   };
   const lane = async (work: () => Promise<void>): Promise<void> => {

@@ -22,7 +22,7 @@ export interface EpochEnd {
 
 /** The parts of a log that are needed here; `PartitionLog` of @relevo/log implements it. */
 export interface EpochHistory {
-  readonly logStartOffset: Offset;
+  readonly localLogStartOffset: Offset;
   readonly logEndOffset: Offset;
   /**
    * The largest epoch up to `asked`, and its end: the start of the next epoch, or the log end. If
@@ -47,9 +47,16 @@ export type PositionVerdict =
 const PREFIX: PositionVerdict = { kind: 'prefix' };
 const OUT_OF_RANGE: PositionVerdict = { kind: 'outOfRange' };
 
-/** Used by the leader. */
-export function judgePosition(leader: EpochHistory, follower: StatedPosition): PositionVerdict {
-  if (follower.endOffset < leader.logStartOffset) return OUT_OF_RANGE;
+/**
+ * Compares the position of a follower or consumer with the leader's log. `readableFrom` is the first offset that
+ * this reader can get: followers copy only the local log, but consumers also read from the object store.
+ */
+export function judgePosition(
+  leader: EpochHistory,
+  follower: StatedPosition,
+  readableFrom: Offset = leader.localLogStartOffset,
+): PositionVerdict {
+  if (follower.endOffset < readableFrom) return OUT_OF_RANGE;
   if (follower.lastEpoch === NO_LEADER_EPOCH) {
     return follower.endOffset <= leader.logEndOffset ? PREFIX : OUT_OF_RANGE;
   }
@@ -72,7 +79,7 @@ export function judgeFollower(
   const verdict = judgePosition(leader, follower);
   if (verdict !== PREFIX || hasCommitted || follower.lastEpoch === NO_LEADER_EPOCH) return verdict;
   const { endOffset } = leader.endOffsetForEpoch(follower.lastEpoch);
-  return endOffset > leader.logStartOffset ? PREFIX : OUT_OF_RANGE;
+  return endOffset > leader.localLogStartOffset ? PREFIX : OUT_OF_RANGE;
 }
 
 /** Used by the follower: where to truncate after the leader's answer. */
@@ -87,7 +94,7 @@ export function truncationPoint(follower: EpochHistory & StatedPosition, leader:
     own.epoch === leader.epoch && leader.endOffset < own.endOffset
       ? leader.endOffset
       : own.endOffset;
-  return common > follower.logStartOffset ? common : follower.logStartOffset;
+  return common > follower.localLogStartOffset ? common : follower.localLogStartOffset;
 }
 
 /** Whether a log that ends at `one` has records that a log that ends at `other` lacks. */

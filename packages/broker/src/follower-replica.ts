@@ -48,7 +48,7 @@ export interface LeaderStatement {
   readonly leaderEpoch: LeaderEpoch;
   readonly error: ErrorCode;
   readonly highWatermark: Offset;
-  readonly logStartOffset: Offset;
+  readonly localLogStartOffset: Offset;
   /** Only in the answer to a subscription, and not from older brokers. */
   readonly logEndOffset?: Offset | undefined;
   /** The leader may still find out that it has lost records. Default: false. */
@@ -215,7 +215,7 @@ export class FollowerReplica {
     if (said.error !== 'NONE') return this.#refused(nowMs);
     if (said.diverging !== undefined) return this.#diverged(said.diverging, log);
     if (said.mayLackMarkers === true && !this.#getsAllMarkers)
-      return this.#restartAt(said.logStartOffset);
+      return this.#restartAt(said.localLogStartOffset);
     this.#getsAllMarkers ||= said.hasBatches;
     this.#isLeaderConfirmed = said.isUnconfirmed !== true;
     // If there are batches, they must be appended first.
@@ -304,7 +304,7 @@ export class FollowerReplica {
   }
 
   #restart(said: LeaderStatement): FollowerEffect {
-    const at = said.logStartOffset;
+    const at = said.localLogStartOffset;
     if (!this.#mayFallTo(at)) return this.#leaderLacks(at);
     return this.#restartAt(at);
   }

@@ -26,7 +26,7 @@ const statement = (change: Partial<LeaderStatement> = {}): LeaderStatement => ({
   leaderEpoch: EPOCH,
   error: 'NONE',
   highWatermark: at(0),
-  logStartOffset: at(0),
+  localLogStartOffset: at(0),
   diverging: undefined,
   hasBatches: false,
   ...change,
@@ -128,7 +128,7 @@ describe('a follower', () => {
     expect(replica.receive(said, log, 1)).toEqual(lacks);
     expect([replica.phase, replica.highWatermark]).toEqual(['stopped', 3]);
     expect(replica.receive(said, log, 2)).toEqual({ kind: 'none' });
-    const empty = statement({ error: 'OFFSET_OUT_OF_RANGE', logStartOffset: at(0) });
+    const empty = statement({ error: 'OFFSET_OUT_OF_RANGE', localLogStartOffset: at(0) });
     expect(subscribed(log, 3).receive(empty, log, 1)).toEqual({ ...lacks, to: 0 });
     expect(subscribed(log, 2).receive(said, log, 1)).toEqual({ kind: 'truncate', to: 2 });
   });
@@ -147,7 +147,7 @@ describe('a follower', () => {
   test('restarts its log if the leader no longer has such old records', () => {
     const log = logOf(1, 1);
     const replica = subscribed(log, 2);
-    const said = statement({ error: 'OFFSET_OUT_OF_RANGE', logStartOffset: at(50) });
+    const said = statement({ error: 'OFFSET_OUT_OF_RANGE', localLogStartOffset: at(50) });
     expect(replica.receive(said, log, 1)).toEqual({ kind: 'restart', at: 50 });
     expect(replica.truncated(at(50))).toEqual({ kind: 'sync' });
   });
@@ -222,7 +222,7 @@ test.each(REFUSALS)('%s changes nothing in the log', (error) => {
 describe("a follower's log ends where that of the leader starts", () => {
   /** The leader has the offsets 3 and 4, in epoch 2. */
   const leader = {
-    logStartOffset: at(3),
+    localLogStartOffset: at(3),
     logEndOffset: at(5),
     endOffsetForEpoch: (epoch: LeaderEpoch) => ({ epoch, endOffset: at(epoch < 2 ? 3 : 5) }),
   };

@@ -16,7 +16,7 @@ export const holds = (log: ToyLog, offset: number, { value }: Entry): boolean =>
 
 /** A log that loses its unsynced part when the broker crashes. */
 export class ToyLog implements EpochHistory, StatedPosition {
-  readonly logStartOffset: Offset = 0 as Offset;
+  readonly localLogStartOffset: Offset = 0 as Offset;
   entries: Entry[] = [];
   durable: readonly Entry[] = [];
   syncedEnd = 0;
@@ -33,7 +33,7 @@ export class ToyLog implements EpochHistory, StatedPosition {
   endOffsetForEpoch(asked: LeaderEpoch): EpochEnd {
     const at = this.entries.findLastIndex((entry) => entry !== GAP && entry.epoch <= asked);
     const found = this.entries[at];
-    if (found === undefined) return { epoch: asked, endOffset: this.logStartOffset };
+    if (found === undefined) return { epoch: asked, endOffset: this.localLogStartOffset };
     return { epoch: found.epoch, endOffset: (at + 1) as Offset };
   }
   /** The records by offset, without the gaps. */

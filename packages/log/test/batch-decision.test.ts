@@ -15,8 +15,8 @@ const restored = (at, localStart = 0, offset?: number) => ({
   lastEpoch: 4,
   offset,
   log: {
-    firstOffset: 0,
-    logStartOffset: localStart,
+    logStartOffset: 0,
+    localLogStartOffset: localStart,
     epochAt: (asked) => (asked < localStart ? -1 : asked < at ? 4 : 5),
   },
 });

@@ -320,8 +320,8 @@ describe('during a pass', () => {
       const latest = latestOf(await readRecords(log));
       expect([latest.get('a')?.value, latest.get('b')?.value]).toEqual(['29', '29']);
       expect(latest.get('c')?.value).toBe(String(appended - 1));
-      const { logStartOffset, logEndOffset } = log;
-      for (let from = logStartOffset; from < logEndOffset; from = at(from + 1)) {
+      const { localLogStartOffset, logEndOffset } = log;
+      for (let from = localLogStartOffset; from < logEndOffset; from = at(from + 1)) {
         expect((await log.read(from, 1, logEndOffset, true)).length).toBeGreaterThan(0);
       }
     };

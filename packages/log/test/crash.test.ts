@@ -246,7 +246,9 @@ class History {
    */
   truncate(share: number, below: boolean): void {
     const { log } = this;
-    const from = below ? log.logStartOffset : Math.max(log.logStartOffset, this.highWatermark);
+    const from = below
+      ? log.localLogStartOffset
+      : Math.max(log.localLogStartOffset, this.highWatermark);
     if (below) this.knowsProducers = false;
     const offset = at(from + Math.floor((log.logEndOffset - from) * share));
     const end = log.truncateTo(offset);
@@ -259,7 +261,7 @@ class History {
 
   async reopened(clean: boolean): Promise<void> {
     const before = this.log.logEndOffset;
-    const start = this.log.logStartOffset;
+    const start = this.log.localLogStartOffset;
     this.log = this.open(clean);
     const end = this.log.logEndOffset;
     expect(end).toBeGreaterThanOrEqual(this.synced);
@@ -270,7 +272,8 @@ class History {
     if (clean) expect(end).toBe(before);
     if (clean) expect(this.logger.lines.filter(({ level }) => level === 'warn')).toEqual([]);
     this.batches = this.batches.filter(({ next }) => next <= end);
-    if (this.log.logStartOffset < start) this.log.deleteRecordsBefore(at(Math.min(start, end)));
+    if (this.log.localLogStartOffset < start)
+      this.log.deleteRecordsBefore(at(Math.min(start, end)));
     this.synced = Math.max(this.synced, this.log.syncedEndOffset);
     this.beginProducer();
   }
@@ -284,16 +287,16 @@ class History {
   async check(): Promise<void> {
     const { log } = this;
     if (this.hung) return;
-    const expected = this.batches.filter(({ next }) => next > log.logStartOffset);
+    const expected = this.batches.filter(({ next }) => next > log.localLogStartOffset);
     expect(log.logEndOffset).toBe(expected.at(-1)?.next ?? log.logEndOffset);
-    const found = await readAll(log, log.logStartOffset, 1500);
+    const found = await readAll(log, log.localLogStartOffset, 1500);
     expect(found.length).toBe(expected.length);
     for (const [index, bytes] of found.entries()) {
       const wanted = expected[index];
       expect(nextOffsetAt(bytes)).toBe(wanted?.next);
       expect(bytesEqual(bytes, wanted?.bytes ?? new Uint8Array(0))).toBe(true);
     }
-    this.checkEpochs(log.logStartOffset);
+    this.checkEpochs(log.localLogStartOffset);
     this.checkProducers();
   }
 

@@ -305,7 +305,7 @@ describe('a full disk', () => {
     disk.capacityBytes = capacity;
     expect(log.truncateTo(at(1))).toBe(1);
     log.truncateFullyAndStartAt(at(9));
-    expect([log.logStartOffset, log.logEndOffset]).toEqual([9, 9]);
+    expect([log.localLogStartOffset, log.logEndOffset]).toEqual([9, 9]);
   });
 
   test('a segment is sealed even without room for its indexes', async () => {
@@ -400,7 +400,7 @@ describe('retention', () => {
     const log = made({ retentionMs: 6000 });
     expect(starts(log)).toEqual([0, 4, 8]);
     expect(log.applyRetention(NOW_MS, at(12))).toBe(1);
-    expect(log.logStartOffset).toBe(4);
+    expect(log.localLogStartOffset).toBe(4);
     expect(kindOf(() => log.read(at(3), 100, at(12), true))).toBe('outOfRange');
     expect((await readValues(log)).size).toBe(8);
     expect(log.epochEntries[0]).toEqual({ epoch: 1, startOffset: 4 });
@@ -410,7 +410,7 @@ describe('retention', () => {
   test('deletes the last segment too if all its records are old', () => {
     const log = made({ retentionMs: 1000 });
     expect(log.applyRetention(NOW_MS + 60_000, at(12))).toBe(3);
-    expect([log.logStartOffset, log.logEndOffset, log.sizeBytes]).toEqual([12, 12, 0]);
+    expect([log.localLogStartOffset, log.logEndOffset, log.sizeBytes]).toEqual([12, 12, 0]);
     expect(appendValues(log, ['y'], 2)).toEqual([12]);
   });
 
@@ -424,7 +424,7 @@ describe('retention', () => {
   test('never deletes records above the high watermark', () => {
     const log = made({ retentionMs: 0 });
     expect(log.applyRetention(NOW_MS + 60_000, at(7))).toBe(1);
-    expect(log.logStartOffset).toBe(4);
+    expect(log.localLogStartOffset).toBe(4);
   });
 
   test('keeps what a reader needs, up to a size and an age', () => {
@@ -449,10 +449,10 @@ describe('retention', () => {
   test('deleted records cannot be read, and their segments are deleted', () => {
     const log = made({ retentionMs: -1 });
     log.deleteRecordsBefore(at(6));
-    expect(log.logStartOffset).toBe(6);
+    expect(log.localLogStartOffset).toBe(6);
     expect(log.applyRetention(NOW_MS, at(12))).toBe(1);
     expect(starts(log)).toEqual([4, 8]);
-    expect(log.logStartOffset).toBe(6);
+    expect(log.localLogStartOffset).toBe(6);
     expect(kindOf(() => log.deleteRecordsBefore(at(13)))).toBe('outOfRange');
   });
 
@@ -472,7 +472,7 @@ describe('retention', () => {
     expect(names.filter((name) => name.endsWith('.log'))).toEqual(['00000000000000000009.log']);
     expect(names.some((name) => name.endsWith('.deleted'))).toBe(false);
     disk.crash();
-    expect(openLog(disk, { recoveryPoint: at(9) }).logStartOffset).toBe(9);
+    expect(openLog(disk, { recoveryPoint: at(9) }).localLogStartOffset).toBe(9);
   });
 
   test('producer state of deleted segments is kept', async () => {
@@ -493,7 +493,7 @@ describe('retention', () => {
     expect(log.applyRetention(NOW_MS, at(6))).toBe(1);
     await log.sync();
     const again = openLog(disk, { config: settings });
-    expect(again.logStartOffset).toBeGreaterThan(0);
+    expect(again.localLogStartOffset).toBeGreaterThan(0);
     expect(again.appendAsLeader(first(), epoch(0), NOW_MS).kind).toBe('duplicate');
   });
 });
@@ -534,7 +534,7 @@ describe('a log that is closed, deleted or emptied', () => {
     log.truncateFullyAndStartAt(at(100));
     disk.crash();
     const again = openLog(disk, { recoveryPoint: at(3) });
-    expect([again.logStartOffset, again.logEndOffset]).toEqual([100, 100]);
+    expect([again.localLogStartOffset, again.logEndOffset]).toEqual([100, 100]);
     expect(
       again.appendAsFollower(batch({ baseOffset: 100, leaderEpoch: 3 }), NOW_MS).nextOffset,
     ).toBe(101);

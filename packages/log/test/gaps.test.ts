@@ -116,7 +116,7 @@ describe('a compacted log', () => {
   ])('is read from any offset after %s', async (_, options) => {
     const { disk, left } = await compactedDisk();
     const log = open(disk, options);
-    expect([log.logStartOffset, log.logEndOffset]).toEqual([0, END]);
+    expect([log.localLogStartOffset, log.logEndOffset]).toEqual([0, END]);
     for (let from = 0; from <= END; from++) {
       expect(await offsetsFrom(log, from)).toEqual(left.filter((offset) => offset >= from));
     }

@@ -181,7 +181,7 @@ describe('checkpoints', () => {
     log.deleteRecordsBefore(at(2));
     await directory.checkpoint(new Map([['orders-0', at(3)]]));
     disk.crash();
-    expect(openLog(open(disk)).logStartOffset).toBe(2);
+    expect(openLog(open(disk)).localLogStartOffset).toBe(2);
   });
 
   test.each([0, 2 ** 20])(
@@ -197,7 +197,7 @@ describe('checkpoints', () => {
       expect(directory.savedStart('orders-0')).toBe(2);
       disk.crash();
       const again = openLog(open(disk, { youngBytesMax }));
-      expect([again.logStartOffset, again.logEndOffset]).toEqual([2, 3]);
+      expect([again.localLogStartOffset, again.logEndOffset]).toEqual([2, 3]);
     },
   );
 

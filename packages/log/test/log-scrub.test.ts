@@ -179,7 +179,7 @@ describe('while the log changes', () => {
         if (step === at % 12)
           log.truncateTo((log.logEndOffset - (at % 25)) as typeof log.logEndOffset);
         if (step === at % 7)
-          log.deleteRecordsBefore((log.logStartOffset + (at % 20)) as typeof log.logEndOffset);
+          log.deleteRecordsBefore((log.localLogStartOffset + (at % 20)) as typeof log.logEndOffset);
         if (step === at % 5) log.applyRetention(NOW_MS, log.syncedEndOffset);
         append(log, 100 + step);
         const { damage } = await reading;
@@ -227,7 +227,9 @@ test('if the owner keeps a damaged log online, all damage is found and the rest 
   append(log, 100);
   await log.sync();
   expect((await log.read(end, 1000, log.logEndOffset, true)).length).toBeGreaterThan(0);
-  await expect(async () => log.read(log.logStartOffset, 1000, end, true)).rejects.toMatchObject({
+  await expect(async () =>
+    log.read(log.localLogStartOffset, 1000, end, true),
+  ).rejects.toMatchObject({
     kind: 'corrupt',
   });
   log.giveUp();

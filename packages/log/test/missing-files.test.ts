@@ -83,7 +83,7 @@ async function stop(broker: Broker, how: 'clean' | 'killed', end = 10): Promise<
 const outcome = (disk: SimulatedDisk): string => {
   try {
     const { log, die } = start(disk);
-    const range = `${log.logStartOffset} to ${log.logEndOffset}`;
+    const range = `${log.localLogStartOffset} to ${log.logEndOffset}`;
     die();
     return range;
   } catch (error) {
@@ -276,11 +276,11 @@ describe('after a power cut that keeps any subset of the unsynced renames', () =
     async (disk: SimulatedDisk, choice: string): Promise<void> => {
       for (let attempt = 0; attempt < 2; attempt++) {
         const { log, die } = start(disk);
-        expect(log.logStartOffset, choice).toBeLessThanOrEqual(least.start);
+        expect(log.localLogStartOffset, choice).toBeLessThanOrEqual(least.start);
         expect(log.logEndOffset, choice).toBeGreaterThanOrEqual(least.end);
         const values = await readValues(log);
         for (const [offset, value] of values) expect(value, choice).toBe(`value ${offset}`);
-        expect(values.size).toBe(log.logEndOffset - log.logStartOffset);
+        expect(values.size).toBe(log.logEndOffset - log.localLogStartOffset);
         await log.sync();
         die();
         if (attempt === 0) disk.crash();

@@ -148,7 +148,7 @@ export function openDirectory(
 /** All batches of a log from `from` on, in reads of `maxBytes`. */
 export async function readAll(
   log: PartitionLog,
-  from: number = log.logStartOffset,
+  from: number = log.localLogStartOffset,
   maxBytes = 2 ** 20,
   upTo: Offset = log.logEndOffset,
 ): Promise<Uint8Array[]> {

@@ -74,7 +74,10 @@ class History {
   async checkCopy(): Promise<void> {
     const log = this.#log;
     const copy = openLog(newDisk(), { config: SETTINGS });
-    copy.truncateFullyAndStartAt(log.logStartOffset, log.producersBelow(log.logStartOffset));
+    copy.truncateFullyAndStartAt(
+      log.localLogStartOffset,
+      log.producersBelow(log.localLogStartOffset),
+    );
     await copy.allowGapsBelow(log.gapsBelow);
     for (const bytes of await readAll(log)) copy.appendAsFollower(bytes, NOW_MS);
     await this.#check(copy);
@@ -144,7 +147,7 @@ class History {
   }
 
   async #reopen(): Promise<void> {
-    const { logStartOffset } = this.#log;
+    const { localLogStartOffset } = this.#log;
     const cleanShutdown = this.#below(2) === 0 && (await this.#log.close());
     if (cleanShutdown) this.#checkpoint();
     await untilIdle();
@@ -155,7 +158,7 @@ class History {
       config: SETTINGS,
       cleanShutdown,
       recoveryPoint,
-      logStartOffset,
+      localLogStartOffset,
     });
     expect(this.#log.logEndOffset).toBeGreaterThanOrEqual(this.#highWatermark);
     this.#entries.length = this.#log.logEndOffset;
@@ -186,7 +189,7 @@ class History {
   }
 
   async #check(log: PartitionLog): Promise<void> {
-    const start = log.logStartOffset;
+    const start = log.localLogStartOffset;
     const stable = Math.max(start, log.transactions.lastStableOffset(at(this.#highWatermark)));
     const offsets = Array.from({ length: this.#highWatermark }, (_, offset) => offset);
     const open = [
@@ -225,7 +228,7 @@ async function readCommitted(
 ): Promise<number[]> {
   const ours: number[] = [];
   const kafkas: number[] = [];
-  for (let from: number = log.logStartOffset; from < stable;) {
+  for (let from: number = log.localLogStartOffset; from < stable;) {
     const bytes = await log.read(at(from), maxBytes, at(stable), true);
     const to = endOffsetOf(bytes) ?? stable;
     let aborted = log.transactions.aborted.between(from, to);

@@ -18,7 +18,7 @@ function write(log: PartitionLog, timestampMs: number, nowMs: number): void {
 
 function startAt(log: PartitionLog, nowMs: number): number {
   log.applyRetention(nowMs, log.logEndOffset);
-  return log.logStartOffset;
+  return log.localLogStartOffset;
 }
 
 describe.each([-1, -315_619_200_000])('with the timestamp %d', (untimed) => {

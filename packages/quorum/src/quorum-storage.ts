@@ -349,7 +349,7 @@ async function openStorage(
   const log = openLog(directory, { ...deps, goesOnDamaged: () => isOpen });
   try {
     const inLog = await readEntries(log, directory);
-    checkBeginning(log.logStartOffset, snapshot, directory);
+    checkBeginning(log.localLogStartOffset, snapshot, directory);
     if (mark !== undefined) checkMark(mark, inLog, snapshot, directory);
     const isReplaced = isReplacedBy(snapshot, log, inLog);
     const entries = isReplaced
@@ -479,7 +479,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
         topicId: QUORUM_LOG_ID,
         config: LOG_CONFIG,
         cleanShutdown: false,
-        logStartOffset: FIRST_INDEX,
+        localLogStartOffset: FIRST_INDEX,
         nowMs: deps.clock.wallMs(),
       },
       deps,
@@ -499,7 +499,7 @@ const withoutAdvice = (error: unknown): string =>
 
 async function readEntries(log: PartitionLog, directory: string): Promise<Entry[]> {
   const entries: Entry[] = [];
-  let at = log.logStartOffset;
+  let at = log.localLogStartOffset;
   try {
     while (at < log.logEndOffset) {
       const bytes = await log.read(at, READ_BYTES, log.logEndOffset, true);

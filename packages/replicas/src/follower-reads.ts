@@ -49,7 +49,7 @@ interface FollowerReadsDeps extends DistanceDeps {
 class FollowerState {
   /** The leader was last told these two offsets. */
   readableFrom: Offset | undefined;
-  firstOffset = -1;
+  logStartOffset = -1;
   /** Waiting fetches were last told this high watermark. */
   highWatermark = -1;
   storePausedUntilMs = -Infinity;
@@ -87,12 +87,12 @@ export class FollowerReads {
     { zone, offset, lastEpoch = -1 }: ReadOptions,
   ): BrokerId | undefined {
     const { image, localId, readableAt } = this.#deps;
-    const { leader, highWatermark, logStartOffset } = partition;
+    const { leader, highWatermark, localLogStartOffset } = partition;
     const { brokers } = image();
     if (!zone || !leader || offset > highWatermark || brokers.get(localId)?.rack === zone.rack)
       return undefined;
     // A follower knows only epochs with records, so it may take such a position for diverging.
-    if (offset > logStartOffset && lastEpoch > partition.epochAt(offset - 1)) return undefined;
+    if (offset > localLogStartOffset && lastEpoch > partition.epochAt(offset - 1)) return undefined;
     return leader.replica.isr.find((id) => {
       const broker = brokers.get(id);
       if (broker?.rack !== zone.rack || broker.fenced || broker.shuttingDown) return false;
@@ -113,12 +113,12 @@ export class FollowerReads {
     const isInSync = known?.leaderEpoch === leaderEpoch && known.isr.includes(localId);
     const awaitsFailover = clock.monotonicMs() - lostLeaderMs < FAILOVER_ROUND_TRIPS * roundTripMs;
     if (!isInSync || !((isConfirmed && hasCommitted) || awaitsFailover)) return undefined;
-    const { firstOffset, logStartOffset, pointer } = partition;
-    if (firstOffset >= logStartOffset) return firstOffset;
+    const { logStartOffset, localLogStartOffset, pointer } = partition;
+    if (logStartOffset >= localLogStartOffset) return logStartOffset;
     // The leader's new log start may arrive before the image that has the upload.
-    const hasGap = pointer.endOffset < logStartOffset;
+    const hasGap = pointer.endOffset < localLogStartOffset;
     const isPaused = clock.monotonicMs() < this.#stateOf(role).storePausedUntilMs;
-    return hasGap || isPaused ? logStartOffset : firstOffset;
+    return hasGap || isPaused ? localLogStartOffset : logStartOffset;
   }
 
   serves(partition: Partition, { zone, offset, leaderEpoch }: ReadOptions): boolean {
@@ -136,9 +136,9 @@ export class FollowerReads {
   ): Pick<FollowerPosition, 'logStartOffset' | 'readableFrom'> {
     const state = this.#stateOf(role);
     state.readableFrom = this.readableFrom(partition);
-    state.firstOffset = partition.firstOffset;
+    state.logStartOffset = partition.logStartOffset;
     // A deletion of records waits for this start, so it also waits until this broker stops reading them from the store.
-    const logStartOffset = Math.min(savedStart, state.firstOffset);
+    const logStartOffset = Math.min(savedStart, state.logStartOffset);
     return { logStartOffset, readableFrom: state.readableFrom };
   }
 
@@ -169,7 +169,8 @@ export class FollowerReads {
     if (role === undefined) return watchers.followerChanged(partition);
     const state = this.#stateOf(role);
     const from = this.readableFrom(partition);
-    const hasNews = from !== state.readableFrom || partition.firstOffset !== state.firstOffset;
+    const hasNews =
+      from !== state.readableFrom || partition.logStartOffset !== state.logStartOffset;
     if (hasNews && role.replica.hasAnswer) acknowledge(partition);
     const hasMoved = highWatermark !== state.highWatermark;
     state.highWatermark = highWatermark;

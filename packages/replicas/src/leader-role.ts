@@ -32,7 +32,7 @@ export interface Subscriber {
 /** See `Partition`. */
 interface Owner {
   readonly name: string;
-  readonly firstOffset: Offset;
+  readonly logStartOffset: Offset;
   readonly highWatermark: Offset;
   readonly leader: LeaderRole | undefined;
   readonly groupCommit: GroupCommit;
@@ -148,7 +148,7 @@ export class LeaderRole {
       leaderEpoch,
       logAppendTimeMs,
       repeatedTimestampMs,
-      logStartOffset: this.#partition.firstOffset,
+      logStartOffset: this.#partition.logStartOffset,
       syncedOn: this.#partition.leader?.replica.syncedOn(endOffset) ?? [],
     });
   };

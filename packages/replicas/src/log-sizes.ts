@@ -45,7 +45,7 @@ export function logSizes(
     const unavailable = failure ?? (isOpen ? '' : 'the log is being opened');
     if (unavailable === '') {
       const { sizeBytes, logEndOffset, contiguousFrom } = partition.log;
-      const logStartOffset = partition.firstOffset;
+      const logStartOffset = partition.logStartOffset;
       const { bytes: keptBytes, group: keptFor } = keptOf(partition);
       const log = { sizeBytes, logStartOffset, logEndOffset, keptBytes, keptFor };
       sizes.push({

@@ -41,7 +41,7 @@ export interface LedPartition {
   readonly leaderEpoch: LeaderEpoch;
   readonly logStartOffset: Offset;
   /** Records below it are only in the store. */
-  readonly localStartOffset: Offset;
+  readonly localLogStartOffset: Offset;
   /** Records below it are committed. */
   readonly highWatermark: Offset;
   /** All transactions that begin below it have a committed marker. At most the high watermark. */

@@ -153,8 +153,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
   /** Not below the log start: retention may delete the first records of an open transaction. */
   get lastStableOffset(): Offset {
-    const { transactions, logStartOffset } = this.log;
-    const stable = Math.max(transactions.lastStableOffset(this.#highWatermark), logStartOffset);
+    const { transactions, localLogStartOffset } = this.log;
+    const stable = Math.max(
+      transactions.lastStableOffset(this.#highWatermark),
+      localLogStartOffset,
+    );
     return Math.min(stable, this.#highWatermark) as Offset;
   }
   get pointer(): ArchivePointer {
@@ -169,15 +172,15 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     const topic = image.storedTopics.get(this.topicId);
     return topic !== undefined && isTiered(image, topic, this.#deps.settingsOf(topic));
   }
-  /** The log start for clients. The records from here to `logStartOffset` are only in the store. */
-  get firstOffset(): Offset {
+  /** The log start for clients. The records from here to `localLogStartOffset` are only in the store. */
+  get logStartOffset(): Offset {
     const { isTiered: countsStore, manifest, startOffset } = this.pointer;
-    if (!countsStore) return this.logStartOffset;
-    return (manifest ? startOffset : Math.max(startOffset, this.logStartOffset)) as Offset;
+    if (!countsStore) return this.localLogStartOffset;
+    return (manifest ? startOffset : Math.max(startOffset, this.localLogStartOffset)) as Offset;
   }
   /** Of the local log, which is all that replication knows. */
-  get logStartOffset(): Offset {
-    return this.log.logStartOffset;
+  get localLogStartOffset(): Offset {
+    return this.log.localLogStartOffset;
   }
   get logEndOffset(): Offset {
     return this.log.logEndOffset;
@@ -190,7 +193,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
    */
   get lastEpoch(): LeaderEpoch {
     const { log } = this;
-    return log.logEndOffset > log.logStartOffset ? log.latestEpoch : NO_LEADER_EPOCH;
+    return log.logEndOffset > log.localLogStartOffset ? log.latestEpoch : NO_LEADER_EPOCH;
   }
   /** The epoch of the record at `offset`; -1 if it is before the first record. */
   epochAt(offset: number): LeaderEpoch {
@@ -219,9 +222,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   /** The log was opened, or filled from the store, while the replica had no role. */
   refilled(): void {
-    const { logStartOffset, syncedEndOffset } = this.log;
+    const { localLogStartOffset, syncedEndOffset } = this.log;
     this.#highWatermark = Math.min(
-      Math.max(this.#highWatermark, logStartOffset),
+      Math.max(this.#highWatermark, localLogStartOffset),
       syncedEndOffset,
     ) as Offset;
   }
@@ -551,11 +554,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 /** Earlier epochs of this replica's own leadership may have no records. */
 function endOfRecords({
   epochEntries,
-  logStartOffset,
+  localLogStartOffset,
   logEndOffset,
 }: PartitionLog): StatedPosition {
   const last = epochEntries.findLast(({ startOffset }) => startOffset < logEndOffset);
-  const isEmpty = logEndOffset === logStartOffset;
+  const isEmpty = logEndOffset === localLogStartOffset;
   return {
     lastEpoch: last === undefined || isEmpty ? NO_LEADER_EPOCH : last.epoch,
     endOffset: logEndOffset,

@@ -20,7 +20,11 @@ test('a client without back-off does not spin while the store is down', async ()
     await relevo.producer().send({ topic: 't', value: 'old' });
     const broker = { ...(await world.boot('door')), ...cluster.parts(0) };
     const at = { topicId, partition: 0, offset: 0, leaderEpoch: -1, maxBytes: 0 };
-    await world.until('it is remote', () => broker.partitions.led(at).localStartOffset > 0, 5000);
+    await world.until(
+      'it is remote',
+      () => broker.partitions.led(at).localLogStartOffset > 0,
+      5000,
+    );
     store.outage();
 
     const fetches = new Fetches({ ...broker, topics: { refusal: () => undefined } });

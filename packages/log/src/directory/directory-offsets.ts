@@ -30,7 +30,7 @@ export class DirectoryOffsets {
   note(name: string, log: PartitionLog, highWatermark: Offset | undefined): LogCheckpoint {
     const noted = log.checkpoint();
     this.recoveryPoints.set(name, noted.recoveryPoint);
-    this.logStarts.set(name, noted.logStartOffset);
+    this.logStarts.set(name, noted.localLogStartOffset);
     // The stored high watermark proves what must exist, so it must not exceed what was synced.
     const reported = highWatermark ?? this.highWatermarks.get(name) ?? ZERO;
     this.highWatermarks.set(name, Math.min(reported, noted.recoveryPoint) as Offset);

@@ -304,7 +304,7 @@ export class LogDirectory {
         heldRecords,
         recoveryPoint: this.#offsets.recoveryPoints.get(name),
         highWatermark: this.#offsets.highWatermarks.proof(name),
-        logStartOffset: this.#offsets.logStarts.get(name),
+        localLogStartOffset: this.#offsets.logStarts.get(name),
         startProof: this.#offsets.logStarts.proof(name),
       },
       {
@@ -326,7 +326,7 @@ export class LogDirectory {
     );
     this.#unclean.delete(name);
     this.#logs.set(name, log);
-    if (log.logEndOffset > log.logStartOffset) {
+    if (log.logEndOffset > log.localLogStartOffset) {
       // Only needed after an upgrade from an older version. If it fails, the next append retries
       // it.
       holdsRecords().catch((error: unknown) => {
@@ -435,7 +435,7 @@ export class LogDirectory {
   /** Durably records where the log starts now. Otherwise the next checkpoint does, and a crash may bring records back. */
   saveStart(name: string): Promise<void> {
     const log = this.#logs.get(name);
-    if (log !== undefined) this.#offsets.logStarts.set(name, log.logStartOffset);
+    if (log !== undefined) this.#offsets.logStarts.set(name, log.localLogStartOffset);
     return this.#offsets.logStarts.write();
   }
 

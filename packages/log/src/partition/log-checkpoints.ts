@@ -56,7 +56,7 @@ export class LogCheckpoints {
 
   /** Values for the checkpoints of the data directory. */
   checkpoint(): LogCheckpoint {
-    const { health, startOffset: logStartOffset } = this.#log;
+    const { health, startOffset: localLogStartOffset } = this.#log;
     const { offset, lowerings } = this.#log.recoveryPoint;
     const written = (): void => {
       if (health.state === 'offline') return;
@@ -66,7 +66,7 @@ export class LogCheckpoints {
         health.fail('could not remove a checkpoint', error);
       }
     };
-    return { recoveryPoint: offset, logStartOffset, written };
+    return { recoveryPoint: offset, localLogStartOffset, written };
   }
 
   /** Writes the producer state at the end of the log. Throws a DiskError. */

@@ -57,7 +57,7 @@ export class LogRetention {
         config,
         nowMs,
         highWatermark,
-        logStartOffset: log.startOffset,
+        localLogStartOffset: log.startOffset,
         hold,
         isLocal: local !== undefined,
       };

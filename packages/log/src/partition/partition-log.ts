@@ -137,7 +137,7 @@ export class PartitionLog {
 
   // ----------------------------------------------------------------------------------------- state
 
-  get logStartOffset(): Offset {
+  get localLogStartOffset(): Offset {
     return this.#parts.startOffset;
   }
   /** The offset of the next record. */

@@ -12,7 +12,7 @@ export interface RetentionLimits {
   readonly nowMs: number;
   /** Segments that end above it are kept. */
   readonly highWatermark: Offset;
-  readonly logStartOffset: Offset;
+  readonly localLogStartOffset: Offset;
   /** Undefined: nobody needs to read records before they are deleted. */
   readonly hold: RetentionHold | undefined;
   /** The limits are those for a local copy, which a timestamp in the future must not keep on the disk. */
@@ -37,12 +37,12 @@ export interface RetentionHold {
 
 /** Only whole segments are deleted, and never the active one. So it must end before its records can go. */
 export function isDueToRoll(active: Segment, limits: RetentionLimits): boolean {
-  const { config, highWatermark, logStartOffset } = limits;
+  const { config, highWatermark, localLogStartOffset } = limits;
   const { retentionBytes } = config;
   if (retentionBytes >= 0 && active.sizeBytes >= Math.max(retentionBytes, ROLLED_BYTES_MIN))
     return true;
   if (active.sizeBytes === 0 || active.nextOffset > highWatermark) return false;
-  return active.nextOffset <= logStartOffset || isOverAge(active, limits);
+  return active.nextOffset <= localLogStartOffset || isOverAge(active, limits);
 }
 
 /** Whether all records of the segment exceed the retention time. `next`: the segment after it. */
@@ -90,14 +90,14 @@ export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLi
 }
 
 function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): number {
-  const { config, highWatermark, logStartOffset } = limits;
+  const { config, highWatermark, localLogStartOffset } = limits;
   const sizeBytes = segments.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   let spareBytes = config.retentionBytes < 0 ? -1 : sizeBytes - config.retentionBytes;
   let count = 0;
   for (const segment of segments.slice(0, -1)) {
     if (segment.nextOffset > highWatermark) break;
     const isOverSize = spareBytes >= segment.sizeBytes;
-    const isBelow = segment.nextOffset <= logStartOffset;
+    const isBelow = segment.nextOffset <= localLogStartOffset;
     if (!isOverSize && !isBelow && !isOverAge(segment, limits, segments[count + 1])) break;
     count++;
     spareBytes -= segment.sizeBytes;
@@ -107,9 +107,9 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
 
 /** How many of these are kept. If the limits do not allow all, the oldest go first. */
 function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): number {
-  const { hold, nowMs, logStartOffset } = limits;
+  const { hold, nowMs, localLogStartOffset } = limits;
   if (hold === undefined) return 0;
-  const from = Math.max(hold.from, logStartOffset);
+  const from = Math.max(hold.from, localLogStartOffset);
   let bytes = 0;
   let count = 0;
   for (const segment of due.toReversed()) {

@@ -69,8 +69,8 @@ export interface RestoreHistory {
   /** The last leader epoch before the restore. */
   readonly lastEpoch: number;
   readonly log: {
-    readonly firstOffset: number;
     readonly logStartOffset: number;
+    readonly localLogStartOffset: number;
     /** Returns the leader epoch of a local record, and -1 for an offset below the local log. */
     epochAt(offset: number): number;
   };
@@ -169,7 +169,7 @@ function decideAfterRestore(
   // Only a possible repeat needs the object store, so that writes go on while the store is down.
   // Otherwise, a batch below the local log counts as one from before the restore.
   const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
-    wasUsed && lastOffset >= log.firstOffset && lastOffset < log.logStartOffset;
+    wasUsed && lastOffset >= log.logStartOffset && lastOffset < log.localLogStartOffset;
   const before = remembered.findLast((known) =>
     needsStore(known)
       ? offset === undefined || known.lastOffset < offset

@@ -204,19 +204,19 @@ class Recovery {
   // ------------------------------------------------------------------------------------- a new log
 
   #createLater(): RecoveredLog {
-    const { logStartOffset } = this.#options;
-    const segment = this.#segment(logStartOffset ?? ZERO);
+    const { localLogStartOffset } = this.#options;
+    const segment = this.#segment(localLogStartOffset ?? ZERO);
     segment.begin();
-    return { ...this.#result([segment], false, logStartOffset ?? ZERO), hasNoFiles: true };
+    return { ...this.#result([segment], false, localLogStartOffset ?? ZERO), hasNoFiles: true };
   }
 
   #create(): RecoveredLog {
-    const { directory, topicId, topic, logStartOffset } = this.#options;
+    const { directory, topicId, topic, localLogStartOffset } = this.#options;
     this.#deps.disk.makeDirectory(directory);
     writeTopicId(this.#deps.disk, directory, topicId, topic);
-    const segment = this.#segment(logStartOffset ?? ZERO);
+    const segment = this.#segment(localLogStartOffset ?? ZERO);
     segment.create();
-    return this.#result([segment], false, logStartOffset ?? ZERO);
+    return this.#result([segment], false, localLogStartOffset ?? ZERO);
   }
 
   /**
@@ -546,7 +546,7 @@ class Recovery {
   #startOffset(segments: readonly Segment[]): Offset {
     const first = segments[0]?.baseOffset ?? ZERO;
     if (this.#truncation?.isEmptied === true) return first;
-    return Math.max(this.#options.logStartOffset ?? first, first) as Offset;
+    return Math.max(this.#options.localLogStartOffset ?? first, first) as Offset;
   }
 
   #segment(baseOffset: Offset): Segment {

@@ -26,7 +26,7 @@ export interface RecoveryOptions {
   /** The log had synced records, so its directory must exist and not be empty. Default: unknown. */
   readonly heldRecords?: boolean | undefined;
   /** The log start, if it is above the start of the first segment. */
-  readonly logStartOffset?: Offset | undefined;
+  readonly localLogStartOffset?: Offset | undefined;
   /**
    * The log start as durably recorded: segments are only deleted after this is written, so the log
    * must not start later. Default: unknown.
@@ -126,7 +126,7 @@ export type AppendResult = Appended | Duplicate;
 /** What to write to the checkpoints of the data directory for a log. */
 export interface LogCheckpoint {
   readonly recoveryPoint: Offset;
-  readonly logStartOffset: Offset;
+  readonly localLogStartOffset: Offset;
   /** Call it when all checkpoints are durable. */
   readonly written: () => void;
 }

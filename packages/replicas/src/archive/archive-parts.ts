@@ -51,6 +51,6 @@ export interface ArchiveParts extends ArchiveEnvironment {
 export function continuesUploads(partition: Partition, pointer: ArchivePointer): boolean {
   const { manifest, endOffset, lastEpoch } = pointer;
   if (partition.logEndOffset < endOffset) return false;
-  if (manifest === undefined || endOffset <= partition.logStartOffset) return true;
+  if (manifest === undefined || endOffset <= partition.localLogStartOffset) return true;
   return partition.epochAt(endOffset - 1) === lastEpoch;
 }

@@ -159,7 +159,7 @@ export class BrokerArchive {
 
   /** What must happen before a leader deletes its records below `offset`. Ask again after it, until there is nothing. */
   beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
-    if (offset <= partition.firstOffset) return undefined;
+    if (offset <= partition.logStartOffset) return undefined;
     if (this.points.limitOf(partition) < Infinity) return this.points.makeWay(partition);
     if (!this.startsInPointer(partition)) return undefined;
     return this.#of(partition).uploader.commit((pointer) =>
@@ -174,8 +174,9 @@ export class BrokerArchive {
       if (partition.leader !== undefined) this.#review(this.#of(partition));
       if (partition.follower === undefined || !partition.pointer.isTiered) continue;
       // A fast producer fills a small disk between two regular runs of retention.
-      if (this.#followed.get(partition) !== partition.logStartOffset) applyRetention(partition);
-      this.#followed.set(partition, partition.logStartOffset);
+      if (this.#followed.get(partition) !== partition.localLogStartOffset)
+        applyRetention(partition);
+      this.#followed.set(partition, partition.localLogStartOffset);
     }
   };
 
@@ -211,12 +212,12 @@ export class BrokerArchive {
     const { uploader, retention, expiry } = led;
     const { partition } = uploader;
     if (!uploader.leads || !partition.knowsLatest || partition.isHidden) return undefined;
-    const { pointer, isTiered, firstOffset } = partition;
+    const { pointer, isTiered, logStartOffset } = partition;
     const isMarked = (): boolean => this.points.limitOf(partition) < Infinity;
     // The point uploads what is due.
     if (isMarked()) return undefined;
     if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
-    if (firstOffset > partition.logStartOffset && firstOffset <= partition.highWatermark)
+    if (logStartOffset > partition.localLogStartOffset && logStartOffset <= partition.highWatermark)
       return () => uploader.followStart();
     led.localFrom = isTiered ? undefined : (led.localFrom ?? pointer.endOffset);
     if (pointer.isTiered && pointer.startOffset >= (led.localFrom ?? Infinity))

@@ -207,7 +207,7 @@ export class PointUploads {
       ? earlier.tail.filter(({ endOffset }) => endOffset > manifestEnd)
       : [];
     const tail = reusedBlocks(usable, end);
-    const from = Math.max(tail.at(-1)?.endOffset ?? manifestEnd, log.logStartOffset);
+    const from = Math.max(tail.at(-1)?.endOffset ?? manifestEnd, log.localLogStartOffset);
     for (let offset = from; offset < end; check()) {
       const block = await tails.add(topicId, await uploader.read(offset, end));
       tail.push(block);

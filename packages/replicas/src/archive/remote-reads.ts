@@ -39,13 +39,15 @@ export class RemoteReads {
     wanted: number | 'latest',
     upTo: Offset,
   ): Promise<TimestampedOffset | undefined> {
-    const { log, pointer, logStartOffset, firstOffset, name } = partition;
-    const isRemote = firstOffset < logStartOffset;
+    const { log, pointer, localLogStartOffset, logStartOffset, name } = partition;
+    const isRemote = logStartOffset < localLogStartOffset;
     let found = await log.offsetForTimestamp(wanted, upTo);
     // Local retention may have deleted segments during the search.
-    const searchedBelow = isRemote ? Math.max(pointer.endOffset, logStartOffset) : logStartOffset;
-    const hasSkipped = hasRemotePart(partition.pointer) && log.logStartOffset > searchedBelow;
-    if (hasSkipped || (found?.offset ?? firstOffset) < firstOffset)
+    const searchedBelow = isRemote
+      ? Math.max(pointer.endOffset, localLogStartOffset)
+      : localLogStartOffset;
+    const hasSkipped = hasRemotePart(partition.pointer) && log.localLogStartOffset > searchedBelow;
+    if (hasSkipped || (found?.offset ?? logStartOffset) < logStartOffset)
       throw new ApiError(
         'OFFSET_NOT_AVAILABLE',
         `${name} has changed during the search: try again`,
@@ -63,7 +65,12 @@ export class RemoteReads {
   endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | Loading {
     const { manifest, isTiered, lastEpoch, endOffset } = partition.pointer;
     const local = partition.endOffsetForEpoch(epoch);
-    if (!isTiered || !manifest || epoch >= lastEpoch || local.endOffset > partition.logStartOffset)
+    if (
+      !isTiered ||
+      !manifest ||
+      epoch >= lastEpoch ||
+      local.endOffset > partition.localLogStartOffset
+    )
       return local;
     const root = this.#remote.peekPage(manifest);
     if (root instanceof Loading) return root;

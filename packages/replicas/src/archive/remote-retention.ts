@@ -35,9 +35,9 @@ export class RemoteRetention {
   }
 
   get isDue(): boolean {
-    const { pointer, logStartOffset } = this.#uploader.partition;
+    const { pointer, localLogStartOffset } = this.#uploader.partition;
     if (pointer.manifest === undefined) return false;
-    if (!pointer.isTiered && logStartOffset <= pointer.startOffset) return false;
+    if (!pointer.isTiered && localLogStartOffset <= pointer.startOffset) return false;
     if (this.#oldest?.from !== pointer.startOffset || this.keptBytes > 0) return true;
     return this.#isExpired(this.#oldest.range, this.#spareBytes(pointer.bytes));
   }
@@ -76,13 +76,17 @@ export class RemoteRetention {
       return { ...startingAt(pointer, from), bytes };
     });
     this.#oldest = oldest;
-    if (uploader.leads && pointer.isTiered && uploader.partition.firstOffset > pointer.startOffset)
+    if (
+      uploader.leads &&
+      pointer.isTiered &&
+      uploader.partition.logStartOffset > pointer.startOffset
+    )
       deleted(hold);
   }
 
   #isExpired(range: Range, spareBytes: number): boolean {
     const { pointer, log } = this.#uploader.partition;
-    if (!hasRemotePart(pointer)) return range.endOffset <= log.logStartOffset;
+    if (!hasRemotePart(pointer)) return range.endOffset <= log.localLogStartOffset;
     const { retentionMs } = log.config;
     return spareBytes >= range.bytes || (retentionMs >= 0 && this.#ageMs(range) > retentionMs);
   }

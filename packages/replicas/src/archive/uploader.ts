@@ -66,15 +66,15 @@ export class Uploader {
   /** What the next range continues. A mere backup starts over if it no longer fits the log. */
   get uploaded(): Uploaded {
     const { partition } = this;
-    const { pointer, log, firstOffset } = partition;
+    const { pointer, log, logStartOffset } = partition;
     if (hasRemotePart(pointer)) return pointer;
     const fits =
       pointer.manifest !== undefined &&
-      pointer.endOffset > firstOffset &&
+      pointer.endOffset > logStartOffset &&
       continuesUploads(partition, pointer) &&
       this.removedBelow <= pointer.endOffset &&
       !(log.config.isCompacted && pointer.bytes > 2 * log.sizeBytes);
-    return fits ? startingAt(pointer, firstOffset) : nothingAt(firstOffset);
+    return fits ? startingAt(pointer, logStartOffset) : nothingAt(logStartOffset);
   }
 
   /** A copy of the log that ends below this offset cannot be continued: it might never get a tombstone or a marker. */
@@ -88,7 +88,7 @@ export class Uploader {
   dueBytes(upTo: number): number {
     const { partition } = this;
     const { clock, options } = this.#parts;
-    const from = Math.max(this.uploaded.endOffset, partition.logStartOffset);
+    const from = Math.max(this.uploaded.endOffset, partition.localLogStartOffset);
     if (from >= upTo) return 0;
     const nowMs = clock.monotonicMs();
     this.#waitingSinceMs ??= nowMs;
@@ -137,7 +137,7 @@ export class Uploader {
       const isOvertaken = before.manifest !== undefined && this.removedBelow > before.endOffset;
       if (now.manifest?.key !== replaced?.key || (isOvertaken && !now.isTiered)) return undefined;
       const isTiered = hasRemotePart(now) || partition.isTiered;
-      return { ...startingAt(after, partition.firstOffset), isTiered };
+      return { ...startingAt(after, partition.logStartOffset), isTiered };
     }, scope);
     this.#waitingSinceMs = undefined;
   }
@@ -162,7 +162,7 @@ export class Uploader {
     assert(read !== undefined, 'an upload always gets memory');
     this.checkLeads();
     const end = endOffsetOf(read);
-    if (end === undefined || from < log.logStartOffset)
+    if (end === undefined || from < log.localLogStartOffset)
       throw unavailable(`offset ${from} of ${name} was deleted during its upload`);
     // A view would keep all that the log has read in memory.
     const batches = 2 * read.length < read.buffer.byteLength ? new Uint8Array(read) : read;
@@ -210,9 +210,9 @@ export class Uploader {
 
   /** Deletes locally what the pointer has deleted. */
   followStart(): void {
-    const { firstOffset, logStartOffset, highWatermark, log } = this.partition;
-    if (firstOffset <= logStartOffset || firstOffset > highWatermark) return;
-    log.deleteRecordsBefore(firstOffset);
+    const { logStartOffset, localLogStartOffset, highWatermark, log } = this.partition;
+    if (logStartOffset <= localLogStartOffset || logStartOffset > highWatermark) return;
+    log.deleteRecordsBefore(logStartOffset);
     this.#role.boundsMoved();
   }
 
@@ -233,7 +233,7 @@ export class Uploader {
 
   #fillsRange(from: number, upTo: number): boolean {
     const { partition } = this;
-    if (from >= upTo || from < partition.logStartOffset) return false;
+    if (from >= upTo || from < partition.localLogStartOffset) return false;
     return (
       bytesFrom(partition, from) - bytesFrom(partition, upTo) >= this.#parts.options.rangeBytes
     );
@@ -246,7 +246,7 @@ export class Uploader {
     this.checkLeads();
     const { topicId, number: partition, log } = this.partition;
     const { leaderEpoch } = this.#role.replica;
-    let offset = Math.max(before.endOffset, log.logStartOffset);
+    let offset = Math.max(before.endOffset, log.localLogStartOffset);
     const key = rangeKey(scope, { topicId, partition, offset, leaderEpoch }, random);
     const range = new RangeWriter(key, root, producers, crc32c);
     const taken: Uint8Array[] = [];

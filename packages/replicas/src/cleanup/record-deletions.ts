@@ -110,7 +110,7 @@ export class RecordDeletions {
         await first;
         if (partition.leader !== role) return this.#review(deletion);
       }
-      if (offset > partition.logStartOffset) {
+      if (offset > partition.localLogStartOffset) {
         partition.log.deleteRecordsBefore(offset);
         role.boundsMoved();
       }
@@ -212,7 +212,7 @@ export class RecordDeletions {
       id === this.#deps.localId || (role.followerStarts.get(id) ?? 0) >= offset;
     if (!isSaved || !role.replica.isr.every(hasIt)) return;
     this.#remove(deletion);
-    done({ kind: 'deleted', logStartOffset: partition.firstOffset });
+    done({ kind: 'deleted', logStartOffset: partition.logStartOffset });
   }
 
   #refuse(deletion: Deletion, refusal: Refusal): void {

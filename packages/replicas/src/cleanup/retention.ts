@@ -129,7 +129,7 @@ export class Retention {
 
   #apply(partition: Partition): number {
     const { archive, clock } = this.#deps;
-    const { log, leader: role, highWatermark, logStartOffset: before } = partition;
+    const { log, leader: role, highWatermark, localLogStartOffset: before } = partition;
     let keptBytes = 0;
     const holdNow = (): RetentionHold | undefined =>
       this.#holdOf(partition, (bytes) => (keptBytes = bytes));
@@ -140,7 +140,7 @@ export class Retention {
     log.applyRetention(clock.wallMs(), highWatermark, hold);
     if (role === undefined) return keptBytes;
     const deleted = (by: RetentionHold | undefined): void => this.#deleted(partition, role, by);
-    if (partition.logStartOffset > before) deleted(hold);
+    if (partition.localLogStartOffset > before) deleted(hold);
     if (!isPaused) keptBytes += archive.expire(partition, { holdNow, deleted });
     this.#noteKept(role, keptBytes);
     return keptBytes;
@@ -166,7 +166,7 @@ export class Retention {
   /** `local.retention.*`. Followers only roll their segments by it, and delete what their leader has deleted. */
   #applyLocal(partition: Partition): void {
     const { clock, space } = this.#deps;
-    const { log, leader: role, highWatermark, pointer, logStartOffset: before } = partition;
+    const { log, leader: role, highWatermark, pointer, localLogStartOffset: before } = partition;
     const settings = this.#settingsOf(partition);
     if (settings === undefined) return;
     const isUploaded = role !== undefined && hasRemotePart(pointer);
@@ -180,12 +180,12 @@ export class Retention {
       keepFrom(isUploaded ? uploadedTo : before),
       limits,
     );
-    if (partition.logStartOffset > before) role?.boundsMoved();
+    if (partition.localLogStartOffset > before) role?.boundsMoved();
   }
 
   #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
-    if (hold === undefined || hold.from >= partition.firstOffset) this.#gaveUp.delete(role);
+    if (hold === undefined || hold.from >= partition.logStartOffset) this.#gaveUp.delete(role);
     // Share partitions report the loss of delayed jobs themselves.
     else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
   }
@@ -204,7 +204,7 @@ export class Retention {
     const settings = this.#settingsOf(partition);
     if (settings === undefined || this.#needsRoom(partition)) return undefined;
     if (!settings.groupProtectsRetention) return this.#holdForDelays(partition, kept);
-    const { leader: role, firstOffset: start } = partition;
+    const { leader: role, logStartOffset: start } = partition;
     if (role === undefined) {
       if (isMutated('followers-delete-alone')) return undefined;
       return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
@@ -223,7 +223,7 @@ export class Retention {
   /** Extends the retention time by the longest delay at most. */
   #holdForDelays(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const { image, floors, lease } = this.#deps;
-    const { leader: role, firstOffset: start, log, topicId } = partition;
+    const { leader: role, logStartOffset: start, log, topicId } = partition;
     const { topicsByName, topicsById } = image();
     if (!topicsByName.has(SHARE_STATE_TOPIC) || topicsById.get(topicId)?.internal) return undefined;
     const lowest = role && lease.isValid() ? floors.lowestOfShareGroups(role) : undefined;
@@ -247,7 +247,7 @@ export class Retention {
       partition: partition.name,
       group: lowest.kind === 'known' ? lowest.group : 'unknown: its coordinator has not reported',
       unreadFrom: from,
-      logStart: partition.firstOffset,
+      logStart: partition.logStartOffset,
       do:
         'start or reset the group, or delete it; group.protects.retention.bytes and ' +
         'group.protects.retention.ms of the topic limit how long retention waits',

@@ -59,7 +59,7 @@ export class DamageChecks {
     }
     const { log, highWatermark } = partition;
     const end = isClient ? highWatermark : log.logEndOffset;
-    if (offset < log.logStartOffset || offset >= end) return;
+    if (offset < log.localLogStartOffset || offset >= end) return;
     if (this.#checking.has(partition)) return;
     if (isClient && this.#forClients >= CLIENT_CHECKS_MAX) return;
     const found = this.#lastIntact.get(partition);

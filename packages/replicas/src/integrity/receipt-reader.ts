@@ -101,7 +101,7 @@ export class ReceiptReader {
     const { log } = partition;
     // A young log is read from memory until it has its own files.
     if (log.isInJournal) await log.flush();
-    const isRemote = (): boolean => offset < log.logStartOffset && partition.pointer.isTiered;
+    const isRemote = (): boolean => offset < log.localLogStartOffset && partition.pointer.isTiered;
     const remote = isRemote() ? await this.#deps.remote.batchAt(partition, offset) : undefined;
     const bytes = remote?.batches ?? (await log.readStored(offset as Offset));
     const meanwhile = withoutReading(partition, claim);
@@ -155,8 +155,8 @@ function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck
     };
   if (!partition.isOpen) return { state: 'UNAVAILABLE', message: 'the log is not open: try again' };
   const { syncedEndOffset, logEndOffset } = partition.log;
-  if (claim.offset < partition.firstOffset) {
-    return { state: 'DELETED', message: `the log starts at offset ${partition.firstOffset}` };
+  if (claim.offset < partition.logStartOffset) {
+    return { state: 'DELETED', message: `the log starts at offset ${partition.logStartOffset}` };
   }
   if (claim.offset < syncedEndOffset) return undefined;
   return {

@@ -79,7 +79,9 @@ export class LocalRange implements LogRange {
         // A new role may have truncated the log, and retention trims the index of aborted transactions.
         const mayLackAborts =
           upTo === 'stable' &&
-          (partition.leader !== leader || !partition.isOpen || offset < partition.logStartOffset);
+          (partition.leader !== leader ||
+            !partition.isOpen ||
+            offset < partition.localLogStartOffset);
         if (mayLackAborts || partition.follower !== follower) return { kind: 'stale' };
         return withLocalAborts(partition, options, bytes);
       },

@@ -59,12 +59,12 @@ export class PartitionQueries {
     const held = this.#deps.table.find(topicId, number);
     const replica = held?.leader?.replica;
     if (held === undefined || replica === undefined) return undefined;
-    const { firstOffset: logStartOffset, highWatermark, logEndOffset } = held;
+    const { logStartOffset, highWatermark, logEndOffset } = held;
     return {
       held,
       leaderEpoch: replica.leaderEpoch,
       logStartOffset,
-      localStartOffset: held.logStartOffset,
+      localLogStartOffset: held.localLogStartOffset,
       highWatermark,
       lastStableOffset: held.lastStableOffset,
       logEndOffset,
@@ -174,14 +174,14 @@ async function offsetIn(
   remote: RemoteReads,
 ): Promise<OffsetAnswer> {
   const end = endOf(partition, upTo);
-  const { firstOffset, logStartOffset, pointer } = partition;
-  if (spec === 'earliest') return boundOf(partition, firstOffset);
+  const { logStartOffset, localLogStartOffset, pointer } = partition;
+  if (spec === 'earliest') return boundOf(partition, logStartOffset);
   if (spec === 'earliestLocal')
-    return boundOf(partition, Math.max(firstOffset, logStartOffset) as Offset);
+    return boundOf(partition, Math.max(logStartOffset, localLogStartOffset) as Offset);
   if (spec === 'latestTiered' || spec === 'earliestPending') {
     if (!hasRemotePart(pointer))
       return spec === 'earliestPending' && partition.isTiered
-        ? boundOf(partition, firstOffset)
+        ? boundOf(partition, logStartOffset)
         : NOT_FOUND;
     if (spec === 'earliestPending') return boundOf(partition, pointer.endOffset as Offset);
     return {

@@ -120,7 +120,7 @@ export class PartitionReader {
     const from = this.#deps.readChecks.divergence(partition, options);
     if (from instanceof Loading) return whileLoading(attempt, from);
     if (from !== undefined) {
-      const ends = { highWatermark, lastStableOffset, logStartOffset: partition.firstOffset };
+      const ends = { highWatermark, lastStableOffset, logStartOffset: partition.logStartOffset };
       return this.#decline(attempt, { kind: 'diverging', from, ...ends });
     }
     this.#deps.readChecks.checkRange(partition, options.offset as Offset);
@@ -136,7 +136,7 @@ export class PartitionReader {
       isMutated('watermark-read-twice') && upTo === 'stable' && offset < attempt.lastStableOffset;
     const end = endOf(partition, readsAgain ? 'committed' : upTo);
     if (offset >= end || (maxBytes === 0 && !atLeastOne)) return recordsOf(attempt);
-    const range = offset < partition.logStartOffset ? this.#remote : this.#local;
+    const range = offset < partition.localLogStartOffset ? this.#remote : this.#local;
     const read = range.read(partition, options, end);
     if (!(read instanceof Promise)) return this.#finish(attempt, read);
     return read.then(
@@ -213,7 +213,7 @@ const recordsOf = (
   highWatermark,
   lastStableOffset,
   aborted,
-  logStartOffset: held.firstOffset,
+  logStartOffset: held.logStartOffset,
 });
 
 /** If the replica stays in use despite damage, names the damaged part to the reader. */

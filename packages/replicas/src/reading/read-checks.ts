@@ -83,12 +83,13 @@ export class ReadChecks {
       throw new ApiError('UNKNOWN_LEADER_EPOCH', message);
     }
     const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: offset as Offset };
-    const { firstOffset: logStartOffset, logEndOffset } = partition;
+    const { logStartOffset, localLogStartOffset, logEndOffset } = partition;
     const own = this.#deps.remote.endOfEpoch(partition, position.lastEpoch);
     if (own instanceof Loading) return own;
     const verdict = judgePosition(
-      { logStartOffset, logEndOffset, endOffsetForEpoch: () => own },
+      { localLogStartOffset, logEndOffset, endOffsetForEpoch: () => own },
       position,
+      logStartOffset,
     );
     if (verdict.kind !== 'diverging') return undefined;
     this.#assertCertain(partition);
@@ -104,7 +105,7 @@ export class ReadChecks {
    * out of range if this broker knows that it still leads, and what was committed before its epoch.
    */
   checkRange(partition: Partition, offset: Offset): void {
-    const { firstOffset: logStartOffset, logEndOffset, name } = partition;
+    const { logStartOffset, logEndOffset, name } = partition;
     if (offset >= logStartOffset && offset <= logEndOffset) return;
     if (!this.isCertain || !partition.knowsLatest) {
       // Renew it for the next attempt.

@@ -165,7 +165,7 @@ export class LeaderLink {
       isDiskFull: false,
       gotDamage: false,
       held: undefined,
-      leaderStart: partition.logStartOffset,
+      leaderStart: partition.localLogStartOffset,
     };
     this.#followed.set(partition, followed);
     if (this.#stream !== undefined) this.#perform(followed, role.replica.attach());
@@ -438,7 +438,7 @@ export class LeaderLink {
         leaderEpoch: part.leaderEpoch as LeaderEpoch,
         error: errorCodeOf(part.error),
         highWatermark: part.highWatermark as Offset,
-        logStartOffset: part.logStartOffset as Offset,
+        localLogStartOffset: part.logStartOffset as Offset,
         logEndOffset: part.logEndOffset as Offset | undefined,
         isUnconfirmed: part.isUnconfirmed,
         diverging: part.diverging as EpochEnd | undefined,
@@ -608,9 +608,9 @@ export class LeaderLink {
   }
 
   #startsOf(partition: Partition, role: FollowerRole): ReturnType<FollowerReads['report']> {
-    const logStartOffset = this.#deps.starts.saved(partition);
-    const reported = this.#deps.followerReads?.report(partition, role, logStartOffset);
-    return reported ?? { logStartOffset, readableFrom: undefined };
+    const localLogStartOffset = this.#deps.starts.saved(partition);
+    const reported = this.#deps.followerReads?.report(partition, role, localLogStartOffset);
+    return reported ?? { logStartOffset: localLogStartOffset, readableFrom: undefined };
   }
 
   readonly #flush = (): void => {

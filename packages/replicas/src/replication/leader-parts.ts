@@ -20,7 +20,7 @@ export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
  * out of sync, but it has not waited for a broker that gets a partition back and still has its old log.
  */
 export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean =>
-  log.logEndOffset < part.gapsBelow && log.logEndOffset > log.logStartOffset;
+  log.logEndOffset < part.gapsBelow && log.logEndOffset > log.localLogStartOffset;
 
 /** Prepares the log for these parts. More may be added while this runs. */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
@@ -40,7 +40,7 @@ export function appendFromLeader(
   nowMs: number,
   leaderEpoch: LeaderEpoch,
 ): void {
-  const { logStartOffset: start, logEndOffset: end } = log;
+  const { localLogStartOffset: start, logEndOffset: end } = log;
   const base = baseOffsetAt(batches);
   const isWithin = start === end && base < start && start < nextOffsetAt(batches);
   if (isWithin) log.truncateFullyAndStartAt(base, log.producersBelow(start));

@@ -21,8 +21,8 @@ export class LogStarts {
   }
 
   /** The start that a crash does not undo. */
-  saved({ name, logStartOffset }: Partition): Offset {
-    return logStartOffset === 0 ? logStartOffset : this.#deps.directory.savedStart(name);
+  saved({ name, localLogStartOffset }: Partition): Offset {
+    return localLogStartOffset === 0 ? localLogStartOffset : this.#deps.directory.savedStart(name);
   }
 
   /**
@@ -33,7 +33,7 @@ export class LogStarts {
     const { directory, logger } = this.#deps;
     const { name, log } = partition;
     if (leaderStart === 0 || leaderStart > partition.highWatermark) return;
-    if (leaderStart > partition.logStartOffset) log.deleteRecordsBefore(leaderStart);
+    if (leaderStart > partition.localLogStartOffset) log.deleteRecordsBefore(leaderStart);
     if (directory.savedStart(name) >= leaderStart) return;
     directory.saveStart(name).then(saved, (error: unknown) => {
       const facts = { partition: name, why: messageOf(error) };

@@ -218,11 +218,11 @@ export class ReplicationSession {
     const overtaken = this.#subscriptions.get(handle);
     if (overtaken !== undefined) this.copies.overtaken(overtaken);
     this.drop(handle);
-    const { logStartOffset } = log;
-    const producers = log.producersBelow(logStartOffset);
+    const { localLogStartOffset } = log;
+    const producers = log.producersBelow(localLogStartOffset);
     const error = ERRORS.OFFSET_OUT_OF_RANGE.number;
     this.#put(
-      leaderPart({ handle, leaderEpoch, error, logStartOffset, producers }),
+      leaderPart({ handle, leaderEpoch, error, logStartOffset: localLogStartOffset, producers }),
       producers.length,
     );
   }
@@ -271,11 +271,11 @@ export class ReplicationSession {
   /** `gapsBelow`: see `LeaderPart`. */
   #queue(subscription: Subscription, batches: Uint8Array, gapsBelow = NO_GAPS): void {
     const { partition, handle, leaderEpoch } = subscription;
-    const { highWatermark, logStartOffset } = partition;
+    const { highWatermark, localLogStartOffset } = partition;
     const { isVerified } = partition.state;
     const isFirst = subscription.watermarkSent < 0;
     subscription.watermarkSent = highWatermark;
-    subscription.startSent = logStartOffset;
+    subscription.startSent = localLogStartOffset;
     subscription.verifiedSent = isVerified;
     this.#watermarks.delete(subscription);
     this.#put(
@@ -284,7 +284,7 @@ export class ReplicationSession {
         leaderEpoch,
         error: 0,
         highWatermark,
-        logStartOffset,
+        logStartOffset: localLogStartOffset,
         diverging: undefined,
         producers: NOTHING,
         gapsBelow,
@@ -390,7 +390,7 @@ export class ReplicationSession {
     subscription.isBehind = false;
     if (subscription.hasEnded) return;
     const { handle, leaderEpoch, partition } = subscription;
-    if (error.kind === 'outOfRange' && subscription.sent < partition.logStartOffset) {
+    if (error.kind === 'outOfRange' && subscription.sent < partition.localLogStartOffset) {
       this.restartFollower(handle, leaderEpoch, partition);
     } else {
       if (error.kind === 'corrupt') partition.cannotCopy(this.brokerId, subscription.sent);
@@ -422,7 +422,7 @@ export class ReplicationSession {
     for (const subscription of this.#watermarks) {
       const { watermarkSent, startSent, verifiedSent, partition } = subscription;
       const hasMoved =
-        watermarkSent < partition.highWatermark || startSent < partition.logStartOffset;
+        watermarkSent < partition.highWatermark || startSent < partition.localLogStartOffset;
       if (hasMoved || verifiedSent !== partition.state.isVerified)
         this.#queue(subscription, NOTHING);
     }

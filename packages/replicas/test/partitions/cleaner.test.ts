@@ -46,7 +46,7 @@ const textOf = (bytes: Uint8Array | null): string => utf8Decode(bytes ?? new Uin
 async function valuesOn(world: PartitionWorld, id: number): Promise<string[]> {
   const { log } = world.partition(id, 'prices');
   const found: string[] = [];
-  let from = log.logStartOffset;
+  let from = log.localLogStartOffset;
   while (from < log.logEndOffset) {
     const bytes = await log.read(from, 2 ** 20, log.logEndOffset, true);
     for (const { at } of batchesOf(bytes)) {
@@ -69,7 +69,7 @@ test('every replica keeps the latest record of each key', async () => {
     await world.world.until('the logs are compacted', areSmall, 60_000);
     for (const id of ALL) {
       const { log } = world.partition(id, 'prices');
-      expect([log.logStartOffset, log.logEndOffset]).toEqual([0, 60]);
+      expect([log.localLogStartOffset, log.logEndOffset]).toEqual([0, 60]);
       expect(await valuesOn(world, id)).toEqual(
         expect.arrayContaining(
           Array.from({ length: KEYS }, (_, key) => `k${key}=${155 + key} at ${55 + key}`),

@@ -101,7 +101,7 @@ test('after an unclean election, the new leader may end within a gap of the old 
     await inSync(world, [1, 2]);
     const { log, highWatermark } = world.partition(1, 'orders');
     expect([log.logEndOffset, highWatermark]).toEqual([7, 7]);
-    const bytes = await log.read(log.logStartOffset, 2 ** 20, log.logEndOffset, true);
+    const bytes = await log.read(log.localLogStartOffset, 2 ** 20, log.logEndOffset, true);
     const found = [...batchesOf(bytes)].flatMap(({ at }) => decodeRecords(bytes, at));
     // Compaction had removed the first record here. What it had removed in the gap is back.
     expect(found.map(({ offset }) => offset)).toEqual([1, 2, 3, 4, 5, 6]);

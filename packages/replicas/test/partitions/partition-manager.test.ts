@@ -226,7 +226,10 @@ describe('a log that fails', () => {
       await world.boot(3);
       await inSync(world, [1, 2, 3], 5000);
       await world.converge('orders', 0, ALL);
-      expect(world.partition(3, 'orders')).toMatchObject({ logStartOffset: 0, logEndOffset: 100 });
+      expect(world.partition(3, 'orders')).toMatchObject({
+        localLogStartOffset: 0,
+        logEndOffset: 100,
+      });
       expect(events(world, 3)).toContain('a partition directory was set aside');
     });
   });

@@ -354,7 +354,7 @@ describe('three brokers', () => {
       world.fence(3);
       const big = 'x'.repeat(30_000);
       for (let at = 0; at < 30; at++) await client.produce(1, 'orders', [big]);
-      const start = (id: number): number => world.partition(id, 'orders').logStartOffset;
+      const start = (id: number): number => world.partition(id, 'orders').localLogStartOffset;
       await world.world.until('old segments are deleted', () => start(1) > 10, 3000);
       await world.boot(3);
       await isr(world, [1, 2, 3], 3000);
@@ -425,7 +425,7 @@ describe('what is known of producers', () => {
       await world.boot(2);
       await world.converge('orders', 0, [1, 2]);
       const follower = world.partition(2, 'orders').log;
-      expect(follower.logStartOffset).toBeGreaterThan(0);
+      expect(follower.localLogStartOffset).toBeGreaterThan(0);
       expect(follower.producerSnapshot()).toEqual(log.producerSnapshot());
       // After a restart too: the log itself does not tell.
       await world.kill(2);

@@ -22,7 +22,7 @@ const RECORD = ['x'.repeat(30_000)];
 
 /** Where the log of `orders` starts on each broker. */
 const starts = (world: PartitionWorld, ids: readonly number[] = ALL): number[] =>
-  ids.map((id) => world.partition(id, 'orders').logStartOffset);
+  ids.map((id) => world.partition(id, 'orders').localLogStartOffset);
 
 const fill = async (client: TestClient, leader: number, records: number): Promise<void> => {
   for (let at = 0; at < records; at++) await client.produce(leader, 'orders', RECORD);

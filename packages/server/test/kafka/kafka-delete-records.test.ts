@@ -25,7 +25,7 @@ async function deleteBefore(
 }
 
 const startsOf = (world: PartitionWorld): number[] =>
-  ALL.map((id) => world.partition(id, 'orders').logStartOffset);
+  ALL.map((id) => world.partition(id, 'orders').localLogStartOffset);
 
 test('deleted records are gone on all replicas, and stay so after a power cut', async () => {
   const world = new PartitionWorld();

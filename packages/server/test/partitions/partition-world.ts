@@ -472,7 +472,7 @@ export class PartitionWorld {
       10_000,
       () => JSON.stringify(ids.map((id) => this.describe(id, topic, number))),
     );
-    const from = Math.max(...held().map(({ logStartOffset }) => logStartOffset));
+    const from = Math.max(...held().map(({ localLogStartOffset }) => localLogStartOffset));
     const contents = await Promise.all(held().map((partition) => contentOf(partition, from)));
     for (const content of contents.slice(1)) {
       if (content.join() !== contents[0]?.join()) throw new Error('replicas differ below the HW');

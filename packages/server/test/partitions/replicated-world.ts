@@ -58,7 +58,7 @@ export async function compactOn(
   keeps: (offset: number) => boolean,
 ): Promise<number[]> {
   const { log } = world.partition(id, 'orders');
-  const upTo = log.segments.at(-1)?.baseOffset ?? log.logStartOffset;
+  const upTo = log.segments.at(-1)?.baseOffset ?? log.localLogStartOffset;
   const end = log.logEndOffset;
   await log.allowGapsBelow(upTo);
   await world.stop(id);

@@ -223,13 +223,13 @@ class InjuriesRun {
       case 'checkpoint':
         return await this.#checkpoint(directory, log);
       case 'retain': {
-        const most = Math.max(log.logStartOffset, this.#checkpointed);
-        const to = this.#prng.integer(log.logStartOffset, most);
+        const most = Math.max(log.localLogStartOffset, this.#checkpointed);
+        const to = this.#prng.integer(log.localLogStartOffset, most);
         this.#note(`delete records before ${to}`);
         if (to > log.logEndOffset) return;
         log.deleteRecordsBefore(to as Offset);
         log.applyRetention(NOW_MS, this.#checkpointed as Offset);
-        this.#start = log.logStartOffset;
+        this.#start = log.localLogStartOffset;
         await new Promise(setImmediate);
         return;
       }
@@ -271,7 +271,7 @@ class InjuriesRun {
     await directory.checkpoint(new Map([[NAME, highWatermark]]));
     this.#syncedTo(log.syncedEndOffset);
     this.#checkpointed = log.recoveryPoint;
-    this.#startAtLeast = log.logStartOffset;
+    this.#startAtLeast = log.localLogStartOffset;
     this.#isStartUnknown = false;
     this.#note(`checkpoint at ${this.#checkpointed}, start ${this.#startAtLeast}`);
   }
@@ -283,8 +283,8 @@ class InjuriesRun {
   }
 
   #truncate(log: PartitionLog): void {
-    const sure = Math.max(log.logStartOffset, this.#checkpointed);
-    const from = this.#prng.chance(0.8) ? sure : log.logStartOffset;
+    const sure = Math.max(log.localLogStartOffset, this.#checkpointed);
+    const from = this.#prng.chance(0.8) ? sure : log.localLogStartOffset;
     if (from > log.logEndOffset) return;
     const to = this.#prng.integer(from, log.logEndOffset) as Offset;
     let end: number;
@@ -350,7 +350,7 @@ class InjuriesRun {
       if (log.state === 'closed') {
         this.#syncedTo(end);
         this.#checkpointed = end;
-        this.#startAtLeast = log.logStartOffset;
+        this.#startAtLeast = log.localLogStartOffset;
         this.#isStartUnknown = false;
       }
     }
@@ -426,7 +426,7 @@ class InjuriesRun {
 
   /** Throws a LogError if the log finds the damage only now, and an Error if nothing reports it. */
   async #checkRestart({ directory, log }: Life): Promise<void> {
-    const { logStartOffset: start, logEndOffset: end } = log;
+    const { localLogStartOffset: start, logEndOffset: end } = log;
     this.#note(`opened: ${start} to ${end}`);
     const must = this.#injured === undefined ? this.#synced : this.#checkpointed;
     // A power cut may remove all of a young log that was never synced.
@@ -508,7 +508,7 @@ class InjuriesRun {
 
 async function valuesOf(log: PartitionLog): Promise<Map<number, string>> {
   const values = new Map<number, string>();
-  let next = log.logStartOffset;
+  let next = log.localLogStartOffset;
   while (next < log.logEndOffset) {
     const bytes = await log.read(next, 4096, log.logEndOffset, true);
     if (bytes.length === 0)

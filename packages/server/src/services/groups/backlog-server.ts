@@ -53,7 +53,7 @@ export class BacklogServer {
       const from = Math.max(position.offset, logStartOffset);
       const isRead = position.offset < 0 || from >= highWatermark;
       const read = (): Promise<Unread> => this.#firstUnread(position, from, room);
-      const isLocal = from >= led.localStartOffset;
+      const isLocal = from >= led.localLogStartOffset;
       const unread = isRead ? {} : await (isLocal ? read() : this.#inTime(untilMs, read));
       found.push({ ...bounds, ...unread });
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
