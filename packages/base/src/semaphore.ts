@@ -1,17 +1,20 @@
 import { Fifo } from './fifo.ts';
 
-/** First come, first served. */
+/** A waiting `urgent` task gets a slot before all `normal` ones. */
+export type Priority = 'urgent' | 'normal';
+
+/** Limits how many tasks run at once. Tasks of the same priority start in the order of their calls. */
 export class Semaphore {
   #free: number;
-  readonly #waiting = new Fifo<() => void>();
+  readonly #waiting = { urgent: new Fifo<() => void>(), normal: new Fifo<() => void>() };
 
   constructor(count: number) {
     this.#free = count;
   }
 
   /** Takes a free slot and returns undefined, or returns a promise that resolves when the caller has one. Call `release` afterwards. */
-  reserve(): Promise<void> | undefined {
-    if (this.#free <= 0) return new Promise((resume) => this.#waiting.push(resume));
+  reserve(priority: Priority = 'normal'): Promise<void> | undefined {
+    if (this.#free <= 0) return new Promise((resume) => this.#waiting[priority].push(resume));
     this.#free--;
     return undefined;
   }
@@ -33,8 +36,11 @@ export class Semaphore {
   }
 
   /** Holds a slot while `work` runs. If a slot is free, `work` starts before this call returns. */
-  async runEagerly<Result>(work: () => Result | PromiseLike<Result>): Promise<Result> {
-    const turn = this.reserve();
+  async runEagerly<Result>(
+    work: () => Result | PromiseLike<Result>,
+    priority?: Priority,
+  ): Promise<Result> {
+    const turn = this.reserve(priority);
     if (turn !== undefined) await turn;
     try {
       return await work();
@@ -43,9 +49,9 @@ export class Semaphore {
     }
   }
 
-  /** Gives a slot back, to the caller that has waited longest if there is one. */
+  /** Gives a slot back, to the next waiting caller if there is one. */
   release(): void {
-    const next = this.#waiting.shift();
+    const next = this.#waiting.urgent.shift() ?? this.#waiting.normal.shift();
     if (next === undefined) this.#free++;
     else next();
   }

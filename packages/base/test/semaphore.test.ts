@@ -47,3 +47,13 @@ test('a released slot goes to a waiting caller, not to a new one', async () => {
   expect(slots.reserve()).toBeInstanceOf(Promise);
   await waiting;
 });
+
+test('urgent work overtakes the normal work that waits', async () => {
+  const slots = new Semaphore(1);
+  const started: number[] = [];
+  const priorities = ['normal', 'normal', 'urgent', 'normal', 'urgent'] as const;
+  await Promise.all(
+    priorities.map((priority, id) => slots.runEagerly(() => started.push(id), priority)),
+  );
+  expect(started).toEqual([0, 2, 4, 1, 3]);
+});

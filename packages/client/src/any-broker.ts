@@ -17,7 +17,7 @@ import {
   isRetriable,
   mayHaveHappened,
 } from './errors.ts';
-import { sleep } from './waiting.ts';
+import { sleepUnlessAborted } from './waiting.ts';
 
 /** Timeout of one attempt, ms; then the next broker is tried. */
 const ATTEMPT_MS = 2_000;
@@ -137,7 +137,7 @@ export class AnyBroker {
         retriedBlindly ||= mayHaveHappened(error);
         if (left >= attemptMs || reason === undefined || !isTimeout(error)) reason = error;
         if (now + waitMs >= deadline) throw this.#gaveUp(options, reason, retriedBlindly);
-        await sleep(timers, waitMs, options.signal);
+        await sleepUnlessAborted(timers, waitMs, options.signal);
       }
     }
   }

@@ -35,7 +35,7 @@ import {
   isLoginRefusal,
 } from './errors.ts';
 import { Watch } from './metadata-watch.ts';
-import { bounded, deferred, onAbort, sleep } from './waiting.ts';
+import { bounded, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
 
 /** Minimum time between refreshes, and as a multiple of how long the last one took. */
@@ -216,7 +216,7 @@ export class Metadata {
         const message = `could not find out within ${options.timeoutMs} ms whether topic "${name}" exists`;
         throw new RelevoError('TIMED_OUT', message);
       }
-      await sleep(timers, UNKNOWN_TOPIC_RETRY_MS, options.signal);
+      await sleepUnlessAborted(timers, UNKNOWN_TOPIC_RETRY_MS, options.signal);
     }
   }
 
@@ -234,7 +234,7 @@ export class Metadata {
       const left = endMs - clock.monotonicMs();
       if (left <= 0) throw await this.noController(what);
       this.refresh();
-      await sleep(timers, Math.min(left, CONTROLLER_RETRY_MS), signal);
+      await sleepUnlessAborted(timers, Math.min(left, CONTROLLER_RETRY_MS), signal);
     }
   }
 

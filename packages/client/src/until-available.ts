@@ -1,7 +1,7 @@
 /** How Relevo's own libraries wait for the cluster at their start, with a client of any bundle. It is no public API. */
 import type { ClientPorts } from './client-ports.ts';
 import type { RelevoError } from './errors.ts';
-import { sleep } from './waiting.ts';
+import { sleepUnlessAborted } from './waiting.ts';
 
 const PORTS = Symbol.for('relevo.ports');
 const RETRY_MS = 1_000;
@@ -32,7 +32,7 @@ export async function untilAvailable<Result>(
     } catch (error) {
       if (ports === undefined || !canPass(error)) throw error;
       (logger ?? ports.logger).warn('waiting for the cluster', { why: error.message });
-      await sleep(ports.timers, RETRY_MS, signal).catch(() => undefined);
+      await sleepUnlessAborted(ports.timers, RETRY_MS, signal).catch(() => undefined);
     }
   }
   return undefined;

@@ -38,7 +38,11 @@ function newGroup(signal: AbortSignal): AbortGroup {
 }
 
 /** Resolves after `ms`; rejects with ABORTED if the signal is aborted first. */
-export function sleep(timers: Timers, ms: number, signal?: AbortSignal): Promise<void> {
+export function sleepUnlessAborted(
+  timers: Timers,
+  ms: number,
+  signal?: AbortSignal,
+): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted === true) {
       reject(abortedError('the wait'));
@@ -150,6 +154,10 @@ export async function poll(
     }
     if (missing === undefined) return;
     if (leftMs() <= 0) throw new RelevoError('TIMED_OUT', `after ${timeoutMs} ms still ${missing}`);
-    await sleep(timers, Math.min(leftMs(), backoffMs(POLLING, attempt, random)), signal);
+    await sleepUnlessAborted(
+      timers,
+      Math.min(leftMs(), backoffMs(POLLING, attempt, random)),
+      signal,
+    );
   }
 }

@@ -12,7 +12,7 @@ import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.t
 import { callError } from '../errors.ts';
 import type { RelevoError } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
-import { deferred, isDoneWithin, sleep } from '../waiting.ts';
+import { deferred, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { Callbacks } from './callbacks.ts';
 import { Claim } from './claim.ts';
 import { EarlierRecords } from './earlier-records.ts';
@@ -307,7 +307,7 @@ export class Assignments<Key, Value> {
         const isOpen = claims.some((claim) => claim.isOpen);
         if (!isOpen || !(failure.retriable || isFenced(failure))) throw failure;
         // If the member was removed, the next heartbeat says so, and the partitions are lost.
-        await sleep(this.#deps.ports.timers, FETCH_AGAIN_MS);
+        await sleepUnlessAborted(this.#deps.ports.timers, FETCH_AGAIN_MS);
       }
     }
   }

@@ -7,7 +7,7 @@ import type { CommittedOffset, MemberResponse } from '@relevo/rpc/gen/client/gro
 import type { ClientPorts } from '../client-ports.ts';
 import { RelevoError, brokerError, callError, isRetriable } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
-import { bounded, deferred, sleep } from '../waiting.ts';
+import { bounded, deferred, sleepUnlessAborted } from '../waiting.ts';
 import { assignmentOf } from '@relevo/client-core/group/member-state';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import type { Membership } from './membership.ts';
@@ -152,10 +152,10 @@ export class GroupOffsets {
         if (!isHopeful || clock.monotonicMs() + waitMs >= endMs) throw failure;
         const { link } = this.#membership;
         if (link.isClosed) throw failure;
-        if (link.isOpen) await sleep(timers, waitMs);
+        if (link.isOpen) await sleepUnlessAborted(timers, waitMs);
         else {
           // A new stream usually leads to a new coordinator.
-          await Promise.race([sleep(timers, waitMs), link.opened()]);
+          await Promise.race([sleepUnlessAborted(timers, waitMs), link.opened()]);
           if (link.isOpen) refusals = 0;
         }
       }

@@ -26,7 +26,7 @@ import type { TopicPartition } from '../topic-partition.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, isTransient, mayGoOnAfter } from '../transactions/transactor.ts';
 import { Turns } from '../turns.ts';
-import { deferred, isDoneWithin, sleep } from '../waiting.ts';
+import { deferred, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { abortOrphans } from './orphans.ts';
 import { Outbox } from './outbox.ts';
 import { processorId } from './processor-id.ts';
@@ -284,7 +284,7 @@ export class Processor {
       code,
       why,
     });
-    await sleep(timers, backoffMs(DEFAULT_RETRY, this.#failedInARow++, random));
+    await sleepUnlessAborted(timers, backoffMs(DEFAULT_RETRY, this.#failedInARow++, random));
   }
 
   #fail(error: RelevoError): void {

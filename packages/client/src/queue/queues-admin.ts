@@ -11,7 +11,7 @@ import type { OffsetReset } from '../groups-admin-options.ts';
 import { GroupsAdmin } from '../groups-admin.ts';
 import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
 import { checkFunction, flag, invalid, list, text, wholeWithin } from '../options.ts';
-import { sleep } from '../waiting.ts';
+import { sleepUnlessAborted } from '../waiting.ts';
 import { bufferOf } from './job.ts';
 import { TIMEOUT_MS, withRecords } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';
@@ -154,7 +154,7 @@ export class QueuesAdmin {
         const message = `job ${offset} of ${topic}-${partition} is still ${state} after ${timeoutMs} ms; wait longer, or check that queue "${group}" has workers`;
         throw new RelevoError('TIMED_OUT', message);
       }
-      await sleep(timers, waitMs, signal);
+      await sleepUnlessAborted(timers, waitMs, signal);
     }
   }
 

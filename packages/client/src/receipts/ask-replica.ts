@@ -8,7 +8,7 @@ import type { ReceiptFinding, VerifyReceiptsResponse } from '@relevo/rpc/gen/cli
 import type { ClientPorts } from '../client-ports.ts';
 import type { Connections } from '../connections.ts';
 import { abortedError } from '../errors.ts';
-import { deferred, onAbort, sleep } from '../waiting.ts';
+import { deferred, onAbort, sleepUnlessAborted } from '../waiting.ts';
 
 export interface Asking {
   readonly ports: ClientPorts;
@@ -72,7 +72,7 @@ async function call(
       if (!(error instanceof RpcError) || error.code !== 'THROTTLED') throw error;
       const waitMs = backoffMs(DEFAULT_RETRY, attempt, ports.random);
       if (ports.clock.monotonicMs() + waitMs >= endMs) throw error;
-      await sleep(ports.timers, waitMs, signal);
+      await sleepUnlessAborted(ports.timers, waitMs, signal);
     } finally {
       stopListening();
     }

@@ -53,7 +53,7 @@ export class GapsFile {
     if (this.gaps.covers(limits)) return;
     const { files, health } = this.#host;
     health.assertOnline();
-    await files.make('ends');
+    await files.make('urgent');
     health.assertOnline();
     // A truncation in the meantime may have kept a young log from getting its own files.
     files.makeNow();

@@ -23,6 +23,7 @@ import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Incarnation } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
 import { takeCleanMark, writeCleanMark } from './clean-mark.ts';
 import type { CleanMark, LogEnd } from './clean-mark.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
@@ -50,7 +51,6 @@ import { PartitionLog } from '../partition/partition-log.ts';
 import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
-import { Slots } from '../files/slots.ts';
 import { runInSlices, runNow } from '../files/steps.ts';
 import type { Pace, Step, Steps } from '../files/steps.ts';
 import type { Decompressor } from '../segment/time-lookup.ts';
@@ -61,7 +61,7 @@ import type { DirectoryParts } from './directory-parts.ts';
  * How many new logs are created or first synced at once. The rest of the disk threads stay free for
  * others.
  */
-const YOUNG_LOGS_AT_A_TIME = 6;
+const NEW_LOGS_AT_A_TIME = 6;
 
 const ZERO = 0 as Offset;
 
@@ -116,7 +116,11 @@ export class LogDirectory {
   readonly #lock: { release(): void };
   readonly #cache: SegmentCache;
   readonly #writes: WriteCount = new WriteCount();
-  readonly #young: Slots = new Slots(YOUNG_LOGS_AT_A_TIME);
+  /**
+   * Keeps disk threads free for others, above all for the quorum's log. Finishing a log is urgent, so
+   * with thousands of new partitions, the first ones are ready while the last ones still wait.
+   */
+  readonly #newLogSlots: Semaphore = new Semaphore(NEW_LOGS_AT_A_TIME);
   readonly #journal: Journal;
   readonly #journalCheckpoints: JournalCheckpoints;
   readonly #removal: LogRemoval;
@@ -312,7 +316,7 @@ export class LogDirectory {
         ...this.#deps,
         writes: this.#writes,
         space: this.space,
-        young: this.#young,
+        newLogSlots: this.#newLogSlots,
         journal: { account, onYoung, youngMemory, tails },
         syncParent: () => this.#namesSync.request(),
         holdsRecords,

@@ -80,7 +80,7 @@ export class LogParts {
       beforeFirst: deps.holdsRecords,
       syncParent: deps.syncParent,
       named: () => this.files.named(),
-      young: deps.young,
+      newLogSlots: deps.newLogSlots,
       journal: deps.journal?.account,
       writeTail: () => this.writeTail(),
     });

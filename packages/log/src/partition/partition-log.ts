@@ -17,6 +17,7 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
+import type { Priority } from '@relevo/base/semaphore';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { Segment } from '../segment/segment.ts';
 import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
@@ -43,7 +44,6 @@ import type { LogProducers } from '../producers/producer-state.ts';
 import { recoverLog } from '../recovery/recovery.ts';
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
-import type { Urgency } from '../files/slots.ts';
 import { runNow, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import type { TimestampedOffset } from '../segment/time-lookup.ts';
@@ -246,10 +246,10 @@ export class PartitionLog {
   /**
    * Creates the files of a new log asynchronously. Concurrent calls share one run. Rejects with a
    * LogError: after `diskFull` it can be called again, after any other the log is offline.
-   * `urgency`: `ends` if somebody already waits for the result, like a leader for its follower.
+   * `priority`: `urgent` if somebody already waits for the result, like a leader for its follower.
    */
-  make(urgency: Urgency = 'begins'): Promise<void> {
-    return this.#parts.files.make(urgency);
+  make(priority: Priority = 'normal'): Promise<void> {
+    return this.#parts.files.make(priority);
   }
 
   /** Syncs the records that rely on the journal in the log's own files. Errors are ignored: it will be tried again. */

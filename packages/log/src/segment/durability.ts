@@ -9,11 +9,11 @@ import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
+import type { Semaphore } from '@relevo/base/semaphore';
 import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
 import { METADATA_FILE } from '../files/file-names.ts';
 import { isDiskError, noRoomFor } from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
-import type { Slots } from '../files/slots.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 
 export interface DurabilityDeps {
@@ -27,7 +27,7 @@ export interface DurabilityDeps {
   /** Called when the name of the log's directory is durable. */
   readonly named?: (() => void) | undefined;
   /** Limits how many new logs are synced at once. */
-  readonly young?: Slots | undefined;
+  readonly newLogSlots?: Semaphore | undefined;
 }
 
 export class Durability {
@@ -241,14 +241,14 @@ export class Durability {
   }
 
   async #syncFiles(): Promise<void> {
-    const { young, journal } = this.#deps;
+    const { newLogSlots, journal } = this.#deps;
     if (!isMutated('tail-unwritten-at-sync')) this.#deps.writeTail?.();
     const mustRelease = this.#mustRelease;
     for (const segment of this.#truncated) this.#truncatedInRun.add(segment);
     this.#truncated.clear();
     if (isMutated('journal-released-early') && this.#journaled) await journal?.release();
-    await (this.#isNew && young !== undefined
-      ? young.run('ends', () => this.#work())
+    await (this.#isNew && newLogSlots !== undefined
+      ? newLogSlots.runEagerly(() => this.#work(), 'urgent')
       : this.#work());
     if (mustRelease) {
       await journal?.release().catch((error: unknown) => {

@@ -15,6 +15,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { DiskFile } from '@relevo/base/ports';
+import type { Priority } from '@relevo/base/semaphore';
 import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
 import type { Durability } from './durability.ts';
 import {
@@ -29,7 +30,6 @@ import type { PartitionLogDeps } from './log-types.ts';
 import { deletedDirectory } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
-import type { Urgency } from '../files/slots.ts';
 import { YoungFile } from '../journal/young-file.ts';
 
 const NOTHING = new Uint8Array(0);
@@ -44,7 +44,7 @@ export interface LogFilesDeps {
   readonly topicId: Uuid;
   /** Set if the directory name does not contain the whole topic name. */
   readonly topic: string | undefined;
-  readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'young' | 'journal'>;
+  readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'newLogSlots' | 'journal'>;
   readonly segments: SegmentList;
   readonly health: LogHealth;
   readonly durability: Durability;
@@ -113,9 +113,9 @@ export class LogFiles {
   }
 
   /** See `PartitionLog.make`. */
-  make(urgency: Urgency = 'begins'): Promise<void> {
+  make(priority: Priority = 'normal'): Promise<void> {
     if (this.#isMade) return Promise.resolve();
-    this.#making ??= this.#make(urgency);
+    this.#making ??= this.#make(priority);
     return this.#making;
   }
 
@@ -186,9 +186,9 @@ export class LogFiles {
     await renamed().finally(() => deps.disk.removeTree(deleted));
   }
 
-  async #make(urgency: Urgency): Promise<void> {
+  async #make(priority: Priority): Promise<void> {
     const { directory, topicId, topic, deps, segments } = this.#host;
-    const { disk, young } = deps;
+    const { disk, newLogSlots } = deps;
     const own = this.#young;
     this.#isBegun = own === undefined;
     const make = async (): Promise<void> => {
@@ -203,7 +203,7 @@ export class LogFiles {
       await disk.makeFiles(directory, files);
     };
     try {
-      await (young === undefined ? make() : young.run(urgency, make));
+      await (newLogSlots?.runEagerly(make, priority) ?? make());
     } catch (error) {
       throw this.#notMade(error);
     } finally {

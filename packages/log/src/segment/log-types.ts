@@ -1,12 +1,12 @@
 /** Options, dependencies and results of partition logs. */
 import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
+import type { Semaphore } from '@relevo/base/semaphore';
 import type { FreeSpace } from '../files/free-space.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { LogError } from '../files/log-error.ts';
 import type { WriteCount } from '../files/recent-writes.ts';
 import type { SegmentCache } from './segment-cache.ts';
-import type { Slots } from '../files/slots.ts';
 import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
@@ -64,7 +64,7 @@ export interface PartitionLogDeps {
   /** For look-ups by time in compressed batches. Default: they find the batch, not the record. */
   readonly codecs?: Decompressor;
   /** Limits how many new logs are created or first synced at once. Default: no limit. */
-  readonly young?: Slots;
+  readonly newLogSlots?: Semaphore;
   /** Default: the log gets its own files immediately, and syncs each append there. */
   readonly journal?: LogJournal;
   /** Syncs the data directory. Default: the log syncs it itself. */

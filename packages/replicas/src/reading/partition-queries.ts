@@ -5,6 +5,7 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Clock, Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { batchLimit } from '@relevo/controller/size-limits';
@@ -114,7 +115,7 @@ export class PartitionQueries {
     await this.#deps.lease.untilCertain();
     const found: (Led<Answer> | ReadRefusal)[] = [];
     while (found.length < queries.length) {
-      if (found.length > 0) await this.#nextTurn();
+      if (found.length > 0) await nextTurn(this.#deps.timers);
       const some = queries.slice(found.length, found.length + QUERIES_PER_TURN);
       found.push(...(await Promise.all(some.map((query) => this.#find(query, find)))));
     }
@@ -157,10 +158,6 @@ export class PartitionQueries {
     const message =
       'no controller has confirmed recently that this broker still leads: try again shortly';
     return refused({ code: 'OFFSET_NOT_AVAILABLE', message });
-  }
-
-  #nextTurn(): Promise<void> {
-    return new Promise((resume) => this.#deps.timers.soon(resume));
   }
 }
 

@@ -24,7 +24,7 @@ export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean 
 
 /** Prepares the log for these parts. More may be added while this runs. */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
-  await log.make('ends');
+  await log.make('urgent');
   for (const { gapsBelow, markersRemovedBelow } of parts) {
     await log.allowGapsBelow(gapsBelow as Offset, markersRemovedBelow as Offset);
   }

@@ -22,7 +22,8 @@ import { CACHE_BYTES_MAX } from './batch-cache.ts';
 import type { CachedBatches } from './batch-cache.ts';
 import { IndexedBatch, countOf } from './indexed-batch.ts';
 import type { Span } from './indexed-batch.ts';
-import { nextTurn, nowOf } from './share-deps.ts';
+import { nextTurn } from '@relevo/base/sleep';
+import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 const SCAN_BYTES = 256 * 1024;

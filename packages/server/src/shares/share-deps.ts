@@ -40,5 +40,3 @@ export const nowOf = ({ clock }: ShareDeps): Now => ({
   monotonicMs: clock.monotonicMs(),
   wallMs: clock.wallMs(),
 });
-
-export { nextTurn } from '@relevo/base/sleep';

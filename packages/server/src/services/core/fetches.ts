@@ -17,6 +17,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@relevo/base/ports';
+import { nextTurn } from '@relevo/base/sleep';
 import { FetchPurgatory } from '@relevo/broker/purgatory';
 import type { WaitingFetch } from '@relevo/broker/purgatory';
 import { endOffsetOf } from '@relevo/record/validate';
@@ -408,7 +409,7 @@ export class Fetches {
       }
       add(found, target, refusal ? refusalWith(refusal) : this.#withEnds(target, outcome));
       if ((at + 1) % ENTRIES_PER_TURN !== 0 || at + 1 === partitions.length) continue;
-      return this.#nextTurn().then(() => this.#gather(fetch, at + 1, found));
+      return nextTurn(this.#deps.timers).then(() => this.#gather(fetch, at + 1, found));
     }
     return found;
   }
@@ -469,10 +470,6 @@ export class Fetches {
   #withEnds(target: FetchTarget, outcome: ReadOutcome): FetchOutcome {
     if (outcome.kind !== 'refused') return outcome;
     return refusalWith(outcome, this.#deps.partitions.led(target));
-  }
-
-  #nextTurn(): Promise<void> {
-    return new Promise((resume) => this.#deps.timers.soon(resume));
   }
 
   #watchDeadlines(): void {
