@@ -19,7 +19,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { installed, librariesOf } from '../interop/install.ts';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { chosen } from '../lib/command.ts';
 import type { Figures } from '../lib/figures.ts';
 import { ROOT } from '../lib/paths.ts';
@@ -73,7 +73,7 @@ async function startRelevo(allVote = true) {
             'process.roles': id === 1 ? 'broker,controller' : 'broker',
           },
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'archive.store': join(home, 'store'),
       'backup.interval.ms': 0,
       'log.retention.check.interval.ms': values.quick ? 200 : 5000,

@@ -251,7 +251,7 @@ async function compact(log: PartitionLog): Promise<Extract<PassEnd, { kind: 'don
       if (next.value.kind === 'done' && next.value.upTo === dirt.upTo) return next.value;
       throw new Error(`the compaction ended early: ${JSON.stringify(next.value)}`);
     }
-    await pace.breathe();
+    await pace.yieldIfDue();
   }
 }
 

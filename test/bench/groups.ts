@@ -21,7 +21,7 @@ import {
 import { createPorts } from '@relevo/runtime/ports';
 import { printFigures, type Figures, type Bars } from '../lib/figures.ts';
 import { chosen, writeJson } from '../lib/command.ts';
-import { PATIENT, nowMs, processCost, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, nowMs, processCost, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections, GroupMember } from '../lib/group-members.ts';
 import { pause, until } from '../lib/wait.ts';
 import { Committers } from './committers.ts';
@@ -78,7 +78,7 @@ async function onCluster<Result>(
   const cluster = await TestCluster.start({
     brokers: BROKERS,
     settings: {
-      ...(values.quick && PATIENT),
+      ...(values.quick && LONG_TIMEOUTS),
       'offsets.topic.num.partitions': OFFSETS_PARTITIONS,
       ...settings,
     },

@@ -8,7 +8,7 @@ import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { createPorts } from '@relevo/runtime/ports';
-import { PATIENT, TestCluster, nowMs } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, nowMs } from '../lib/cluster.ts';
 import { chosen, countOf } from '../lib/command.ts';
 import { median, printFigures } from '../lib/figures.ts';
 import { API, clientOf, searchAll } from '../lib/http.ts';
@@ -143,7 +143,7 @@ async function search(cluster: TestCluster, relevo: Relevo) {
 
 export async function run(): Promise<boolean> {
   const cases = chosen('case', values.only, { post, search });
-  const cluster = await TestCluster.start({ settings: { ...API, ...PATIENT } });
+  const cluster = await TestCluster.start({ settings: { ...API, ...LONG_TIMEOUTS } });
   try {
     const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
     await relevo.admin.createTopic({ topic: 'load', partitions: 6 });

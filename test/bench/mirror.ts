@@ -17,7 +17,7 @@ import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster, nowMs } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, nowMs } from '../lib/cluster.ts';
 import { chosen, countOf } from '../lib/command.ts';
 import type { Figures } from '../lib/figures.ts';
 import { LineProcess } from '../lib/line-process.ts';
@@ -129,7 +129,7 @@ async function fill(kafka: KafkaCluster, { topic, records, bytes, codec }: Backl
 
 async function startTarget() {
   const settings = {
-    ...PATIENT,
+    ...LONG_TIMEOUTS,
     'deleted.topic.retention.ms': 0,
     'deleted.topic.directory.retention.ms': 0,
   };

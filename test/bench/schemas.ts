@@ -15,7 +15,7 @@ import { Relevo } from '@relevo/client';
 import { parseSchema } from '@relevo/schema/formats';
 import { framed } from '@relevo/schema/framing';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { chosen } from '../lib/command.ts';
 import { median } from '../lib/figures.ts';
 import { pause, until } from '../lib/wait.ts';
@@ -155,7 +155,7 @@ async function write(
 }
 
 async function checks(): Promise<Row[]> {
-  const system = await start({ settings: PATIENT });
+  const system = await start({ settings: LONG_TIMEOUTS });
   const rows: Row[] = [];
   for (const type of SCHEMA_TYPES) {
     const { id } = await system.admin.schemas.register({
@@ -175,7 +175,7 @@ async function checks(): Promise<Row[]> {
   }
   if (values.base === undefined) return rows;
   const base = await start({
-    settings: PATIENT,
+    settings: LONG_TIMEOUTS,
     cli: join(await buildCommit(values.base), 'packages/cli/bin/launch.cjs'),
   });
   const orders = ordersOf('AVRO', 1);

@@ -10,7 +10,7 @@
 import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { countOf } from '../lib/command.ts';
 import { median, percentile } from '../lib/figures.ts';
 import type { Figures } from '../lib/figures.ts';
@@ -40,7 +40,7 @@ export function run(): Promise<boolean> {
   const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   const { before } = values;
   return compared(values, async (comparison) => {
-    const settings = { ...PATIENT, 'default.replication.factor': 1 };
+    const settings = { ...LONG_TIMEOUTS, 'default.replication.factor': 1 };
     const cluster = await TestCluster.start({ brokers: 1, ownSessions: true, settings });
     const { bootstrap } = cluster;
     const relevo = await Relevo.connect({ bootstrap });

@@ -18,7 +18,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { installed, librariesOf } from '../interop/install.ts';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { chosen, countOf, refuseUnknown } from '../lib/command.ts';
 import type { Figures } from '../lib/figures.ts';
 import { LineProcess } from '../lib/line-process.ts';
@@ -76,7 +76,7 @@ export function run(): Promise<boolean> {
     if (needsKafka && kafka === undefined) return false;
     const java = [...(values.quick ? QUICK_JVM : JVM), '-cp', await compile()];
     await kafka?.start(1);
-    const settings = { ...PATIENT, 'default.replication.factor': 1 };
+    const settings = { ...LONG_TIMEOUTS, 'default.replication.factor': 1 };
     const cluster = await TestCluster.start({ brokers: 1, ownSessions: true, settings });
     const theirBrokers = kafka?.bootstrap ?? cluster.kafka;
     try {

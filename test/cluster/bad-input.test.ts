@@ -20,7 +20,7 @@ import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { PATIENT, TestCluster, type BrokerProcess } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, type BrokerProcess } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 
 const TOPIC = 'orders';
@@ -30,7 +30,7 @@ let written = 0;
 const ports = createPorts({ logger: { level: 'silent' } });
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ settings: PATIENT });
+  cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
   relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: TOPIC, partitions: 3, replicationFactor: 3 });
 }, 60_000);

@@ -8,7 +8,7 @@ import { relevo } from '../../packages/cli/test/host.ts';
 import { TestCluster } from '../lib/cluster.ts';
 import { ADMIN, secureFiles } from '../lib/secure-files.ts';
 
-const PATIENTLY = { timeout: 30_000 };
+const LONG_WAIT = { timeout: 30_000 };
 const files = await secureFiles();
 const CA = files.settings['ssl.ca.location'];
 let cluster: TestCluster;
@@ -77,7 +77,7 @@ beforeAll(async () => {
   const env = { RELEVO_LISTENER_HTTP: cluster.broker(1).httpAddress };
   await vi.waitFor(
     async () => expect((await relevo(['health'], { env })).stderr).toBe(''),
-    PATIENTLY,
+    LONG_WAIT,
   );
   await ok('topic create orders --partitions 1');
   await ok('topic create invoices --partitions 1');
@@ -164,7 +164,7 @@ async function processOrders(client: Relevo, prefix: string): Promise<void> {
   });
   await Promise.race([
     processor.run(),
-    expect.poll(() => ok('consume invoices'), PATIENTLY).toContain(prefix),
+    expect.poll(() => ok('consume invoices'), LONG_WAIT).toContain(prefix),
   ]);
   await processor.close();
 }
@@ -174,14 +174,14 @@ test('"suggest" grants what was used, and no more', async () => {
   await ok('acl deny shop --group forbidden');
   await ok('config set acl.mode=learn');
   onTestFinished(async () => void (await ok('config set acl.mode=enforce')));
-  await expect.poll(() => ok('doctor'), PATIENTLY).toContain('acl.mode is learn');
+  await expect.poll(() => ok('doctor'), LONG_WAIT).toContain('acl.mode is learn');
   const client = await clientOf('shop');
   await client.producer().transaction((tx) => tx.send({ topic: 'invoices', value: 'learned' }));
   await processOrders(client, 'shop.');
   for (const group of ['*', 'a*', "-V'$(echo)", 'forbidden'])
     await ok(`consume orders --user shop --max 1 --group=${group}`);
   await run('topic describe last --user shop');
-  await expect.poll(() => ok('audit shop --resource last'), PATIENTLY).toContain('wouldDeny');
+  await expect.poll(() => ok('audit shop --resource last'), LONG_WAIT).toContain('wouldDeny');
 
   const { stdout, stderr } = await run('acl suggest');
   expect(stdout).toBe(
@@ -207,7 +207,7 @@ test('"audit --follow" shows a new quota', async () => {
   expect(JSON.parse(await ok('quota list --json'))).toEqual({
     quotas: [{ user: '', clientId: 'batch', name: 'producer_byte_rate', rate: 2 ** 20 }],
   });
-  await expect.poll(() => seen, PATIENTLY).toMatch(/^(.* change +admin .*"batch".*\n){2}$/);
+  await expect.poll(() => seen, LONG_WAIT).toMatch(/^(.* change +admin .*"batch".*\n){2}$/);
   stop.abort();
   await following;
 });

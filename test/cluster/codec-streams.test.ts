@@ -116,8 +116,8 @@ test.each(CODEC_STREAMS)('$type: $name', async (stream) => {
     return;
   }
   expect(code).toBe('NONE');
-  const onFlaw = (flaw: string): never => expect.unreachable(flaw);
-  const cursor = await openRecords(await storedAt(at), 0, codecs, 1000, { onFlaw });
+  const onProblem = (problem: string): never => expect.unreachable(problem);
+  const cursor = await openRecords(await storedAt(at), 0, codecs, 1000, { onProblem });
   const found: string[] = [];
   while (cursor.next())
     found.push(`${cursor.timestamp} ${Buffer.from(cursor.value ?? []).toString()}`);

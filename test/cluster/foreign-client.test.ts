@@ -62,12 +62,12 @@ function reconnect(address: string): Promise<void> {
 
 const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes);
 
-/** A unary call that is cancelled after `patienceMs`. */
+/** A unary call that is cancelled after `waitLimitMs`. */
 function call<Request, Response>(
   address: string,
   method: Method<Request, Response, 'unary'>,
   request: Request,
-  patienceMs = 20_000,
+  waitLimitMs = 20_000,
 ): Promise<Response> {
   return new Promise((resolve, reject) => {
     const { path, request: encoder, response: decoder } = method;
@@ -82,7 +82,7 @@ function call<Request, Response>(
         else resolve(answer);
       },
     );
-    const timer = setTimeout(() => made.cancel(), patienceMs);
+    const timer = setTimeout(() => made.cancel(), waitLimitMs);
   });
 }
 

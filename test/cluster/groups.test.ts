@@ -2,7 +2,7 @@
 import { createPorts } from '@relevo/runtime/ports';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { GroupConnections, GroupMember } from '../lib/group-members.ts';
 import { DEADLINE_MS, until } from '../lib/wait.ts';
 import { untilHandedBack } from '../lib/workload.ts';
@@ -32,7 +32,7 @@ const shared = (...of: readonly GroupMember[]): Promise<unknown> =>
   );
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ settings: PATIENT });
+  cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
   relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   connections = new GroupConnections(createPorts().transport, cluster.bootstrap);
   await relevo.admin.createTopic({ topic: 'orders', partitions: ALL.length });

@@ -16,7 +16,7 @@ import { HEARTBEAT } from '@relevo/server/doors/kafka/apis/12-heartbeat';
 import { SYNC_GROUP } from '@relevo/server/doors/kafka/apis/14-sync-group';
 import { CONSUMER_GROUP_HEARTBEAT } from '@relevo/server/doors/kafka/apis/68-consumer-group-heartbeat';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
 
@@ -35,7 +35,7 @@ const connect = async (address: string): Promise<KafkaConnection> => {
 };
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ settings: PATIENT });
+  cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
   await relevo.admin.createTopic({ topic: 'orders', partitions: PARTITIONS });
 });

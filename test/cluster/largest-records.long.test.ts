@@ -26,7 +26,7 @@ import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import type { BrokerProcess } from '../lib/cluster.ts';
 import { KafkaConnection } from '../lib/kafka-connection.ts';
 import { until } from '../lib/wait.ts';
@@ -45,7 +45,7 @@ let producer: Producer;
 beforeAll(async () => {
   cluster = await TestCluster.start({
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'message.max.bytes': 2 ** 31 - 1,
       'log.segment.bytes': 65_536,
       'log.cleaner.backoff.ms': 200,

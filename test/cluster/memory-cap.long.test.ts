@@ -15,7 +15,7 @@ import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ROOT } from '../lib/paths.ts';
 import { atExit } from '../lib/at-exit.ts';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { consumeRaw, produceRaw } from '../lib/raw-records.ts';
 import { until } from '../lib/wait.ts';
 
@@ -104,7 +104,7 @@ async function meanwhile(load: Promise<unknown>): Promise<string[]> {
 
 describe.skipIf(!existsSync('/proc/self/status'))('within 1 GiB', { timeout: 240_000 }, () => {
   beforeAll(async () => {
-    cluster = await TestCluster.create({ settings: PATIENT });
+    cluster = await TestCluster.create({ settings: LONG_TIMEOUTS });
     pid = startLeader();
     for (const id of [2, 3]) cluster.broker(id).start();
     await cluster.ready();

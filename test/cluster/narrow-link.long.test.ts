@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 
 const BYTES_PER_MS = 40;
 const TICK_MS = 50;
@@ -29,7 +29,11 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     brokers: 1,
     listeners: ['far', 'proxy'],
-    settings: { ...PATIENT, 'default.replication.factor': 1, 'offsets.topic.num.partitions': 1 },
+    settings: {
+      ...LONG_TIMEOUTS,
+      'default.replication.factor': 1,
+      'offsets.topic.num.partitions': 1,
+    },
     settingsOf: (id, at) => ({
       'listener.grpc': `${at(id)},far://${at(id, 'far')}`,
       'advertised.grpc': `${at(id)},far://${at(id, 'proxy')}`,

@@ -1,13 +1,13 @@
 /** The first three brokers leave, with their votes, while a producer writes. No file is edited. */
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 
 test(
   '3, 6, then 3 brokers restart without any node that their settings name',
   { timeout: 180_000 },
   async () => {
-    const cluster = await TestCluster.start({ settings: PATIENT });
+    const cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
     onTestFinished(() => cluster.destroy());
     const first = [...cluster.brokers];
     const voters = first.map(({ id, address }) => `${id}@${address}`).join();

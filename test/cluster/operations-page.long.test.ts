@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { CLI, ROOT } from '../lib/paths.ts';
 import { pause, until } from '../lib/wait.ts';
 
@@ -20,7 +20,7 @@ systemctl() { echo "systemctl $*"; read -r; }`;
 let cluster: TestCluster;
 const done = new Set<string>();
 beforeAll(async () => {
-  cluster = await TestCluster.start({ settings: PATIENT });
+  cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
 });
 afterAll(() => cluster.destroy());
 

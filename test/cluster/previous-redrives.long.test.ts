@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { API, clientOf, readAll } from '../lib/http.ts';
 import { until } from '../lib/wait.ts';
 import { earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
@@ -18,7 +18,12 @@ test.skipIf(!hasCommit(COMMIT))(
     onTestFinished(() => previous.remove());
     const cluster = await TestCluster.create({
       brokers: 1,
-      settings: { ...API, ...PATIENT, 'default.replication.factor': 1, 'min.insync.replicas': 1 },
+      settings: {
+        ...API,
+        ...LONG_TIMEOUTS,
+        'default.replication.factor': 1,
+        'min.insync.replicas': 1,
+      },
     });
     onTestFinished(() => cluster.destroy());
     const old = [previous.cli];

@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { connectInbox } from '../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
@@ -38,7 +38,7 @@ test.skipIf(!hasCommit(PREVIOUS_COMMIT))(
   async () => {
     const previous = earlierVersion(PREVIOUS_COMMIT);
     onTestFinished(() => previous.remove());
-    const settings = { ...PATIENT, ...LONG_SESSIONS, ...OPTIONAL_LOGINS };
+    const settings = { ...LONG_TIMEOUTS, ...LONG_SESSIONS, ...OPTIONAL_LOGINS };
     const cluster = await TestCluster.create({ ...WITH_MQTT, settings });
     onTestFinished(() => cluster.destroy());
     const old = [previous.cli];

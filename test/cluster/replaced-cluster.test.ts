@@ -2,11 +2,11 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 
 test('a producer and a group go on in the new cluster', async () => {
-  const settings = { ...PATIENT, 'default.replication.factor': 1 };
+  const settings = { ...LONG_TIMEOUTS, 'default.replication.factor': 1 };
   const cluster = await TestCluster.start({ brokers: 1, settings });
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
   onTestFinished(async () => {

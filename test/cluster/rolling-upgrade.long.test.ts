@@ -8,7 +8,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { Relevo } from '@relevo/client';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/features';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import { earlierVersion, hasCommit } from '../upgrade/earlier-version.ts';
 import type { EarlierVersion } from '../upgrade/earlier-version.ts';
@@ -28,7 +28,7 @@ describe.skipIf(!hasCommit(FIRST_RELEASE))('with released versions', () => {
   beforeAll(async () => {
     first = earlierVersion(FIRST_RELEASE);
     previous = earlierVersion(SECOND_RELEASE);
-    cluster = await TestCluster.create({ settings: PATIENT });
+    cluster = await TestCluster.create({ settings: LONG_TIMEOUTS });
     for (const broker of cluster.brokers) broker.start([previous.cli]);
     await cluster.ready(90_000);
     relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });

@@ -5,7 +5,7 @@ import { Relevo } from '@relevo/client';
 import { streams } from '@relevo/streams';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { relevo as command } from '../../packages/cli/test/host.ts';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { ADMIN, secureFiles } from '../lib/secure-files.ts';
 
 const files = await secureFiles();
@@ -39,7 +39,7 @@ beforeAll(async () => {
     listeners: ['far', 'proxy'],
     settings: {
       ...files.settings,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'listener.security.protocol.map': 'default:SASL_SSL,far:SASL_SSL',
       'offsets.topic.num.partitions': 1,
     },

@@ -2,7 +2,7 @@
 import { createPorts } from '@relevo/runtime/ports';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { consumeAll, create, fetchAll, fill } from '../faults/stress/slow-readers.ts';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { GREEDY_READERS } from '../lib/greedy-readers.ts';
 import type { Wanted } from '../lib/greedy-readers.ts';
 import { until } from '../lib/wait.ts';
@@ -18,7 +18,7 @@ beforeAll(async () => {
     brokers: 1,
     onePort: true,
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'http.api': true,
       'default.replication.factor': 1,
       'fetch.memory.max.bytes': BUDGET,

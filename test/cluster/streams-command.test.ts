@@ -9,7 +9,7 @@ import { startCluster, type TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { relevo as run } from '../../packages/cli/test/host.ts';
 
-const PATIENCE = { timeout: 30_000 };
+const LONG_WAIT = { timeout: 30_000 };
 const stateDir = mkdtempSync(join(tmpdir(), 'relevo-streams-'));
 let cluster: TestCluster;
 let client: Relevo;
@@ -61,15 +61,15 @@ async function start(id: string, on = client) {
   views.to('views-per-minute');
   onTestFinished(() => app.close());
   await Promise.race([app.run(on), app.ready()]);
-  await expect.poll(() => app.store(views).get('home'), PATIENCE).toBe(3);
-  await expect.poll(() => app.metrics().recordsRead, PATIENCE).toBeGreaterThanOrEqual(3);
+  await expect.poll(() => app.store(views).get('home'), LONG_WAIT).toBe(3);
+  await expect.poll(() => app.metrics().recordsRead, LONG_WAIT).toBeGreaterThanOrEqual(3);
   return app;
 }
 
 test('an application is listed and described, with its instances and its lag', async () => {
   expect(await ok('list')).toContain('no stream applications yet');
   const app = await start('site');
-  await expect.poll(() => ok('list'), PATIENCE).toMatch(/site +running +1 +0 /);
+  await expect.poll(() => ok('list'), LONG_WAIT).toMatch(/site +running +1 +0 /);
   const text = await ok('describe site');
   expect(text).toMatch(/ localhost:3000 +4\n/);
   expect(text).toMatch(/views +2 +site.views.changelog/);

@@ -169,10 +169,10 @@ describe.concurrent('a stream application', () => {
       await hasSum(old, 'n', 30);
 
       await expect(start(id, failingAt(3))).rejects.toThrow(/"added" has missed.*retired/);
-      const mended = await start(id, failingAt(3, 'renamed'), { retired: ['added'] });
+      const repaired = await start(id, failingAt(3, 'renamed'), { retired: ['added'] });
       await write(id, keyed(10));
-      await hasSum(mended, 'renamed', 10);
-      await hasSum(mended, 'n', 40);
+      await hasSum(repaired, 'renamed', 10);
+      await hasSum(repaired, 'n', 40);
     },
   );
 

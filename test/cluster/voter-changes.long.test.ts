@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import type { BrokerProcess } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 
@@ -15,7 +15,7 @@ function set({ configFile }: BrokerProcess, name: string, value: string): void {
 }
 
 test('a broker becomes a controller, and replaces another one', async () => {
-  const cluster = await TestCluster.start({ brokers: 4, settings: PATIENT });
+  const cluster = await TestCluster.start({ brokers: 4, settings: LONG_TIMEOUTS });
   onTestFinished(() => cluster.destroy());
   const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
   onTestFinished(() => relevo.close());

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { streams } from '@relevo/streams';
 import { onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { CLI } from '../lib/paths.ts';
 import { until } from '../lib/wait.ts';
 
@@ -14,7 +14,7 @@ test(
   { timeout: 180_000 },
   async () => {
     const cluster = await TestCluster.start({
-      settings: { ...PATIENT, 'offsets.topic.num.partitions': 1 },
+      settings: { ...LONG_TIMEOUTS, 'offsets.topic.num.partitions': 1 },
     });
     onTestFinished(() => cluster.destroy());
     const warnings: string[] = [];

@@ -4,14 +4,14 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { connectAsync } from 'mqtt';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { mqttPorts, WITH_MQTT } from '../lib/mqtt-ports.ts';
 import { ROOT } from '../lib/paths.ts';
 import { freePorts } from '../lib/ports.ts';
 import { launchBrowser, openPage } from './browser.ts';
 
 test('a page asks a device over WebSocket and gets its answer, with both versions', async () => {
-  const settings = { ...PATIENT, 'default.replication.factor': 1 };
+  const settings = { ...LONG_TIMEOUTS, 'default.replication.factor': 1 };
   const cluster = await TestCluster.start({ ...WITH_MQTT, brokers: 1, settings });
   onTestFinished(() => cluster.destroy());
   const address = `127.0.0.1:${mqttPorts(cluster)[0]}`;

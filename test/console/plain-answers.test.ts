@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { API, clientOf, readAll } from '../lib/http.ts';
 import { launchBrowser, openPage, press, see, submit, visit } from './browser.ts';
 
@@ -15,7 +15,10 @@ beforeAll(async () => {
     'transaction.state.log.replication.factor': 1,
     'transaction.state.log.num.partitions': 1,
   };
-  cluster = await TestCluster.start({ brokers: 1, settings: { ...API, ...PATIENT, ...single } });
+  cluster = await TestCluster.start({
+    brokers: 1,
+    settings: { ...API, ...LONG_TIMEOUTS, ...single },
+  });
   api = clientOf(cluster);
   browser = await launchBrowser();
   ({ page } = await openPage(browser, { baseURL: `http://${cluster.broker(1).httpAddress}` }));

@@ -1,6 +1,6 @@
 /** Three brokers that serve the console, and ways to fill them. */
 import { Relevo, type ProducerRecord } from '@relevo/client';
-import { PATIENT, TestCluster, type ClusterOptions } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, type ClusterOptions } from '../lib/cluster.ts';
 import { WITH_MQTT } from '../lib/mqtt-ports.ts';
 import { ADMIN, secureFiles } from '../lib/secure-files.ts';
 import { until } from '../lib/wait.ts';
@@ -19,7 +19,7 @@ export async function startSite({
   };
   const cluster = await TestCluster.create({
     ...(hasMqtt && WITH_MQTT),
-    settings: { ...PATIENT, 'http.api': true, ...security, ...settings },
+    settings: { ...LONG_TIMEOUTS, 'http.api': true, ...security, ...settings },
   });
   for (const broker of cluster.brokers) broker.start();
   const relevo = await until('a connection', () =>

@@ -1,11 +1,11 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { barriersIn, launchBrowser, openPage, press, see, submit, visit } from './browser.ts';
 
 test('warnings about settings and records stay until they are closed', async () => {
   const browser = await launchBrowser();
   onTestFinished(() => browser.close());
-  const settings = { ...PATIENT, 'http.api': true, 'default.replication.factor': 1 };
+  const settings = { ...LONG_TIMEOUTS, 'http.api': true, 'default.replication.factor': 1 };
   const cluster = await TestCluster.start({ brokers: 1, settings });
   onTestFinished(() => cluster.destroy());
   const baseURL = `http://${cluster.broker(1).httpAddress}`;

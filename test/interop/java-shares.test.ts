@@ -2,7 +2,7 @@
 import { DEAD_LETTER_HEADERS } from '@relevo/base/queue-headers';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { JAVA } from './clients.ts';
 import { fromMaven, installed } from './install.ts';
 import { Program } from './program.ts';
@@ -64,7 +64,7 @@ describe.skipIf('missing' in found)("Kafka's share consumer", () => {
   beforeAll(async () => {
     if ('missing' in found) return;
     // A leader that moves forgets its locks, so a busy machine must not cause a failover.
-    const cluster = await TestCluster.start({ settings: PATIENT });
+    const cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
     const start = (): Program => new Program(found.command, cluster.kafka);
     stage = new Stage({ client: JAVA, cluster, relevo, start, program: start() });

@@ -5,7 +5,7 @@
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { untilMetadataIsCurrent } from '../lib/current-metadata.ts';
 import type { LineProcess } from '../lib/line-process.ts';
 import { until } from '../lib/wait.ts';
@@ -23,7 +23,7 @@ beforeAll(async () => {
     return;
   }
   cluster = await TestCluster.start({
-    settings: { ...PATIENT, 'log.young.bytes.max': 0, 'group.initial.rebalance.delay.ms': 0 },
+    settings: { ...LONG_TIMEOUTS, 'log.young.bytes.max': 0, 'group.initial.rebalance.delay.ms': 0 },
   });
 });
 

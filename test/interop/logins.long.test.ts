@@ -7,7 +7,7 @@ import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { OAuth2Server } from 'oauth2-mock-server';
 import type { MutableToken } from 'oauth2-mock-server';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { ROOT } from '../lib/paths.ts';
 import { ADMIN, secureFiles } from '../lib/secure-files.ts';
 import { until } from '../lib/wait.ts';
@@ -32,7 +32,7 @@ const topic = 'orders';
 const USER = { username: 'billing', password: 'pass, wörd=1' };
 /** The identity provider gives this user tokens that expire soon. */
 const BRIEF = { username: 'brief', seconds: 6 };
-const PATIENCE = { deadlineMs: 60_000 };
+const LONG_WAIT = { deadlineMs: 60_000 };
 /** More clients that start at the same time would starve the brokers of a small machine. */
 const AT_ONCE = 6;
 
@@ -74,7 +74,7 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     listeners: ['mutual', 'kafka', 'mutual kafka'],
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       ...files.settings,
       'group.initial.rebalance.delay.ms': 0,
       'listener.security.protocol.map': 'default:SASL_SSL,mutual:SSL',
@@ -245,7 +245,7 @@ async function logsInAgain(java: Program): Promise<void> {
       await java.ask('produce', request);
       return (await java.ask('producerMetric', { id: 'successful-reauthentication-total' })) >= 2;
     },
-    PATIENCE,
+    LONG_WAIT,
   );
   for (const id of ['failed-reauthentication-total', 'record-retry-total'])
     expect(await java.ask('producerMetric', { id }), id).toBe(0);
@@ -261,7 +261,7 @@ test('Java logs in again on its connection within connections.max.reauth.ms', as
   const strict = await TestCluster.start({
     brokers: 1,
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       ...files.settings,
       'connections.max.reauth.ms': 3000,
       'default.replication.factor': 1,
@@ -301,7 +301,7 @@ test('each client, with each mechanism, writes and reads before and after its le
           for (const value of await read()) missing.delete(value);
           return missing.size === 0;
         },
-        PATIENCE,
+        LONG_WAIT,
       );
     });
   };

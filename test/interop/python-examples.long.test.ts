@@ -7,7 +7,7 @@ import { ROOT } from '../lib/paths.ts';
 import { GRPCIO } from './clients.ts';
 import { installed } from './install.ts';
 
-const PATIENCE = { timeout: 60_000 };
+const LONG_WAIT = { timeout: 60_000 };
 
 test('consumer.py and worker.py print every record, and the worker accepts its jobs', async ({
   skip,
@@ -33,7 +33,7 @@ test('consumer.py and worker.py print every record, and the worker accepts its j
     onTestFinished(() => void child.kill());
     let printed = '';
     child.stdout.on('data', (chunk: Buffer) => (printed += chunk.toString()));
-    await expect.poll(() => printed.trim().split('\n').toSorted(), PATIENCE).toEqual(values);
+    await expect.poll(() => printed.trim().split('\n').toSorted(), LONG_WAIT).toEqual(values);
   }
   for (const receipt of receipts) {
     expect(await relevo.admin.queues.waitForJob('workers', receipt)).toMatchObject({

@@ -1,6 +1,6 @@
 /** `kafka-acls` and `kafka-configs` manage the users, rights and quotas of a secure broker. */
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { ADMIN, secureFiles } from '../lib/secure-files.ts';
 import { runTool, startTools } from './kafka-tools.ts';
 import { javaSettings } from './logins.ts';
@@ -14,7 +14,7 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     brokers: 1,
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       ...files.settings,
       'group.initial.rebalance.delay.ms': 0,
       'default.replication.factor': 1,

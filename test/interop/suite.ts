@@ -1,7 +1,7 @@
 /** Every client must pass the same cases. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, describe, test } from 'vitest';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { DEADLINE_MS, until } from '../lib/wait.ts';
 import { untilHandedBack } from '../lib/workload.ts';
 import { itFindsTopics, itManagesGroups, itManagesTopics } from './admin.ts';
@@ -33,7 +33,7 @@ interface Case {
 
 /** Groups and compaction start sooner than by default, and members that were killed are removed sooner. */
 const SETTINGS = {
-  ...PATIENT,
+  ...LONG_TIMEOUTS,
   'group.initial.rebalance.delay.ms': 300,
   'group.consumer.session.timeout.ms': 6000,
   'log.cleaner.backoff.ms': 100,

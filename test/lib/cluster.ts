@@ -34,7 +34,7 @@ type Settings = Readonly<Record<string, string | number | boolean>>;
  * For tests that freeze no broker: a busy machine must not cause a failover. A killed broker is still noticed at once,
  * because its connections break.
  */
-export const PATIENT: Settings = { 'broker.session.timeout.ms': 10_000 };
+export const LONG_TIMEOUTS: Settings = { 'broker.session.timeout.ms': 10_000 };
 
 /** The gRPC address of a broker, or of one of its extra listeners. */
 type AddressOf = (id: number, listener?: string) => string;

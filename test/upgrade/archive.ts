@@ -5,7 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import { DELIVERY, readDelivery, recordDelivery } from './delivery.ts';
 import { filesBelow, unpackRecorded } from './recorded-cluster.ts';
@@ -15,7 +15,7 @@ const topic = 'tiered';
 /** Each long value is a range, and they need more than one page of a manifest. The last one is in a tail. */
 const VALUES = [...Array.from({ length: 100 }, (_, at) => `${at}`.padEnd(2000, '.')), 'tail'];
 const SETTINGS = {
-  ...PATIENT,
+  ...LONG_TIMEOUTS,
   'archive.store': 'store',
   'archive.secret.file': 'archive-secret',
   'archive.range.bytes': 1024,

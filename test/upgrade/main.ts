@@ -12,7 +12,7 @@ import { LOG_SUFFIX, offsetFileName } from '@relevo/log/files/file-names';
 import { readJournal } from '@relevo/log/journal/journal-reader';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
@@ -35,7 +35,7 @@ const LARGE_BYTES = 8 * 1024 * 1024 + 1;
 // The records are dated 2023.
 const cluster = await TestCluster.start({
   ...WITH_MQTT,
-  settings: { ...PATIENT, ...LONG_SESSIONS, ...OPTIONAL_LOGINS, 'log.retention.ms': -1 },
+  settings: { ...LONG_TIMEOUTS, ...LONG_SESSIONS, ...OPTIONAL_LOGINS, 'log.retention.ms': -1 },
 });
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
 try {

@@ -1,12 +1,12 @@
 /** A source and its mirror, stopped midway. Every later version must go on with the copy, and promote it. */
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster } from '../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { until } from '../lib/wait.ts';
 import { filesBelow, unpackRecorded } from './recorded-cluster.ts';
 import type { RecordedMirror } from './recorded-cluster.ts';
 
 const SETTINGS = {
-  ...PATIENT,
+  ...LONG_TIMEOUTS,
   'default.replication.factor': 1,
   'min.insync.replicas': 1,
   'log.retention.ms': -1,

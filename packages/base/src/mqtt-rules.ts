@@ -13,7 +13,7 @@ const resemblesPlaceholder = (level: string): boolean =>
   /\{(user|client)[\w-]*\}|^%[uc]$/i.test(level);
 
 /** Undefined: the rule is valid. */
-export function flawOfMqttRule({
+export function validateMqttRule({
   action,
   name,
   prefixed,

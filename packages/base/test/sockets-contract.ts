@@ -27,7 +27,7 @@ export interface SocketsWorld {
 }
 
 /** Timeout of `until`. */
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 const CONNECT_MS = 5_000;
 const CHUNK_BYTES = 64 * 1024;
 /** Buffers on the way never hold as much. */
@@ -168,7 +168,7 @@ class Bench {
 
   async until(what: string, condition: () => boolean, state = (): string => ''): Promise<void> {
     for (let waited = 0; !condition(); waited += 2) {
-      if (waited > PATIENCE_MS) throw new Error(`not within ${PATIENCE_MS} ms: ${what} ${state()}`);
+      if (waited > TIMEOUT_MS) throw new Error(`not within ${TIMEOUT_MS} ms: ${what} ${state()}`);
       await this.sleep(2);
     }
   }

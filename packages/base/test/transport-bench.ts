@@ -28,7 +28,7 @@ export interface TransportWorld {
 }
 
 /** Timeout of `until`. */
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 
 const text: Codec<string> = {
   encode: utf8Encode,
@@ -121,7 +121,7 @@ export class Bench {
 
   async until(what: string, condition: () => boolean, state = (): string => ''): Promise<void> {
     for (let waited = 0; !condition(); waited += 2) {
-      if (waited > PATIENCE_MS) throw new Error(`not within ${PATIENCE_MS} ms: ${what} ${state()}`);
+      if (waited > TIMEOUT_MS) throw new Error(`not within ${TIMEOUT_MS} ms: ${what} ${state()}`);
       await this.sleep(2);
     }
   }

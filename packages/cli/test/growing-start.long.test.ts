@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { relevo } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
 
-const PATIENTLY = { timeout: 60_000, interval: 200 };
+const LONG_WAIT = { timeout: 60_000, interval: 200 };
 
 test('it grows stopped and running, and leaves out decommissioned brokers', async () => {
   const cluster = await StartedCluster.start(1, undefined, 4);
@@ -29,18 +29,18 @@ test('it grows stopped and running, and leaves out decommissioned brokers', asyn
   await cluster.start(2);
   expect(cluster.output).toContain('Broker 2 has joined');
   expect(await ok(`start --brokers 3 --data ${cluster.data}`)).toContain('Broker 3 has joined');
-  await vi.waitFor(async () => expect(await replicas()).toEqual({ 1: 2, 2: 2, 3: 2 }), PATIENTLY);
+  await vi.waitFor(async () => expect(await replicas()).toEqual({ 1: 2, 2: 2, 3: 2 }), LONG_WAIT);
 
   await ok('cluster decommission 1');
   const told = `broker 1 was decommissioned, and is not started again; commands now need --bootstrap localhost:${cluster.port + 10}`;
-  await vi.waitFor(() => expect(cluster.output).toContain(told), PATIENTLY);
+  await vi.waitFor(() => expect(cluster.output).toContain(told), LONG_WAIT);
   expect(await cluster.signal('SIGINT')).toBe(0);
 
   // As if it had been decommissioned while `start` did not run it.
   rmSync(join(cluster.data, 'broker-1.removed'));
   await cluster.start(3);
   expect(cluster.output).toContain('2 brokers ready');
-  await vi.waitFor(() => expect(cluster.output).toContain(told), PATIENTLY);
+  await vi.waitFor(() => expect(cluster.output).toContain(told), LONG_WAIT);
   expect(await ok(`start --brokers 3 --data ${cluster.data}`)).toContain('Broker 4 has joined');
   expect((await ok('consume orders')).trim().split('\n').sort()).toEqual(['1', '2', '3', '4']);
 }, 240_000);

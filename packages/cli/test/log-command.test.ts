@@ -38,7 +38,7 @@ const openDirectory = (path: string): LogDirectory =>
       brokerId: brokerId(1),
       clusterId: 'one',
       newDirectoryId: () => uuid('DDDDDDDDDDDDDDDDDDDDDD'),
-      youngBytesMax: 0,
+      journalBackedBytesMax: 0,
     },
     { disk: new NodeDisk(), crc32c, logger: SILENT_LOGGER, clock: { monotonicMs: () => 0 } },
   );
@@ -72,7 +72,7 @@ const jsonLines = (text: string): Record<string, unknown>[] =>
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 
 /** Data of a killed broker whose records are still in the journal of young logs. */
-async function writeYoungLogs(): Promise<string> {
+async function writeJournalBackedLogs(): Promise<string> {
   const data = join(root, 'young');
   const directory = LogDirectory.open(
     {
@@ -119,7 +119,7 @@ test('a log whose topic differs from another only in case is verified, dumped an
 
 describe('logs in the journal of young logs', () => {
   test('are verified and dumped like others, together or by name', async () => {
-    const data = await writeYoungLogs();
+    const data = await writeJournalBackedLogs();
     expect(existsSync(join(data, 'orders-0'))).toBe(false);
     const verified = await relevo(['log', 'verify', data]);
     expect(verified).toMatchObject({ exitCode: 0 });
@@ -132,7 +132,7 @@ describe('logs in the journal of young logs', () => {
   });
 
   test('are damaged if the journal lacks synced records', async () => {
-    const data = await writeYoungLogs();
+    const data = await writeJournalBackedLogs();
     const path = join(data, 'young-logs.1');
     const bytes = readFileSync(path);
     const at = bytes.indexOf('value 1 of partition 0');

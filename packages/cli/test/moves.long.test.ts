@@ -25,9 +25,9 @@ async function ok(line: string, bootstrap?: readonly string[]): Promise<string> 
   return stdout;
 }
 
-const PATIENTLY = { timeout: 30_000, interval: 20 };
+const LONG_WAIT = { timeout: 30_000, interval: 20 };
 const eventually = (line: string, expected: RegExp): Promise<void> =>
-  vi.waitFor(async () => expect((await relevo(line)).stdout).toMatch(expected), PATIENTLY);
+  vi.waitFor(async () => expect((await relevo(line)).stdout).toMatch(expected), LONG_WAIT);
 
 const assignment = async (): Promise<unknown> =>
   (await client.admin.describeTopic('orders')).partitions.map(({ replicas }) => replicas);
@@ -55,7 +55,7 @@ test('a move to a broker that is down names its cause everywhere, and can be can
   });
 
   expect(await ok('cluster move orders --cancel')).toBe('cancelled the move of orders-0\n');
-  await vi.waitFor(async () => expect(await assignment()).toEqual(before), PATIENTLY);
+  await vi.waitFor(async () => expect(await assignment()).toEqual(before), LONG_WAIT);
   await cluster.restart(4);
 });
 
@@ -88,7 +88,7 @@ test('a broker is decommissioned through its own address, and is not started aga
   );
   await vi.waitFor(
     () => expect(cluster.kill(1)).rejects.toThrow('broker 1 was decommissioned'),
-    PATIENTLY,
+    LONG_WAIT,
   );
   await ok('topic alter orders --replication-factor 1 --force --wait');
   await eventually('topic list', /orders +4 +1/);

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { relevo } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
 
-const PATIENTLY = { timeout: 30_000, interval: 100 };
+const LONG_WAIT = { timeout: 30_000, interval: 100 };
 
 /** Broker 4 is alone on its rack. */
 function withRacks(directory: string, port: number): void {
@@ -27,7 +27,7 @@ test('a forced decommission and a rebalance are cancelled, and a vote is given a
     return outcome.stdout + outcome.stderr;
   };
   const eventually = (line: string, expected: RegExp): Promise<void> =>
-    vi.waitFor(async () => expect(await run(line)).toMatch(expected), PATIENTLY);
+    vi.waitFor(async () => expect(await run(line)).toMatch(expected), LONG_WAIT);
   // Its moves cannot end, so they are still there to be cancelled.
   const createPaused = async (topic: string): Promise<void> => {
     await run(`topic create ${topic} -p 1 -r 2 -c follower.replication.throttled.replicas=*`);
@@ -47,7 +47,7 @@ test('a forced decommission and a rebalance are cancelled, and a vote is given a
   expect(await run('cluster decommission 4 --cancel --no-wait', 2)).toMatch(/cannot be used with/);
   expect(await run('cluster decommission 4 --cancel')).toBe('broker 4 stays in the cluster\n');
   await eventually('cluster moves', /^no replicas are moving\n$/);
-  await vi.waitFor(async () => expect(await replicas('orders')).toEqual(before), PATIENTLY);
+  await vi.waitFor(async () => expect(await replicas('orders')).toEqual(before), LONG_WAIT);
 
   await run('cluster rebalance --execute');
   await eventually('cluster moves', /one-rack-0 .* rack /);
@@ -55,7 +55,7 @@ test('a forced decommission and a rebalance are cancelled, and a vote is given a
   await eventually('cluster moves', /^no replicas are moving\n$/);
   await vi.waitFor(
     async () => expect(await replicas('one-rack')).toMatch(/^[123],[123]$/),
-    PATIENTLY,
+    LONG_WAIT,
   );
 
   expect(await run('cluster add-voter 1', 1)).toMatch(/already a voter/);

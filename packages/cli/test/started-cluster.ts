@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 export const PROGRAM: string = fileURLToPath(new URL('../bin/launch.cjs', import.meta.url));
 const READY_MS = 55_000;
 /** A busy machine must not cause a failover. */
-const PATIENT = { RELEVO_BROKER_SESSION_TIMEOUT_MS: '10000' };
+const LONG_TIMEOUTS = { RELEVO_BROKER_SESSION_TIMEOUT_MS: '10000' };
 
 export class StartedCluster {
   readonly directory: string;
@@ -77,7 +77,7 @@ export class StartedCluster {
         ...['--brokers', String(brokers), '--port', String(this.port), '--data', this.data],
         ...options,
       ],
-      { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...PATIENT } },
+      { stdio: ['ignore', 'pipe', 'pipe'], env: { ...process.env, ...LONG_TIMEOUTS } },
     );
     this.#child = child;
     await new Promise<void>((resolve, reject) => {

@@ -4,7 +4,7 @@ import { Relevo } from '@relevo/client';
 import { relevo as run, type Outcome } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
 
-const PATIENCE = { timeout: 30_000 };
+const LONG_WAIT = { timeout: 30_000 };
 
 let cluster: StartedCluster;
 let client: Relevo;
@@ -57,7 +57,7 @@ test('an operator finds the transaction that blocks readers, and aborts it', asy
     });
   });
   await expect(open).rejects.toMatchObject({ code: 'TRANSACTION_ABORTED' });
-  await expect.poll(() => ok('consume orders'), PATIENCE).toBe('a\nb\nc\nplain\n');
+  await expect.poll(() => ok('consume orders'), LONG_WAIT).toBe('a\nb\nc\nplain\n');
   expect(await ok('consume orders --last 3')).toBe('b\nc\nplain\n');
   expect(await ok('consume orders --from 5 --until 7')).toBe('');
 });

@@ -132,7 +132,7 @@ export class AnyBroker {
         const waitMs = attempt === 0 ? 0 : backoffMs(DEFAULT_RETRY, round, random);
         const now = clock.monotonicMs();
         const isFinal =
-          saysUnknown(error, options.doneBefore) && now - startMs >= UNKNOWN_PATIENCE_MS;
+          saysUnknown(error, options.doneBefore) && now - startMs >= UNKNOWN_RETRY_TIMEOUT_MS;
         if (isFinal || !isRetriable(error)) throw new CallFailure(error, retriedBlindly);
         retriedBlindly ||= mayHaveHappened(error);
         if (left >= attemptMs || reason === undefined || !isTimeout(error)) reason = error;
@@ -163,7 +163,7 @@ export class AnyBroker {
  * Brokers learn about a new topic or broker at different times, so a first "unknown" may be outdated. If it
  * persists this long, it is correct; a user who mistyped the name should not wait for the whole deadline.
  */
-const UNKNOWN_PATIENCE_MS = 500;
+const UNKNOWN_RETRY_TIMEOUT_MS = 500;
 
 const UNKNOWN_CODES: readonly ErrorCode[] = [
   'UNKNOWN_TOPIC_OR_PARTITION',

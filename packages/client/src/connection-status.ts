@@ -26,7 +26,7 @@ export type ConnectionStatus =
 export type StatusListener = (status: ConnectionStatus) => void;
 
 /** Without an answer for this long, the client counts as disconnected. */
-const PATIENCE_MS = 3_000;
+const SILENCE_MAX_MS = 3_000;
 const CONNECTED: ConnectionStatus = { state: 'connected' };
 
 export interface StatusDeps {
@@ -83,7 +83,7 @@ export class StatusKeeper {
   searching(): void {
     if (this.#status.state === 'disconnected' || this.#timer !== undefined) return;
     this.#answers = this.#deps.connections.answers;
-    this.#timer = this.#lookIn(PATIENCE_MS - this.#silentMs());
+    this.#timer = this.#lookIn(SILENCE_MAX_MS - this.#silentMs());
   }
 
   close(): void {
@@ -112,8 +112,8 @@ export class StatusKeeper {
       this.#heardMs = ports.clock.monotonicMs();
     }
     const silentMs = this.#silentMs();
-    if (silentMs < PATIENCE_MS) {
-      this.#timer = this.#lookIn(PATIENCE_MS - silentMs);
+    if (silentMs < SILENCE_MAX_MS) {
+      this.#timer = this.#lookIn(SILENCE_MAX_MS - silentMs);
       return;
     }
     const why = reason();

@@ -49,7 +49,7 @@ export type {
   StartPosition,
 } from './consumer/consumer-options.ts';
 export type { GroupConsumer, GroupMemberIdentity } from './group/group-consumer.ts';
-export type { AssignedPartition } from './group/claim.ts';
+export type { AssignedPartition } from './group/ownership.ts';
 export type {
   AssignmentChange,
   AssignmentLoss,

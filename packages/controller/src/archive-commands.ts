@@ -11,7 +11,7 @@ import type {
 } from './commands.ts';
 import type { ClusterImage } from './image.ts';
 import { storedPartition } from './partition-image.ts';
-import { NO_POINTER, flawOfPointer, hasRemotePart, pointerOf } from './parts/archive.ts';
+import { NO_POINTER, validatePointer, hasRemotePart, pointerOf } from './parts/archive.ts';
 import type { PointerChange } from './parts/archive.ts';
 import { labelOf } from './topic-image.ts';
 
@@ -34,7 +34,7 @@ export function decideCommitPointers(
 function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
   const { topicId, partition, generation, round = Infinity, pointer = NO_POINTER } = proposal;
   const known = storedPartition(image, topicId, partition);
-  if (known === undefined || flawOfPointer(pointer) !== undefined) return false;
+  if (known === undefined || validatePointer(pointer) !== undefined) return false;
   if (generation !== image.archive?.generation || round < image.archive.round - 1) return false;
   if (isMutated('old-leader-commits-upload')) return true;
   return (

@@ -12,7 +12,7 @@ import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage } from './image.ts';
 import { CLAIMS_KEPT } from './parts/claims.ts';
 import type { ChangeClaim } from './parts/claims.ts';
-import { flawOfRecord } from './records.ts';
+import { validateRecord } from './records.ts';
 
 /** A change with more subjects claims their common prefix. */
 const SUBJECTS_MAX = 100;
@@ -48,7 +48,7 @@ export function decideClaim(
     subject,
     digest,
   }));
-  if (records.length > SUBJECTS_MAX || records.some((one) => flawOfRecord(one) !== undefined))
+  if (records.length > SUBJECTS_MAX || records.some((one) => validateRecord(one) !== undefined))
     throw new ApiError('INVALID_REQUEST', 'the subjects of the change are invalid');
   const conflict = lastConflict(image, command);
   return conflict > after

@@ -5,7 +5,7 @@ import type { AlterGroupConfig, Decision, Nothing } from './commands.ts';
 import { METADATA_VERSION, OWNERS_LEVEL, SHARE_GROUPS_LEVEL, levelOf } from './features.ts';
 import { DEAD_LETTER_SETTING, checkGroupSetting, checkGroupSettingName } from './group-config.ts';
 import type { ClusterImage } from './image.ts';
-import { flawOfGroupId } from './parts/groups.ts';
+import { validateGroupId } from './parts/groups.ts';
 import type { GroupRecord, GroupSettingRecord } from './parts/groups.ts';
 
 /** Every node keeps these settings in memory. */
@@ -29,8 +29,8 @@ export function decideAlterGroupConfig(
 ): Decision<Nothing> {
   const { group, set, unset, onlyIfUnset } = change;
   checkShareGroupsLevel(image);
-  const flaw = flawOfGroupId(group);
-  if (flaw !== undefined) throw new ApiError('INVALID_GROUP_ID', flaw);
+  const problem = validateGroupId(group);
+  if (problem !== undefined) throw new ApiError('INVALID_GROUP_ID', problem);
   const present = image.groupSettings.get(group);
   const records: GroupSettingRecord[] = [];
   for (const [name, given] of set) {

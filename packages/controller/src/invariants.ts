@@ -5,7 +5,7 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from './image.ts';
 import { isNeverLed } from './image.ts';
-import { flawOfAssignment } from './parts/assignment.ts';
+import { validateAssignment } from './parts/assignment.ts';
 import { labelOf } from './topic-image.ts';
 
 /** One sentence per violation; empty if there are none. */
@@ -59,8 +59,8 @@ function partitionViolations(image: ClusterImage, partition: PartitionImage): st
   if (offline.includes(leader)) found.push('has an offline leader');
   if (!offline.every((member) => replicas.includes(member)))
     found.push('has an offline broker that is not a replica');
-  const flaw = flawOfAssignment(partition);
-  if (flaw !== undefined) found.push(`is invalid (${flaw})`);
+  const problem = validateAssignment(partition);
+  if (problem !== undefined) found.push(`is invalid (${problem})`);
   if (partition.uncleanEpoch > partition.leaderEpoch)
     found.push('has an unclean epoch above its leader epoch');
   return found;

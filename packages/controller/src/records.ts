@@ -118,5 +118,5 @@ export const definitionOf = <Kind extends RecordKind>(kind: Kind): DefinitionOf<
   RECORDS[kind];
 
 /** What is wrong with the record on its own; undefined if nothing is. */
-export const flawOfRecord = (record: MetadataRecord): string | undefined =>
-  definitionOf(record.kind).flaw(record);
+export const validateRecord = (record: MetadataRecord): string | undefined =>
+  definitionOf(record.kind).validate(record);

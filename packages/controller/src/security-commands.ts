@@ -11,7 +11,7 @@ import {
 } from './features.ts';
 import type { ClusterImage } from './image.ts';
 import type { SecurityChange } from './parts/security.ts';
-import { flawOfRecord } from './records.ts';
+import { validateRecord } from './records.ts';
 import { replay } from './replay.ts';
 
 /** Passwords, rules, members of roles and quotas together. Every node keeps them in memory. */
@@ -42,8 +42,8 @@ export function decideAlterSecurity(
 ): Decision<Nothing> {
   checkSecurityLevel(image, records);
   const mark = { kind: 'appliedChange', id } as const;
-  const flaw = flawOfRecord(mark);
-  if (flaw !== undefined) throw new ApiError('INVALID_REQUEST', flaw);
+  const problem = validateRecord(mark);
+  if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
   if (image.appliedChanges.includes(id) && !isMutated('late-grant-applied'))
     return { records: [], atomic: true, response: {} };
   const { credentials, acls, roleMembers, quotas } = replay(image, records, image).image;

@@ -44,9 +44,10 @@ export function changeTiering(
   { before, after }: Readonly<Record<'before' | 'after', TopicSettings>>,
 ): PointerChange[] {
   if (image.archive === undefined) return [];
-  const flaw = flawOf(after);
+  const problem = problemOf(after);
   // Settings from a time without a store must not prevent other changes.
-  if (flaw !== undefined && flaw !== flawOf(before)) throw new ApiError('INVALID_CONFIG', flaw);
+  if (problem !== undefined && problem !== problemOf(before))
+    throw new ApiError('INVALID_CONFIG', problem);
   const pointers = [...(image.pointers.get(topicId) ?? [])];
   if (before.remoteStorageEnable && !after.remoteStorageEnable) {
     if (!after.remoteLogDeleteOnDisable) {
@@ -71,7 +72,7 @@ export function changeTiering(
   );
 }
 
-function flawOf(settings: TopicSettings): string | undefined {
+function problemOf(settings: TopicSettings): string | undefined {
   if (!settings.remoteStorageEnable) return undefined;
   if (isCompacted(settings))
     return 'a compacted topic stays whole on the disks: leave out remote.storage.enable. Restore points include it anyway';

@@ -189,7 +189,7 @@ function checkKeepsState(topic: string, settings: readonly string[]): void {
 }
 
 /** With lower limits, an internal topic could refuse what the brokers write. */
-function checkTakesWrites(topic: string, before: TopicSettings, after: TopicSettings): void {
+function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSettings): void {
   const check = (name: string, value: number, least: number): void => {
     if (value >= least) return;
     const message = `"${topic}" is an internal topic: its ${name} must be at least ${least}, so that the brokers can write to it`;
@@ -561,7 +561,7 @@ export function decideAlterTopicConfig(
   for (const name of unset) change(name, undefined);
   const after = topicSettings(config, defaults.topic);
   const before = topicSettings(topic.config, defaults.topic);
-  if (topic.internal) checkTakesWrites(topic.name, before, after);
+  if (topic.internal) checkAcceptsWrites(topic.name, before, after);
   checkRackSettings(image, { before, after }, topic);
   records.push(...changeTiering(image, topic.id, { before, after }));
   // Lags that an older version has accepted must not prevent other changes.

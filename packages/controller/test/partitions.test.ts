@@ -178,7 +178,7 @@ describe('a replica whose log cannot be used', () => {
 
 describe('a replica whose log was cut when its broker started', () => {
   const cut = (cluster: Cluster, broker: number): void => cluster.report('t', broker, true, true);
-  const goesOn = (cluster: Cluster, broker: number): void =>
+  const continueDamaged = (cluster: Cluster, broker: number): void =>
     cluster.report('t', broker, false, true);
 
   test('loses its place when its log fails afterwards', () => {
@@ -219,7 +219,7 @@ describe('a replica whose log was cut when its broker started', () => {
     const cluster = withTopic();
     cut(cluster, 1);
     expect(cluster.show('t')).toBe('1! 2* 3 e1 v1');
-    goesOn(cluster, 1);
+    continueDamaged(cluster, 1);
     expect(cluster.show('t')).toBe('(1) 2* 3 e1 v2');
     expect(cluster.propose('t', [1, 2, 3])).toBe('NONE');
     expect(cluster.show('t')).toBe('1 2* 3 e1 v3');
@@ -229,7 +229,7 @@ describe('a replica whose log was cut when its broker started', () => {
     const cluster = withTopic();
     cluster.propose('t', [1, 2]);
     cut(cluster, 1);
-    goesOn(cluster, 1);
+    continueDamaged(cluster, 1);
     expect(cluster.show('t')).toBe('(1) 2* (3) e1 v3');
     const other = withTopic();
     other.propose('t', [1, 2]);
@@ -245,10 +245,10 @@ describe('a replica whose log was cut when its broker started', () => {
     expect(cluster.show('t')).toBe('1! 2! 3* e2 v2');
     cluster.report('t', 3);
     expect(cluster.show('t')).toBe('1! 2! (3!) e3 v3');
-    goesOn(cluster, 2);
+    continueDamaged(cluster, 2);
     expect(cluster.show('t')).toBe('1! 2* (3!) e4 v4');
     // The report is outdated: another replica leads by now.
-    goesOn(cluster, 1);
+    continueDamaged(cluster, 1);
     expect(cluster.show('t')).toBe('(1) 2* (3!) e4 v5');
   });
 
@@ -256,7 +256,7 @@ describe('a replica whose log was cut when its broker started', () => {
     const cluster = withTopic();
     for (const broker of [1, 2, 3]) cut(cluster, broker);
     expect(cluster.partition('t').leader).toBe(-1);
-    for (const broker of [2, 1, 3]) goesOn(cluster, broker);
+    for (const broker of [2, 1, 3]) continueDamaged(cluster, broker);
     expect(cluster.show('t')).toMatch(/^\(1\) 2\* \(3\) /);
     expect(cluster.partition('t').uncleanEpoch).toBe(-1);
   });
@@ -269,7 +269,7 @@ describe('a replica whose log was cut when its broker started', () => {
     cut(cluster, 2);
     cut(cluster, 3);
     expect(cluster.partition('t').leader).toBe(-1);
-    goesOn(cluster, 3);
+    continueDamaged(cluster, 3);
     expect(cluster.partition('t').leader).toBe(3);
   });
 });

@@ -79,15 +79,15 @@ test.each(['consumer', 'classic'])(
       offsets: [{ topic: 'orders', partition: 0, offset: 7, leaderEpoch: -1, metadata: '' }],
     });
     const topics = new Set(['orders', 'others']);
-    const floors = (): number[] =>
+    const minOffsets = (): number[] =>
       coordinator.call('lowestOffsets', { topics }).map(({ offset }) => offset);
     const member =
       type === 'classic' ? new ClassicConsumer(coordinator, 'a') : new Member(coordinator, 'a');
     member.join();
     coordinator.advance(7000);
-    expect(floors()).toEqual([7, 0]);
+    expect(minOffsets()).toEqual([7, 0]);
     // Its session ends.
     coordinator.advance(120_000);
-    expect(floors()).toEqual([7]);
+    expect(minOffsets()).toEqual([7]);
   },
 );

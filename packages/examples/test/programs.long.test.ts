@@ -18,7 +18,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 const PARTITIONS = 3;
 const KILLS = 2;
 /** Long, because the machine may be busy. */
-const PATIENCE = { timeout: 60_000, interval: 5 };
+const LONG_WAIT = { timeout: 60_000, interval: 5 };
 
 let cluster: TestCluster;
 let relevo: Relevo;
@@ -112,7 +112,7 @@ test('projection: each event counts once, whenever the process ends', async () =
   for (let kills = 0, before = 0; kills < KILLS; kills++, before = counted()) {
     // Two at once, as during a deployment.
     const programs = [start('projection', file), start('projection', file)];
-    await expect.poll(counted, PATIENCE).toBeGreaterThan(before + 100);
+    await expect.poll(counted, LONG_WAIT).toBeGreaterThan(before + 100);
     await Promise.all(programs.map(({ child }) => kill(child)));
     expect(programs.map(({ errors }) => errors())).toEqual(['', '']);
   }
@@ -126,9 +126,9 @@ test('projection: each event counts once, whenever the process ends', async () =
   db.exec('DROP TRIGGER stop');
 
   const programs = [start('projection', file), start('projection', file)];
-  await expect.poll(counted, PATIENCE).toBeGreaterThan(counted() + 1_000);
+  await expect.poll(counted, LONG_WAIT).toBeGreaterThan(counted() + 1_000);
   const sent = await stopSending();
-  await expect.poll(counted, PATIENCE).toBe(sent);
+  await expect.poll(counted, LONG_WAIT).toBe(sent);
   expect(programs.map(({ errors }) => errors())).toEqual(['', '']);
   const expected = new Map<string, number>();
   for (let index = 0; index < sent; index++) {
@@ -152,12 +152,12 @@ test('pipeline: each order gets one invoice, whenever the process ends', async (
   const count = (): Promise<number> => written('invoices');
   for (let kills = 0, before = 0; kills < KILLS; kills++, before = await count()) {
     const { child } = start('pipeline');
-    await expect.poll(count, PATIENCE).toBeGreaterThan(before + 100);
+    await expect.poll(count, LONG_WAIT).toBeGreaterThan(before + 100);
     await kill(child);
   }
   start('pipeline');
   const sent = await stopSending();
-  await expect.poll(count, PATIENCE).toBeGreaterThanOrEqual(sent);
+  await expect.poll(count, LONG_WAIT).toBeGreaterThanOrEqual(sent);
 
   const next = new Map<number, number>();
   const customers = new Set<string>();
@@ -189,7 +189,7 @@ test('bulk import: nothing is missing after a kill, and at most one block is the
 
   const { child } = start('bulk-import', file);
   const progress = (): number => Number(readFileSync(`${file}.progress`, 'utf8'));
-  await expect.poll(progress, PATIENCE).toBeGreaterThan(0);
+  await expect.poll(progress, LONG_WAIT).toBeGreaterThan(0);
   await kill(child);
   expect(progress()).toBeLessThan(statSync(file).size);
   const again = start('bulk-import', file);
@@ -240,7 +240,7 @@ test('the link checker retries a failing server, and rejects what is not a URL',
   const { child, ended } = start('link-checker');
   const jobs = await Promise.all(
     receipts.map((receipt) =>
-      relevo.admin.queues.waitForJob('link-checker', receipt, { timeoutMs: PATIENCE.timeout }),
+      relevo.admin.queues.waitForJob('link-checker', receipt, { timeoutMs: LONG_WAIT.timeout }),
     ),
   );
   expect(jobs.map(({ result, error }) => String(result ?? error))).toEqual([
@@ -270,7 +270,7 @@ test('transfers: each one is in the ledger once, with both entries', async () =>
   for (let round = 0; round < KILLS; round++) {
     const before = entries.length;
     const { child } = start('transfers');
-    await expect.poll(() => entries.length, PATIENCE).toBeGreaterThan(before);
+    await expect.poll(() => entries.length, LONG_WAIT).toBeGreaterThan(before);
     await kill(child);
   }
   const count = await stop();
@@ -279,7 +279,7 @@ test('transfers: each one is in the ledger once, with both entries', async () =>
   await relevo
     .producer()
     .send({ topic: 'transfers', value: JSON.stringify({ from: 'a', to: 'b', cents: count + 1 }) });
-  await expect.poll(() => new Set(entries).size, PATIENCE).toBe(2 * (count + 1));
+  await expect.poll(() => new Set(entries).size, LONG_WAIT).toBe(2 * (count + 1));
   last.child.kill('SIGTERM');
   expect(await last.ended, last.errors()).toEqual([0, null]);
   expect(entries).toHaveLength(2 * (count + 1));

@@ -8,7 +8,7 @@ import { Relevo, type ProducerRecord } from '@relevo/client';
 import { startCluster, type TestCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 
-const PATIENCE = { timeout: 60_000 };
+const LONG_WAIT = { timeout: 60_000 };
 const MINUTE = 60_000;
 /** Recent, because retention deletes old records. */
 const START = (Math.floor(Date.now() / MINUTE) - 100) * MINUTE;
@@ -60,7 +60,7 @@ async function expectIn(topic: string, values: unknown[]) {
     return found.toSorted();
   };
   const texts = values.map((value) => (typeof value === 'string' ? value : JSON.stringify(value)));
-  await expect.poll(read, PATIENCE).toEqual(texts.toSorted());
+  await expect.poll(read, LONG_WAIT).toEqual(texts.toSorted());
 }
 
 test('errors-per-minute counts generated logs, and sets late and broken lines aside', async () => {

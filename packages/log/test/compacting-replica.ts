@@ -24,7 +24,7 @@ import {
 } from './support.ts';
 
 export const DAY_MS = 86_400_000;
-const STAYS = { goesOnDamaged: (): boolean => true };
+const STAYS = { continuesAfterDamage: (): boolean => true };
 
 export class Replica implements RepairPeer {
   readonly isInSync = true;

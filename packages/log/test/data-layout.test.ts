@@ -18,7 +18,7 @@ import {
 } from './support.ts';
 
 const open = (disk: Disk, logger = recordingLogger()): LogDirectory =>
-  openDirectory(disk, { youngBytesMax: undefined }, logger);
+  openDirectory(disk, { journalBackedBytesMax: undefined }, logger);
 
 const newDisk = (seed = 1): SimulatedDisk => new SimulatedDisk({ prng: new Prng(seed) });
 

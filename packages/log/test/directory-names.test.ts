@@ -22,9 +22,9 @@ function diskThat(ignoresCase: boolean): SimulatedDisk {
 }
 
 /** Starts after a power cut. */
-function start(disk: SimulatedDisk, youngBytesMax = 0): LogDirectory {
+function start(disk: SimulatedDisk, journalBackedBytesMax = 0): LogDirectory {
   disk.crash();
-  return openDirectory(disk, { youngBytesMax });
+  return openDirectory(disk, { journalBackedBytesMax });
 }
 
 const open = (directory: LogDirectory, topic: string): PartitionLog =>
@@ -53,11 +53,11 @@ const directories = (disk: SimulatedDisk): string[] =>
     .map(({ name }) => name.replace(/[0-9a-f]{64}/, 'DIGEST'));
 
 describe.each([true, false])('on a disk that ignores case: %s', (ignoresCase) => {
-  describe.each([0, 2 ** 20])('with a journal of %i bytes', (youngBytesMax) => {
+  describe.each([0, 2 ** 20])('with a journal of %i bytes', (journalBackedBytesMax) => {
     test('a topic survives the deletion of one that differs only in case', async () => {
       const disk = diskThat(ignoresCase);
       await write(start(disk), 'orders');
-      const directory = start(disk, youngBytesMax);
+      const directory = start(disk, journalBackedBytesMax);
       open(directory, 'orders');
       open(directory, 'Orders');
       await directory.delete('Orders-0', idOf('Orders'));
@@ -67,7 +67,7 @@ describe.each([true, false])('on a disk that ignores case: %s', (ignoresCase) =>
 
     test('each spelling keeps its records, also after the first one is deleted', async () => {
       const disk = diskThat(ignoresCase);
-      await write(start(disk, youngBytesMax), 'orders', 'Orders', 'ORDERS');
+      await write(start(disk, journalBackedBytesMax), 'orders', 'Orders', 'ORDERS');
       const directory = start(disk);
       await expectIntact(directory, 'orders', 'Orders', 'ORDERS');
       expect(directories(disk)).toEqual(['ORDERS~DIGEST-0', 'Orders~DIGEST-0', 'orders-0']);

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 const key = encodeKey({ topicId: 'A'.repeat(22), topic: 'orders', partition: 0 });
 const records = new Uint8Array(50).fill(7);
 const writer = new EntryWriter(crc32c);
-writer.add(key, { kind: 'young', position: 0, records });
+writer.add(key, { kind: 'journalBacked', position: 0, records });
 const entry = writer.take();
 
 function gapsOf(...parts: Uint8Array[]): string[] {

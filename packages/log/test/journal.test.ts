@@ -14,8 +14,8 @@ const valuesOf = async (log) => [...(await readValues(log)).values()];
 const journalsOf = (disk) => disk.list('/data').filter(({ name }) => name.startsWith('journal.'));
 
 /** Logs with `a` in their segments, and `b` and `c` durable only in the journal. */
-async function journaled({ count = 2, youngBytesMax = 2 ** 20 } = {}) {
-  const life = begin(newDisk(), youngBytesMax);
+async function journaled({ count = 2, journalBackedBytesMax = 2 ** 20 } = {}) {
+  const life = begin(newDisk(), journalBackedBytesMax);
   life.directory.journalAppends();
   const logs = Array.from({ length: count }, (_, partition) => open(life, partition, TOPIC_ID));
   await Promise.all(logs.map((log) => log.make()));
@@ -135,7 +135,7 @@ describe('a tail', () => {
   });
 
   test('counts as used space, and shares one budget with the others', async () => {
-    const life = await journaled({ count: 20, youngBytesMax: 20_000 });
+    const life = await journaled({ count: 20, journalBackedBytesMax: 20_000 });
     await life.write('x'.repeat(1500));
     life.directory.space.check();
     const held = life.disk.port().freeBytes('/data') - life.directory.space.freeBytes;
@@ -235,7 +235,7 @@ describe('journal files', () => {
   });
 
   test('stay few under load, and stop growing if nothing is flushed', async () => {
-    const life = await journaled({ youngBytesMax: 1000 });
+    const life = await journaled({ journalBackedBytesMax: 1000 });
     for (let step = 0; step < 50; step++) {
       expect(await life.write('d')).not.toContain(SEGMENT);
       life.directory.flushSome();
@@ -244,7 +244,7 @@ describe('journal files', () => {
     }
     for (let step = 0; step < 50; step++) await life.write('e');
     expect(journalsOf(life.disk)).toHaveLength(5);
-    expect(open(life, 2).takes(100)).toBe(false);
+    expect(open(life, 2).acceptsNow(100)).toBe(false);
     cutPower(life);
     expect(reopened(life).logEndOffset).toBe(103);
   });
@@ -280,7 +280,7 @@ describe('an offline log', () => {
     { operation: 'datasync', path: /journal.*tmp/ },
     { operation: 'write', path: /journal.*tmp/, code: 'FULL' },
   ])('keeps only its own entries, and gets them back (fault: %o)', async (fault) => {
-    const life = await journaled({ youngBytesMax: 1000 });
+    const life = await journaled({ journalBackedBytesMax: 1000 });
     life.disk.fail({ operation: 'datasync', path: /orders-0/ });
     await life.log.flush();
     if (fault !== undefined) life.disk.fail(fault);

@@ -13,9 +13,9 @@ export interface Life {
   readonly disk: SimulatedDisk;
 }
 
-export function begin(disk: SimulatedDisk, youngBytesMax?: number): Life {
+export function begin(disk: SimulatedDisk, journalBackedBytesMax?: number): Life {
   const owner: EventOwner = { name: 'b', host: 'b', alive: true, paused: false, held: [] };
-  const directory = openDirectory(disk.port(owner), { youngBytesMax });
+  const directory = openDirectory(disk.port(owner), { journalBackedBytesMax });
   return { directory, owner, disk };
 }
 

@@ -186,9 +186,9 @@ describe('checkpoints', () => {
 
   test.each([0, 2 ** 20])(
     'a log start that was saved outlives a power cut (journal of %d bytes)',
-    async (youngBytesMax) => {
+    async (journalBackedBytesMax) => {
       const disk = newDisk();
-      const directory = open(disk, { youngBytesMax });
+      const directory = open(disk, { journalBackedBytesMax });
       const log = openLog(directory);
       appendValues(log, ['a', 'b', 'c']);
       await log.sync();
@@ -196,7 +196,7 @@ describe('checkpoints', () => {
       await directory.saveStart('orders-0');
       expect(directory.savedStart('orders-0')).toBe(2);
       disk.crash();
-      const again = openLog(open(disk, { youngBytesMax }));
+      const again = openLog(open(disk, { journalBackedBytesMax }));
       expect([again.localLogStartOffset, again.logEndOffset]).toEqual([2, 3]);
     },
   );

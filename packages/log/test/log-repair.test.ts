@@ -36,7 +36,7 @@ const SETTINGS = config({
   isCompacted: true,
   minCleanableDirtyRatio: 0,
 });
-const STAYS = { goesOnDamaged: (): boolean => true };
+const STAYS = { continuesAfterDamage: (): boolean => true };
 const fileOf = (base: number): string => `${DIRECTORY}/${offsetFileName(at(base), '.log')}`;
 
 interface Replica {

@@ -28,10 +28,10 @@ interface Made {
 }
 
 /** A log of several segments and epochs, synced. */
-async function made(goesOnDamaged?: (damage: LogError) => boolean): Promise<Made> {
+async function made(continuesAfterDamage?: (damage: LogError) => boolean): Promise<Made> {
   const disk = newDisk();
   const logger = recordingLogger();
-  const deps = { logger, ...(goesOnDamaged === undefined ? {} : { goesOnDamaged }) };
+  const deps = { logger, ...(continuesAfterDamage === undefined ? {} : { continuesAfterDamage }) };
   const log = openLog(disk, { config: SETTINGS }, deps);
   for (let index = 0; index < 30; index++) append(log, index);
   await log.sync();

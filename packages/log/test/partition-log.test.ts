@@ -175,7 +175,7 @@ describe('a log whose files are created later', () => {
     disk.hang();
     const made = log.make();
     appendValues(log, ['a']);
-    expect(log.takes(1)).toBe(true);
+    expect(log.acceptsNow(1)).toBe(true);
     disk.unhang();
     await made;
     appendValues(log, ['b']);

@@ -243,7 +243,7 @@ describe('work in steps', () => {
       },
       { disk: disk.port(), crc32c, logger: recordingLogger() },
     );
-    const pace = { breathe: (): undefined => void turns++ };
+    const pace = { yieldIfDue: (): undefined => void turns++ };
     const found = await runInSlices(steps, pace);
     expect(turns).toBeGreaterThan(12);
     expect(found.logEndOffset).toBe(log.logEndOffset);

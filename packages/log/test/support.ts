@@ -140,7 +140,7 @@ export function openDirectory(
   const port = disk instanceof SimulatedDisk ? disk.port() : disk;
   const owner = { brokerId: brokerId(1), clusterId: 'one', newDirectoryId: () => DIRECTORY_ID };
   return LogDirectory.open(
-    { root: '/data', ...owner, youngBytesMax: 0, ...changes },
+    { root: '/data', ...owner, journalBackedBytesMax: 0, ...changes },
     { disk: port, crc32c, logger, clock: { monotonicMs: () => 0 } },
   );
 }

@@ -178,7 +178,7 @@ class History {
   }
 
   /** What has become of the record at an offset, as far as it is below the high watermark. */
-  #fateOf(offset: number): string {
+  #outcomeOf(offset: number): string {
     const { kind, producer } = this.#entries[offset] ?? {};
     if (kind !== 'record') return 'marker';
     if (producer === undefined) return 'commit';
@@ -193,14 +193,14 @@ class History {
     const stable = Math.max(start, log.transactions.lastStableOffset(at(this.#highWatermark)));
     const offsets = Array.from({ length: this.#highWatermark }, (_, offset) => offset);
     const open = [
-      ...offsets.filter((offset) => this.#fateOf(offset) === 'open'),
+      ...offsets.filter((offset) => this.#outcomeOf(offset) === 'open'),
       this.#highWatermark,
     ];
     // A log may forget the deleted records of an open transaction.
     expect(stable).toBeGreaterThanOrEqual(Math.min(...open));
     expect(stable).toBeLessThanOrEqual(Math.min(...open.filter((offset) => offset >= start)));
 
-    const committed = offsets.filter((offset) => this.#fateOf(offset) === 'commit');
+    const committed = offsets.filter((offset) => this.#outcomeOf(offset) === 'commit');
     const latest = new Set(
       new Map(
         committed

@@ -41,7 +41,7 @@ const ANY_GROUP = 'relevo-mirror-any-group';
 export interface GroupOffsetsDeps {
   readonly random: Random;
   readonly image: () => ClusterImage;
-  readonly standing: MetadataFreshness;
+  readonly freshness: MetadataFreshness;
   readonly brokerCalls: BrokerCalls;
   readonly groups: LocalGroups;
   readonly offsets: LogOffsets;
@@ -57,7 +57,7 @@ export class GroupOffsets {
   }
 
   routes(): Route[] {
-    const { groups, standing } = this.#deps;
+    const { groups, freshness } = this.#deps;
     return [
       route(methods.beginOffsetRound, async ({ partitions, ...round }) => {
         await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
@@ -65,7 +65,7 @@ export class GroupOffsets {
       }),
       route(methods.copyOffsets, async ({ copies, ...round }) => {
         // The coordinators must know if a topic no longer follows its source.
-        await standing.untilCurrent();
+        await freshness.untilCurrent();
         const [warnings, failures]: [string[], string[]] = [[], []];
         const write = async (copy: OffsetCopy): Promise<number> =>
           warnings.push(...(await groups.copyOffsets({ ...round, ...copy })));

@@ -46,7 +46,7 @@ export type MirrorsDeps = PlansDeps &
   VerifyDeps & {
     readonly access: Access;
     readonly admin: ImageWaits;
-    readonly standing: MetadataFreshness;
+    readonly freshness: MetadataFreshness;
     readonly host: MirrorHost;
   };
 
@@ -127,9 +127,9 @@ export class Mirrors {
     caller: Caller,
     { name }: api.DescribeMirrorsRequest,
   ): Promise<api.DescribeMirrorsResponse> {
-    const { access, standing, image, host } = this.#deps;
+    const { access, freshness, image, host } = this.#deps;
     access.check(caller, 'describeMirrors', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     const describe = async (one: string): Promise<api.MirrorStatus> => {
       const running = host.running(one);
       const progress = await running.clusterProgress();
@@ -254,10 +254,10 @@ export class Mirrors {
 
   /** A mirror creates topics, commits offsets and adds rights, and it makes the brokers connect to any address. */
   async #checkManages(caller: Caller): Promise<void> {
-    const { access, standing, image } = this.#deps;
+    const { access, freshness, image } = this.#deps;
     access.check(caller, 'alterMirrors', 'cluster');
     access.check(caller, 'alterSettings', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     checkHasMirrors(image());
   }
 

@@ -63,7 +63,7 @@ const NO_CHANGE: SubjectCopy = {
 export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random'> {
   readonly registryGet: RegistryGet | undefined;
   readonly image: () => ClusterImage;
-  readonly standing: MetadataFreshness;
+  readonly freshness: MetadataFreshness;
   readonly controller: Controller;
   readonly access: Access;
   readonly callerFor: CallerFor;
@@ -171,8 +171,8 @@ export class SchemaCopy {
 
   /** Each change is first made on a private image, so a dry run finds what the controller would refuse. */
   async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
-    const { standing, image, schemaParser, slices, random } = this.#deps;
-    await Promise.all([schemaParser.loadFormats(), standing.untilCurrent()]);
+    const { freshness, image, schemaParser, slices, random } = this.#deps;
+    await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
     let state = image();
     const changes: [string, SubjectCopy][] = [];
     const plan = (subject: string, part: Partial<SubjectCopy>): void => {

@@ -19,8 +19,8 @@ export function validateContent({ body }: Message, checks: ContentChecks): strin
   if (body.kind === 'snapshot') return validateSnapshot?.(body.snapshot.data, body.snapshot.index);
   if (body.kind !== 'append' || validateData === undefined) return undefined;
   for (const { index, kind, data } of body.entries) {
-    const flaw = kind === 'data' ? validateData(data) : undefined;
-    if (flaw !== undefined) return `entry ${index}: ${flaw}`;
+    const problem = kind === 'data' ? validateData(data) : undefined;
+    if (problem !== undefined) return `entry ${index}: ${problem}`;
   }
   return undefined;
 }

@@ -106,7 +106,7 @@ const ANSWER_TIMEOUT_MS = 1000;
 /** A voter that is not a member introduces itself again after this time. */
 const AGAIN_MS = 1000;
 /** First and further delays of the warnings that say what this voter is waiting for. */
-const PATIENCE_MS = 3000;
+const WARN_AFTER_MS = 3000;
 const REPEAT_MS = 10_000;
 const FOUNDERS_MAX = 100;
 const RECEIVED_INCARNATIONS_MAX = 10_000;
@@ -167,7 +167,7 @@ export class Introductions {
     this.meetVoters();
     this.#untried = new Set(this.#peers.map(({ id }) => id));
     this.#foundIfAllAreNew();
-    this.#complainAfter(PATIENCE_MS);
+    this.#complainAfter(WARN_AFTER_MS);
     if (this.#untried.size === 0) return Promise.resolve();
     return new Promise((resolve) => {
       const limit = this.#deps.timers.after(withinMs, resolve);

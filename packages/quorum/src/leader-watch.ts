@@ -8,7 +8,7 @@ import { absenceLevel } from '@relevo/base/absence-level';
 import { areNearlyUsedUp } from './term-growth.ts';
 
 /** The first line comes after this long without a leader. */
-const PATIENCE_MS = 2000;
+const WARN_AFTER_MS = 2000;
 const REPEAT_MS = 10_000;
 const START_OVER =
   'set cluster.secret.file on every node (deploy/README.md, "The cluster secret"); then stop all brokers, start ONE ' +
@@ -49,7 +49,7 @@ export class LeaderWatch {
     if (leaderId !== undefined) this.#complainAtMs = undefined;
     else if (this.#complainAtMs === undefined) {
       this.#leaderlessSinceMs = nowMs;
-      this.#complainAtMs = nowMs + PATIENCE_MS;
+      this.#complainAtMs = nowMs + WARN_AFTER_MS;
     }
   }
 

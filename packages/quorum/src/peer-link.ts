@@ -39,7 +39,7 @@ export interface PeerLinkOptions {
   /** The peer refuses our messages, perhaps because it does not know this node yet. */
   readonly onRefused: () => void;
   /** The peer is reading, and more of a snapshot has been sent. */
-  readonly onSnapshotGoesOn: () => void;
+  readonly onSnapshotProgress: () => void;
 }
 
 export class PeerLink {
@@ -123,7 +123,7 @@ export class PeerLink {
   }
 
   #sendPieces(): void {
-    if (this.#pieces !== undefined) this.#options.onSnapshotGoesOn();
+    if (this.#pieces !== undefined) this.#options.onSnapshotProgress();
     while (this.#pieces !== undefined && this.#stream !== undefined) {
       const next = this.#pieces.next();
       if (next.done === true) this.#pieces = undefined;

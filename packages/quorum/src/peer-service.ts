@@ -106,8 +106,8 @@ export class PeerService {
             this.#events.onPiece(from);
             return;
           }
-          const flaw = this.#events.problemWith(message);
-          if (flaw !== undefined) throw new MalformedMessage(flaw);
+          const problem = this.#events.problemWith(message);
+          if (problem !== undefined) throw new MalformedMessage(problem);
           this.#events.onMessage(message);
         } catch (error) {
           const isTheirs = error instanceof MalformedMessage || error instanceof RangeError;

@@ -28,7 +28,7 @@ export interface PeersOptions {
   readonly addressOf: (id: BrokerId) => string | undefined;
   readonly onUnreachable: (id: BrokerId, refused: boolean) => void;
   readonly onRefused: (id: BrokerId) => void;
-  readonly onSnapshotGoesOn: (id: BrokerId) => void;
+  readonly onSnapshotProgress: (id: BrokerId) => void;
 }
 
 const PROBE_TIMEOUT_MS = 100;
@@ -143,7 +143,7 @@ export class Peers {
       clusterId,
       onBroken: () => this.broken(id),
       onRefused: () => this.#options.onRefused(id),
-      onSnapshotGoesOn: () => this.#options.onSnapshotGoesOn(id),
+      onSnapshotProgress: () => this.#options.onSnapshotProgress(id),
     });
     return peer.link;
   }

@@ -23,7 +23,7 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLogDeps } from '@relevo/log/segment/log-types';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
 import { readHintSteps, runInSlices } from '@relevo/log/files/steps';
-import { flawOfEntry, flawOfTerm } from '@relevo/raft/message-check';
+import { validateEntry, validateTerm } from '@relevo/raft/message-check';
 import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { EntryId } from '@relevo/raft/raft-log';
 import type { HardState, Ready } from '@relevo/raft/ready';
@@ -180,7 +180,9 @@ export class QuorumStorage {
     if (snapshot === undefined) return names;
     const name = checkpointName(snapshot.index, snapshot.term);
     const path = `${directory}/${name}`;
-    const bytes = await runInSlices(readHintSteps(deps.disk, path), { breathe: () => undefined });
+    const bytes = await runInSlices(readHintSteps(deps.disk, path), {
+      yieldIfDue: () => undefined,
+    });
     const isIntact = isReadable(() => bytes && decodeCheckpointFile(bytes, deps.crc32c));
     if (isIntact || snapshot !== this.#snapshot) return names;
     replaceFileNow(deps.disk, path, encodeCheckpointFile(snapshot, deps.crc32c));
@@ -237,7 +239,7 @@ export class QuorumStorage {
   async #write(readies: readonly Ready[]): Promise<void> {
     const hardState = readies.findLast((ready) => ready.hardState !== undefined)?.hardState;
     if (hardState !== undefined) {
-      assertValid(flawOfTerm(hardState.term));
+      assertValid(validateTerm(hardState.term));
       this.#options.beforePromise?.();
       this.#hardState = hardState;
       await this.#writeState();
@@ -262,7 +264,7 @@ export class QuorumStorage {
   }
 
   #append(entry: Entry): void {
-    assertValid(flawOfEntry(entry));
+    assertValid(validateEntry(entry));
     // An earlier attempt has already written it.
     if (entry.index < this.#log.logEndOffset) return;
     const nowMs = this.#deps.clock.wallMs();
@@ -324,8 +326,8 @@ export class QuorumStorage {
 }
 
 /** Refuses data that the next start could not read. */
-const assertValid = (flaw: string | undefined): void =>
-  assert(flaw === undefined, 'only readable data is stored', { flaw });
+const assertValid = (problem: string | undefined): void =>
+  assert(problem === undefined, 'only readable data is stored', { problem });
 
 const offsetOf = (index: number): Offset => index as Offset;
 
@@ -343,10 +345,10 @@ async function openStorage(
   const acceptLoss = options.acceptLoss === true || isMutated('voter-trusts-shortened-log');
   const mark = found.isOld || acceptLoss ? undefined : markOf(directory, deps);
   const snapshot = readNewestCheckpoint(deps, directory);
-  const flaw = flawOfTerm(found.hardState.term);
-  if (flaw !== undefined) throw damaged(directory, flaw);
+  const problem = validateTerm(found.hardState.term);
+  if (problem !== undefined) throw damaged(directory, problem);
   let isOpen = false;
-  const log = openLog(directory, { ...deps, goesOnDamaged: () => isOpen });
+  const log = openLog(directory, { ...deps, continuesAfterDamage: () => isOpen });
   try {
     const inLog = await readEntries(log, directory);
     checkBeginning(log.localLogStartOffset, snapshot, directory);
@@ -504,8 +506,8 @@ async function readEntries(log: PartitionLog, directory: string): Promise<Entry[
     while (at < log.logEndOffset) {
       const bytes = await log.read(at, READ_BYTES, log.logEndOffset, true);
       for (const entry of entriesOfBatches(bytes)) {
-        const flaw = flawOfEntry(entry);
-        if (flaw !== undefined) throw new RangeError(flaw);
+        const problem = validateEntry(entry);
+        if (problem !== undefined) throw new RangeError(problem);
         entries.push(entry);
         at = offsetOf(entry.index + 1);
       }

@@ -112,8 +112,8 @@ export class RaftDriver {
       },
       onRefused: (id) => this.#introductions.ask(id),
       // Deferred: the first piece is sent while effects of the core are carried out.
-      onSnapshotGoesOn: (id) => {
-        deps.timers.soon(() => this.#with((core, nowMs) => core.snapshotGoesOn(id, nowMs)));
+      onSnapshotProgress: (id) => {
+        deps.timers.soon(() => this.#with((core, nowMs) => core.snapshotProgressed(id, nowMs)));
       },
     });
     this.#introductions = new Introductions(deps, options, this.#book);

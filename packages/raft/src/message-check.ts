@@ -3,8 +3,8 @@
  * check each message from the network here first. This way no message can make a replica store
  * something that it could not start with again.
  *
- * `flawOfMessage` looks only at the message. `contradictionOf` compares it with this replica's
- * state. Storage calls `flawOfEntry` and `flawOfTerm` before writes and after reads.
+ * `validateMessage` looks only at the message. `contradictionOf` compares it with this replica's
+ * state. Storage calls `validateEntry` and `validateTerm` before writes and after reads.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Term } from '@relevo/base/ids';
@@ -20,29 +20,29 @@ const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
 export const isMemberAddress = (address: string): boolean => ADDRESS.test(address);
 
 /** What is wrong with the message for any receiver; undefined if nothing is. */
-export function flawOfMessage(message: Message): string | undefined {
+export function validateMessage(message: Message): string | undefined {
   const { from, to, term, body } = message;
   if (from.id < 0 || to.id < 0)
     return `invalid node id: it is from node ${from.id} to node ${to.id}`;
   if (from.directoryId === UNPINNED) return 'its sender has no directory id';
-  const flaw = flawOfTerm(term);
-  if (flaw !== undefined) return flaw;
+  const problem = validateTerm(term);
+  if (problem !== undefined) return problem;
   switch (body.kind) {
     case 'preVote':
       if (body.nextTerm !== term + 1)
         return `a pre-vote in term ${term} asks for term ${body.nextTerm}`;
-      return flawOfPosition(body.lastIndex, body.lastTerm, term);
+      return validatePosition(body.lastIndex, body.lastTerm, term);
     case 'preVoteReply':
-      return flawOfTerm(body.nextTerm);
+      return validateTerm(body.nextTerm);
     case 'vote':
-      return flawOfPosition(body.lastIndex, body.lastTerm, term - 1);
+      return validatePosition(body.lastIndex, body.lastTerm, term - 1);
     case 'append':
-      return flawOfAppend(body, term);
+      return validateAppend(body, term);
     case 'appendReply':
       if (body.accepted) return undefined;
-      return flawOfTerm(body.hintTerm);
+      return validateTerm(body.hintTerm);
     case 'snapshot':
-      return flawOfSnapshot(body.snapshot, term);
+      return validateSnapshot(body.snapshot, term);
     case 'voteReply':
     case 'heartbeat':
     case 'heartbeatReply':
@@ -52,25 +52,25 @@ export function flawOfMessage(message: Message): string | undefined {
 }
 
 /** Also used for stored terms. */
-export const flawOfTerm = (term: number): string | undefined =>
+export const validateTerm = (term: number): string | undefined =>
   term <= TERM_MAX ? undefined : `term ${term} is above the maximum, ${TERM_MAX}`;
 
-function flawOfPosition(index: number, term: number, termMax: number): string | undefined {
+function validatePosition(index: number, term: number, termMax: number): string | undefined {
   if (term > termMax) return `entry ${index} has term ${term}, above ${termMax}`;
   if ((index === 0) !== (term === 0)) return `entry ${index} cannot have term ${term}`;
   return index <= INDEX_MAX ? undefined : `index ${index} is above the maximum, ${INDEX_MAX}`;
 }
 
-function flawOfAppend({ prevIndex, prevTerm, entries }: Append, term: Term): string | undefined {
-  const flaw = flawOfPosition(prevIndex, prevTerm, term);
-  if (flaw !== undefined) return flaw;
+function validateAppend({ prevIndex, prevTerm, entries }: Append, term: Term): string | undefined {
+  const problem = validatePosition(prevIndex, prevTerm, term);
+  if (problem !== undefined) return problem;
   let before = { index: prevIndex, term: prevTerm };
   for (const entry of entries) {
     if (entry.index !== before.index + 1) return `entry ${entry.index} follows ${before.index}`;
     if (entry.term < before.term || entry.term > term) {
       return `entry ${entry.index} has term ${entry.term}, not from ${before.term} to ${term}`;
     }
-    const own = flawOfEntry(entry);
+    const own = validateEntry(entry);
     if (own !== undefined) return own;
     before = entry;
   }
@@ -78,7 +78,7 @@ function flawOfAppend({ prevIndex, prevTerm, entries }: Append, term: Term): str
 }
 
 /** What is wrong with a single entry. Also used before an entry is stored and after it is read. */
-export function flawOfEntry({ index, term, kind, data }: Entry): string | undefined {
+export function validateEntry({ index, term, kind, data }: Entry): string | undefined {
   const what = `entry ${index}`;
   if (index < 1 || index > INDEX_MAX) return `${what} has an index out of range`;
   if (term < 1 || term > TERM_MAX) return `${what} has an invalid term: ${term}`;
@@ -91,20 +91,20 @@ export function flawOfEntry({ index, term, kind, data }: Entry): string | undefi
     case 'leaderStart':
       return data.length === 0 ? undefined : `${what} is a leaderStart entry but has data`;
     case 'configuration':
-      return flawOfMembers(data, what);
+      return validateMembers(data, what);
   }
 }
 
-function flawOfMembers(data: Uint8Array, what: string): string | undefined {
+function validateMembers(data: Uint8Array, what: string): string | undefined {
   try {
-    const flaw = flawOfConfiguration(decodeConfiguration(data));
-    return flaw === undefined ? undefined : `${what}: ${flaw}`;
+    const problem = validateConfiguration(decodeConfiguration(data));
+    return problem === undefined ? undefined : `${what}: ${problem}`;
   } catch (error) {
     return `${what} has no valid configuration: ${messageOf(error)}`;
   }
 }
 
-function flawOfConfiguration({ voters, learners }: Configuration): string | undefined {
+function validateConfiguration({ voters, learners }: Configuration): string | undefined {
   const members = [...voters, ...learners];
   if (voters.length === 0) return 'the configuration has no voters';
   if (members.length > MEMBERS_MAX)
@@ -115,10 +115,10 @@ function flawOfConfiguration({ voters, learners }: Configuration): string | unde
     : `member ${strange.id} at ${JSON.stringify(strange.address.slice(0, 100))} is invalid`;
 }
 
-function flawOfSnapshot(snapshot: Snapshot, term: Term): string | undefined {
+function validateSnapshot(snapshot: Snapshot, term: Term): string | undefined {
   const { index, configuration } = snapshot;
   if (index < 1) return 'the snapshot covers no entries';
-  return flawOfPosition(index, snapshot.term, term) ?? flawOfConfiguration(configuration);
+  return validatePosition(index, snapshot.term, term) ?? validateConfiguration(configuration);
 }
 
 /**

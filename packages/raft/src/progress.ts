@@ -157,7 +157,7 @@ export class Progress {
   }
 
   /** Another part of the snapshot was sent, so the transfer makes progress. */
-  snapshotGoesOn(nowMs: number): void {
+  snapshotProgressed(nowMs: number): void {
     if (this.#state === 'snapshot') this.#snapshotHeardMs = nowMs;
   }
 

@@ -20,7 +20,7 @@ import * as follower from './follower.ts';
 import * as leader from './leader.ts';
 import { appendOwn, leadsForSure } from './leader-state.ts';
 import { changeMembership, type MembershipResult } from './membership.ts';
-import { contradictionOf, flawOfMessage } from './message-check.ts';
+import { contradictionOf, validateMessage } from './message-check.ts';
 import type { Entry, Message, Snapshot, SnapshotMetadata } from './messages.ts';
 import { UNPINNED, type ReplicaKey } from './replica-key.ts';
 import { checkOptions, DEFAULT_RAFT_OPTIONS, type RaftOptions } from './options.ts';
@@ -151,7 +151,7 @@ export class RaftNode {
    */
   problemWith(message: Message): string | undefined {
     if (isMutated('impossible-messages-are-taken')) return undefined;
-    return flawOfMessage(message) ?? contradictionOf(this.#core, message);
+    return validateMessage(message) ?? contradictionOf(this.#core, message);
   }
 
   /** Handles a message. Messages for another replica and outdated ones have no effect. */
@@ -276,10 +276,10 @@ export class RaftNode {
   }
 
   /** Another part of the snapshot for `id` was sent. */
-  snapshotGoesOn(id: BrokerId, nowMs: number): void {
+  snapshotProgressed(id: BrokerId, nowMs: number): void {
     const core = this.#core;
     core.observe(nowMs);
-    if (core.role.kind === 'leader') core.role.peers.get(id)?.snapshotGoesOn(nowMs);
+    if (core.role.kind === 'leader') core.role.peers.get(id)?.snapshotProgressed(nowMs);
   }
 
   /**
@@ -326,13 +326,13 @@ export class RaftNode {
    * is lost. `context` identifies the request and must be unique. A patient read causes no messages
    * of its own: it waits for the next heartbeats.
    */
-  readIndex(context: number, nowMs: number, isPatient = false): ReadResult {
+  readIndex(context: number, nowMs: number, awaitsHeartbeat = false): ReadResult {
     const core = this.#core;
     core.observe(nowMs);
     const role = this.#leaderRole();
     if (role === undefined || role.leaving) return this.#notLeader();
     if (role.reads.size >= core.options.pendingReadsMax) return { ok: false, reason: 'busy' };
-    role.reads.add(context, isPatient);
+    role.reads.add(context, awaitsHeartbeat);
     return { ok: true };
   }
 

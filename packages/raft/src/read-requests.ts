@@ -40,11 +40,11 @@ export class ReadRequests {
     return this.#hasUrgent;
   }
 
-  add(context: number, isPatient: boolean): void {
+  add(context: number, awaitsHeartbeat: boolean): void {
     assert(!this.#contexts.has(context), 'a read context is used once', { context });
     this.#contexts.add(context);
     this.#waiting.push(context);
-    this.#hasUrgent ||= !isPatient;
+    this.#hasUrgent ||= !awaitsHeartbeat;
   }
 
   /** Starts a round for all waiting reads. They will see everything up to `commit`. */

@@ -331,10 +331,10 @@ export class RaftCluster {
   }
 
   /** The context of the read, or undefined if the node refused it. */
-  read(id: number, isPatient = false): number | undefined {
+  read(id: number, awaitsHeartbeat = false): number | undefined {
     const context = ++this.#context;
     this.checker.readAsked(context);
-    const result = this.node(id).readIndex(context, this.nowMs, isPatient);
+    const result = this.node(id).readIndex(context, this.nowMs, awaitsHeartbeat);
     this.pump(this.replica(id));
     return result.ok ? context : undefined;
   }

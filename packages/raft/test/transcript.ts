@@ -265,8 +265,8 @@ export class Interpreter {
     this.#say(`refused: ${result.reason}${leader}`);
   }
 
-  #read(id: number, isPatient: boolean): void {
-    const context = this.#it.read(id, isPatient);
+  #read(id: number, awaitsHeartbeat: boolean): void {
+    const context = this.#it.read(id, awaitsHeartbeat);
     this.#say(context === undefined ? 'refused' : `read #${context}`);
   }
 

@@ -44,7 +44,7 @@ export interface CompressionCodecs {
 }
 
 /** Why a stream that could be decompressed must not be stored as it is. */
-export type StreamFlaw =
+export type StreamProblem =
   /** Kafka's Java client cannot read it. */
   | 'linkedBlocks'
   /** Kafka takes it, but not every client can read it. */
@@ -53,7 +53,7 @@ export type StreamFlaw =
 export interface DecompressOptions {
   /** For a caller that pauses while it has the result; see `decompression-budget.ts`. */
   readonly hold?: Hold;
-  readonly onFlaw?: (flaw: StreamFlaw) => void;
+  readonly onProblem?: (problem: StreamProblem) => void;
 }
 
 /** The time in which decompressed records are needed. Do not wait for other records meanwhile. */
@@ -111,11 +111,12 @@ export async function snappyDecompress(
   bytes: Uint8Array,
   snappy: SnappyBlocks,
   maxBytes: number,
-  { onFlaw }: DecompressOptions,
+  { onProblem }: DecompressOptions,
 ): Promise<Uint8Array> {
   const isFramed = isXerial(bytes, 0);
   let size = 0;
-  for (const block of isFramed ? xerialBlocks(bytes, onFlaw) : [bytes]) size += snappyLength(block);
+  for (const block of isFramed ? xerialBlocks(bytes, onProblem) : [bytes])
+    size += snappyLength(block);
   if (size > maxBytes) throw tooLarge('snappy', maxBytes);
   if (size > SNAPPY_RATIO_MAX * bytes.length) throw malformed('snappy', `invalid length ${size}`);
   if (!isFramed) return snappy.decompress(bytes);
@@ -139,13 +140,13 @@ const isXerial = (bytes: Uint8Array, at: number): boolean =>
 /** Like the xerial library, it reads on after another header, and ignores a partial length. */
 function* xerialBlocks(
   bytes: Uint8Array,
-  onFlaw?: DecompressOptions['onFlaw'],
+  onProblem?: DecompressOptions['onProblem'],
 ): Generator<Uint8Array, void, undefined> {
   let at = XERIAL_HEADER_BYTES;
   while (at < bytes.length) {
     const length = int32At(bytes, at);
     if (at + 4 > bytes.length || (length < 0 && isXerial(bytes, at))) {
-      onFlaw?.('irregular');
+      onProblem?.('irregular');
       at += XERIAL_HEADER_BYTES;
       continue;
     }

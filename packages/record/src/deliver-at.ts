@@ -19,6 +19,6 @@ export function readDeliverAt(value: Uint8Array | null): number {
 export function whyBadDeliverAt(value: Uint8Array | null, wallMs: number): string | undefined {
   const ms = readDeliverAt(value);
   if (ms <= wallMs + DELIVER_AT_AHEAD_MAX_MS) return undefined;
-  const flaw = Number.isNaN(ms) ? 'is not a whole decimal number' : `is too late (${ms})`;
-  return `the header ${DELIVER_AT_HEADER} ${flaw}: use ms since 1970 as text, at most 30 days ahead`;
+  const problem = Number.isNaN(ms) ? 'is not a whole decimal number' : `is too late (${ms})`;
+  return `the header ${DELIVER_AT_HEADER} ${problem}: use ms since 1970 as text, at most 30 days ahead`;
 }

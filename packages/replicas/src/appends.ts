@@ -39,7 +39,7 @@ import type {
   AppendOptions,
   AppendOutcome,
   AppendRefusal,
-  Objection,
+  PreAppendCheck,
   PartitionAddress,
   TransactionMarker,
   Verification,
@@ -133,7 +133,7 @@ export class Appends {
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
       const deadlineMs = this.#deps.clock.monotonicMs() + waitMs;
-      const isReady = !needsWork(header, options) && partition.log.takes(batch.length);
+      const isReady = !needsWork(header, options) && partition.log.acceptsNow(batch.length);
       if (isReady && !this.#lanes.isBusy(partition)) {
         this.#producers.enforce(partition, roleOf(partition).replica.leaderEpoch, header, decision);
         this.#append(partition, batch, header, options, deadlineMs, done);
@@ -209,7 +209,7 @@ export class Appends {
     const { clock } = this.#deps;
     try {
       const { log } = this.#led(at, { acks: -1, leaderEpoch });
-      if (!log.takes(run.length)) await log.make();
+      if (!log.acceptsNow(run.length)) await log.make();
       const partition = this.#led(at, { acks: -1, leaderEpoch });
       const role = roleOf(partition);
       if (!partition.mayAppend) return notWritten('NOT_ENOUGH_REPLICAS', notHeard(partition.name));
@@ -231,7 +231,7 @@ export class Appends {
   /** The batch has been checked, and all earlier ones of the partition are done. */
   readonly #checked = (
     partition: Partition,
-    { at, bytes, header, limits, options, deadlineMs, objection, done }: CheckedAppend,
+    { at, bytes, header, limits, options, deadlineMs, preAppendCheck, done }: CheckedAppend,
     failure: Error | undefined,
   ): void => {
     try {
@@ -241,7 +241,8 @@ export class Appends {
       const decision = this.#producers.decide(led, header, options.producerKind);
       if (!isRepeated(decision)) this.#checkInSync(led, options, header);
       this.#producers.enforce(led, roleOf(led).replica.leaderEpoch, header, decision);
-      if (objection !== undefined) this.#checkObjection(led, options, header, objection);
+      if (preAppendCheck !== undefined)
+        this.#runPreAppendCheck(led, options, header, preAppendCheck);
       // What the leader has added to a batch does not count, as long as all brokers can take it.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
@@ -368,15 +369,15 @@ export class Appends {
   }
 
   /** A repeat passes, and a batch that is out of order gets that error instead. */
-  #checkObjection(
+  #runPreAppendCheck(
     partition: Partition,
     { producerKind }: AppendOptions,
     header: BatchHeader,
-    objection: Objection,
+    preAppendCheck: PreAppendCheck,
   ): void {
     const { name, log } = partition;
     const { replica } = roleOf(partition);
-    let refusal = log.producers.check(header) === undefined ? objection() : undefined;
+    let refusal = log.producers.check(header) === undefined ? preAppendCheck() : undefined;
     if (refusal === undefined) return;
     // The producer sends the valid records with new numbers, so no later leader may have the batch (I2).
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));

@@ -22,12 +22,12 @@ import type { OpenedBatch } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX, Hold, tooLarge } from '@relevo/record/compression';
-import type { CompressionCodecs, StreamFlaw } from '@relevo/record/compression';
+import type { CompressionCodecs, StreamProblem } from '@relevo/record/compression';
 import { setInt64 } from '@relevo/record/ints';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
 import { DecompressedCheck } from '@relevo/record/validate';
 import type { BatchLimits, CheckedHeader } from '@relevo/record/validate';
-import type { AppendOptions, Objection } from './partition-io.ts';
+import type { AppendOptions, PreAppendCheck } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
 /** Records checked per event-loop turn: a fraction of a millisecond. */
@@ -44,7 +44,7 @@ export interface CheckedBatch {
   readonly deadlineMs: number;
   readonly options: Pick<AppendOptions, 'check'>;
   /** It is set here, from `options.check`. */
-  readonly objection?: Objection | undefined;
+  readonly preAppendCheck?: PreAppendCheck | undefined;
 }
 
 /** Whether a batch that `validateBatch` has accepted must go through a lane. */
@@ -84,7 +84,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
 
   /** Calls `ready` for the batch later, in the order of the `put` calls of this partition. */
   put(partition: Partition, batch: Batch): void {
-    const mustMakeFiles = !partition.log.takes(batch.bytes.length);
+    const mustMakeFiles = !partition.log.acceptsNow(batch.bytes.length);
     const state = needsWork(batch.header, batch.options) || mustMakeFiles ? 'checking' : 'ready';
     const entry: Entry<Batch> = { partition, batch, state, failure: undefined, hold: new Hold() };
     const lane = this.#lanes.get(partition);
@@ -137,15 +137,15 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     const { bytes, limits, options } = entry.batch;
     let { header } = entry.batch;
     let isIrregular = false;
-    const onFlaw = (flaw: StreamFlaw): void => {
-      if (flaw === 'linkedBlocks') throw new BatchError('BAD_RECORD', LINKED_BLOCKS);
+    const onProblem = (problem: StreamProblem): void => {
+      if (problem === 'linkedBlocks') throw new BatchError('BAD_RECORD', LINKED_BLOCKS);
       isIrregular = true;
     };
     const decompressed = await codecs.decompress(
       header.compression,
       recordsSection(bytes, 0, header),
       DECOMPRESSED_BYTES_MAX,
-      { hold: entry.hold, onFlaw },
+      { hold: entry.hold, onProblem },
     );
     if (header.compression !== 'none') {
       const check = new DecompressedCheck(decompressed, header, limits);
@@ -154,9 +154,11 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
       header = check.correctHeader(bytes, crc32c);
     }
     if (options.check !== undefined) {
-      const objection = await options.check(() => new RecordCursor(bytes, 0, header, decompressed));
+      const preAppendCheck = await options.check(
+        () => new RecordCursor(bytes, 0, header, decompressed),
+      );
       if (entry.state !== 'checking') return;
-      entry.batch = { ...entry.batch, objection };
+      entry.batch = { ...entry.batch, preAppendCheck };
     }
     if (!isIrregular && header.newBaseTimestamp === undefined) return;
     const baseTimestamp = header.newBaseTimestamp ?? header.baseTimestamp;

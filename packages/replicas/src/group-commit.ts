@@ -69,7 +69,7 @@ export class GroupCommit {
       this.#synced(log);
       return;
     }
-    const { isYoung } = log;
+    const { isJournalBacked } = log;
     // A leader's sync is part of its acknowledgements, and nobody waits for a follower that is behind.
     const isWaitedFor = partition.follower?.replica.hasCommitted === true;
     const startedMs = this.#deps.clock.monotonicMs();
@@ -77,7 +77,7 @@ export class GroupCommit {
     log.sync().then(
       () => {
         this.#startedMs = undefined;
-        if (!isYoung) {
+        if (!isJournalBacked) {
           const tookMs = this.#deps.clock.monotonicMs() - startedMs;
           this.#deps.metrics.syncSeconds.observe(tookMs / 1000);
           this.#deps.synced(tookMs);

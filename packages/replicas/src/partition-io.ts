@@ -120,13 +120,13 @@ export type RecordSource = Pick<
 >;
 
 /** Looks at the records of a well-formed batch. Each call of `open` starts at the first one. */
-export type RecordCheck = (open: () => RecordSource) => Promise<Objection | undefined>;
+export type RecordCheck = (open: () => RecordSource) => Promise<PreAppendCheck | undefined>;
 
 /**
  * It is called only if the batch would be appended now, and may refuse it. So the repeat of a stored batch succeeds, even
  * if the rules have changed since.
  */
-export type Objection = () => ApiError | undefined;
+export type PreAppendCheck = () => ApiError | undefined;
 
 export interface RecordError {
   /** The position in the batch or call, from 0. */

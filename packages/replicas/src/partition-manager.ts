@@ -42,7 +42,7 @@ import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
 import { DamageChecks } from './integrity/damage-checks.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
-import { FloorReports } from './cleanup/floor-reports.ts';
+import { MinOffsetReports } from './cleanup/min-offset-reports.ts';
 import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
 import type {
@@ -191,7 +191,7 @@ export class PartitionManager implements PartitionIo {
   readonly #proposals: IsrProposals;
   readonly #reports: ReplicaReports;
   readonly #reconciler: Reconciler;
-  readonly #floors: FloorReports;
+  readonly #minOffsets: MinOffsetReports;
   readonly #retention: Retention;
   readonly #maintenance: Maintenance;
   readonly #scrubber: Scrubber;
@@ -251,7 +251,7 @@ export class PartitionManager implements PartitionIo {
       settingsOf,
       archive,
       remote: archive.reads,
-      refills: archive.refills,
+      storeLoads: archive.storeLoads,
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
     this.#appends = new Appends({
@@ -290,8 +290,8 @@ export class PartitionManager implements PartitionIo {
     this.#strays = new StrayDirectories({ ...deps, delayMs: options.strayDelayMs });
     const strays = this.#strays;
     this.#reconciler = new Reconciler({ ...shared, ...options, partition, strays });
-    this.#floors = new FloorReports(shared);
-    this.#retention = new Retention({ ...options, ...shared, space, floors: this.#floors });
+    this.#minOffsets = new MinOffsetReports(shared);
+    this.#retention = new Retention({ ...options, ...shared, space, minOffsets: this.#minOffsets });
     this.#repairs = new Repairs(shared);
     this.#maintenance = new Maintenance({
       ...shared,
@@ -327,14 +327,14 @@ export class PartitionManager implements PartitionIo {
   routes(): Route[] {
     return [
       ...this.#server.routes(),
-      ...this.#floors.routes(),
+      ...this.#minOffsets.routes(),
       ...this.#archive.routes(),
       repairRoute(this.#table),
     ];
   }
 
   reportMinCommittedOffsets(report: ReportFloorsRequest): void {
-    this.#floors.report(report);
+    this.#minOffsets.report(report);
   }
 
   /** Replicas lead or follow once the image shows this broker with its current epoch. */

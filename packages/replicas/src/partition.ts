@@ -217,11 +217,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#log = log;
     this.state.opened(isTruncated, hasCleanEnd);
     this.#highWatermark = highWatermark;
-    this.refilled();
+    this.logLoaded();
   }
 
   /** The log was opened, or filled from the store, while the replica had no role. */
-  refilled(): void {
+  logLoaded(): void {
     const { localLogStartOffset, syncedEndOffset } = this.log;
     this.#highWatermark = Math.min(
       Math.max(this.#highWatermark, localLogStartOffset),
@@ -347,7 +347,7 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.roleChanged(this);
   }
 
-  /** Called by the log when a read finds damage: see `PartitionLogDeps.goesOnDamaged`. */
+  /** Called by the log when a read finds damage: see `PartitionLogDeps.continuesAfterDamage`. */
   damageFound(damage: LogError): boolean {
     if (this.#log === undefined) return false;
     if (this.#deps.events.repairs(this, damage)) return true;

@@ -6,7 +6,7 @@
  *     the image says                      this broker
  *     ──────────────                      ───────────
  *     led here, new leader epoch          opens the log, starts leading
- *     led here, but the store has more    idle, until the log is filled (`archive/refills.ts`)
+ *     led here, but the store has more    idle, until the log is filled (`archive/store-loads.ts`)
  *     led here, same epoch                takes over the in-sync set
  *     led elsewhere, new epoch            follows
  *     no leader                           keeps the log, idle
@@ -42,7 +42,7 @@ import type { LogConfig } from '@relevo/log/files/log-config';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { Refills } from './archive/refills.ts';
+import type { StoreLoads } from './archive/store-loads.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
@@ -71,7 +71,7 @@ export interface ReconcilerDeps {
   readonly topicDefaults: TopicSettings;
   readonly producerIdExpirationMs: number;
   readonly strays: StrayDirectories;
-  readonly refills: Refills;
+  readonly storeLoads: StoreLoads;
 }
 
 interface Key {
@@ -334,7 +334,7 @@ export class Reconciler {
       config: logConfigOf(partition, settings, this.#deps),
       nowMs: clock.wallMs(),
       onOffline: (reason: LogError) => partition.fail(reason.message),
-      goesOnDamaged: (damage: LogError) => partition.damageFound(damage),
+      continuesAfterDamage: (damage: LogError) => partition.damageFound(damage),
     };
     try {
       this.#setForeignAside(partition);
@@ -439,7 +439,8 @@ export class Reconciler {
         partition.applyLeaderState(wanted, minIsr, racks);
         return;
       }
-      if (!this.#deps.refills.isReady(partition, leaderEpoch, () => this.review(partition))) return;
+      if (!this.#deps.storeLoads.isReady(partition, leaderEpoch, () => this.review(partition)))
+        return;
       partition.becomeLeader(wanted, minIsr, racks);
       this.#count('leading', partition);
     } else if (leader === NO_BROKER) {

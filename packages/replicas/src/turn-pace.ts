@@ -20,7 +20,7 @@ export class TurnPace implements Pace {
     this.#sliceMs = sliceMs;
   }
 
-  breathe(): Promise<void> | undefined {
+  yieldIfDue(): Promise<void> | undefined {
     if (this.#clock.monotonicMs() - this.#turnedMs < this.#sliceMs) return undefined;
     return new Promise((resume) => {
       this.#timers.soon(() => {

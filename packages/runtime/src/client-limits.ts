@@ -41,7 +41,7 @@ interface Open {
  */
 const UNKNOWN_MAX = 1_000;
 
-export class ClientBook {
+export class ConnectionLimiter {
   readonly #limits: ClientLimits;
   readonly #onRefused: (why: string) => void;
   /** By the peer's address and port, least recently used first. */

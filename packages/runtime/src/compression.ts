@@ -123,13 +123,13 @@ async function decompressNative(
     case 'snappy':
       return snappyDecompress(bytes, snappyBlocks, maxBytes, options);
     case 'lz4': {
-      const { frame, size } = readLz4Frame(bytes, options.onFlaw);
+      const { frame, size } = readLz4Frame(bytes, options.onProblem);
       if (size > maxBytes) throw tooLarge(type, maxBytes);
       if (size >= LZ4_LARGE_BYTES) return decodeLz4Frame({ frame, size });
       return (await lz4()).decompressFrameSync(frame);
     }
     case 'zstd':
-      if (!(await zstdFits(bytes, maxBytes, options.onFlaw))) throw tooLarge(type, maxBytes);
+      if (!(await zstdFits(bytes, maxBytes, options.onProblem))) throw tooLarge(type, maxBytes);
       return (await zstd()).decompress(bytes);
   }
 }
@@ -138,7 +138,7 @@ async function decompressNative(
 async function gzipDecompress(
   bytes: Buffer,
   maxBytes: number,
-  { onFlaw }: DecompressOptions,
+  { onProblem }: DecompressOptions,
 ): Promise<Uint8Array> {
   // The stream ends with the size of its last member.
   const stated = bytes.length < 4 ? 0 : bytes.readUInt32LE(bytes.length - 4);
@@ -154,7 +154,7 @@ async function gzipDecompress(
     if (error instanceof RangeError) throw error;
     const size = await gzipMembersSize(bytes, maxBytes);
     if (size === 0 || size >= bytes.length) throw error;
-    onFlaw?.('irregular');
+    onProblem?.('irregular');
     return gunzip(bytes.subarray(0, size), limits);
   }
 }

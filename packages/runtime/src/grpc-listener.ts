@@ -27,7 +27,7 @@ import type {
   StreamEvents,
   UnaryHandler,
 } from '@relevo/base/ports';
-import type { ClientBook } from './client-limits.ts';
+import type { ConnectionLimiter } from './client-limits.ts';
 import {
   http2StreamOf,
   watchConnections,
@@ -44,8 +44,8 @@ import {
 } from './grpc-options.ts';
 import { isExpected, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
-import { LargeArrivals } from './large-arrivals.ts';
-import type { LargeMessage } from './large-arrivals.ts';
+import { RequestMemoryPool } from './request-memory-pool.ts';
+import type { LargeMessage } from './request-memory-pool.ts';
 import { cannotListen } from './listen-error.ts';
 import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
@@ -57,7 +57,7 @@ export interface ListenOptions {
   /** The listener's name, passed to handlers. */
   readonly name: string;
   /** Counts the open calls and connections of clients, on all listeners. */
-  readonly clients: ClientBook;
+  readonly clients: ConnectionLimiter;
   readonly logger: Logger;
   /** Undefined: the address is for gRPC only. */
   readonly shared?: SharedPort | undefined;
@@ -71,7 +71,7 @@ const identity = (bytes: Buffer): Buffer => bytes;
 export class GrpcListener implements Listener {
   readonly #routes: ReadonlyMap<string, Route>;
   readonly #name: string;
-  readonly #clients: ClientBook;
+  readonly #clients: ConnectionLimiter;
   readonly #logger: Logger;
   readonly #server: Server;
   readonly #sockets: Set<Socket> = new Set();
@@ -81,7 +81,7 @@ export class GrpcListener implements Listener {
   #injected: Origin | undefined;
   readonly #calls: Set<ServerCall> = new Set();
   /** Clients may wait for other nodes, so these never wait for clients. */
-  readonly #arrivals = { client: new LargeArrivals(), cluster: new LargeArrivals() };
+  readonly #arrivals = { client: new RequestMemoryPool(), cluster: new RequestMemoryPool() };
   readonly #shared: SharedPort | undefined;
   #address: string;
   /** Closes the port for new connections, if others serve it too. */
@@ -303,7 +303,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#disconnect = disconnect;
   }
 
-  start(arrivals: LargeArrivals): void {
+  start(arrivals: RequestMemoryPool): void {
     withoutHeaders(this.#call);
     this.#takeTurns(arrivals);
     this.#call.start({
@@ -347,7 +347,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     stream.close(constants.NGHTTP2_REFUSED_STREAM);
   };
 
-  #takeTurns(arrivals: LargeArrivals): void {
+  #takeTurns(arrivals: RequestMemoryPool): void {
     const stream = http2StreamOf(this.#call);
     // The server's own limit still applies to what a compressed message expands to.
     const reader = this.readFrom(this.#call, this.#route.requestBytesMax ?? MESSAGE_BYTES_MAX);

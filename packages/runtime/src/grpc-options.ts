@@ -4,7 +4,7 @@ import { EARLIER_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/ba
 
 /** Maximum size of a message. */
 export const MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
-/** A server receives messages above this size in turns: see `large-arrivals.ts`. */
+/** A server receives messages above this size in turns: see `request-memory-pool.ts`. */
 export const LARGE_MESSAGE_BYTES: number = 8 * 1024 * 1024;
 /** `send` returns false when more than this is queued on a stream. */
 export const STREAM_QUEUE_BYTES: number = 8 * 1024 * 1024;

@@ -1,6 +1,6 @@
 /** The `Transport` port, using @grpc/grpc-js: connections to others, and listeners for theirs. */
 import type { Logger, Route, Transport } from '@relevo/base/ports';
-import { ClientBook } from './client-limits.ts';
+import { ConnectionLimiter } from './client-limits.ts';
 import { describingRoutes } from './grpc-describe.ts';
 import type { DescribeOptions } from './grpc-describe.ts';
 import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
@@ -14,7 +14,7 @@ export interface GrpcTransportOptions {
   /** Adds health checks and reflection to each listener. Default: none. */
   readonly describe?: DescribeOptions | undefined;
   /** Counts and limits what clients have open. Default: with the default limits. */
-  readonly clients?: ClientBook;
+  readonly clients?: ConnectionLimiter;
   readonly listenPorts?: ListenPorts | undefined;
   /** For connections to others. Default: plaintext. */
   readonly tls?: TlsConnect | undefined;
@@ -22,12 +22,12 @@ export interface GrpcTransportOptions {
 
 export class GrpcTransport extends GrpcDialer implements Transport {
   readonly #options: GrpcTransportOptions;
-  readonly #clients: ClientBook;
+  readonly #clients: ConnectionLimiter;
 
   constructor(options: GrpcTransportOptions) {
     super({ tls: options.tls });
     this.#options = options;
-    this.#clients = options.clients ?? new ClientBook();
+    this.#clients = options.clients ?? new ConnectionLimiter();
   }
 
   listen(address: string, routes: readonly Route[], name = ''): Promise<GrpcListener> {

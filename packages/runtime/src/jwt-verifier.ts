@@ -61,7 +61,10 @@ export class JwtVerifier implements TokenVerifier {
       throw new errors.JWTClaimValidationFailed('wrong audience', payload, audienceClaim);
     } catch (error) {
       if (error instanceof ApiError) throw error;
-      throw new ApiError('SASL_AUTHENTICATION_FAILED', `the token ${flawOf(error, this.#options)}`);
+      throw new ApiError(
+        'SASL_AUTHENTICATION_FAILED',
+        `the token ${problemOf(error, this.#options)}`,
+      );
     }
   }
 
@@ -163,7 +166,7 @@ const isOfOtherKey = (error: unknown): boolean =>
   codeOf(error) === 'ERR_JWS_SIGNATURE_VERIFICATION_FAILED';
 
 /** Quotes nothing of the token. */
-function flawOf(error: unknown, { issuer, audience, audienceClaim }: JwtOptions): string {
+function problemOf(error: unknown, { issuer, audience, audienceClaim }: JwtOptions): string {
   const claim = error instanceof Error && 'claim' in error ? String(error.claim) : undefined;
   const code = codeOf(error);
   if (code === 'ERR_JWT_EXPIRED') return 'has expired: get a new one';

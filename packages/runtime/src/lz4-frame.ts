@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
-import type { StreamFlaw } from '@relevo/record/compression';
+import type { StreamProblem } from '@relevo/record/compression';
 import { xxh32 } from './xxh32.ts';
 
 const MAGIC = 0x184d2204;
@@ -27,13 +27,16 @@ export interface Lz4Frame {
 }
 
 /** Ignores what follows the first frame. Throws a BatchError if the data is malformed. */
-export function readLz4Frame(bytes: Buffer, onFlaw?: (flaw: StreamFlaw) => void): Lz4Frame {
+export function readLz4Frame(
+  bytes: Buffer,
+  onProblem?: (problem: StreamProblem) => void,
+): Lz4Frame {
   if (bytes.length < 7 || bytes.readUInt32LE(0) !== MAGIC) {
     throw malformed('lz4', 'invalid frame header');
   }
   const ifSet = (flag: number, length: number): number =>
     (bytes.readUInt8(4) & flag) === 0 ? 0 : length;
-  if (ifSet(IS_INDEPENDENT, 1) === 0) onFlaw?.('linkedBlocks');
+  if (ifSet(IS_INDEPENDENT, 1) === 0) onProblem?.('linkedBlocks');
   let at = 7 + ifSet(HAS_SIZE, 8) + ifSet(HAS_DICTIONARY, 4);
   let frame = bytes;
   let kept = at;
@@ -45,7 +48,7 @@ export function readLz4Frame(bytes: Buffer, onFlaw?: (flaw: StreamFlaw) => void)
     // An empty block is the end mark.
     const end = at + 4 + length + ifSet(length === 0 ? HAS_CHECKSUM : HAS_BLOCK_CHECKSUMS, 4);
     if (end > bytes.length) throw malformed('lz4', 'truncated block');
-    const plain = word === length ? blockSize(bytes, at + 4, at + 4 + length, onFlaw) : length;
+    const plain = word === length ? blockSize(bytes, at + 4, at + 4 + length, onProblem) : length;
     if (plain === 0 && word !== 0 && frame === bytes) frame = Buffer.from(bytes);
     if (plain > 0 || length === 0) {
       if (frame !== bytes) {
@@ -57,7 +60,7 @@ export function readLz4Frame(bytes: Buffer, onFlaw?: (flaw: StreamFlaw) => void)
     size += plain;
     at = end;
   }
-  if (frame !== bytes || at < bytes.length) onFlaw?.('irregular');
+  if (frame !== bytes || at < bytes.length) onProblem?.('irregular');
   return { frame: frame.subarray(0, kept), size };
 }
 
@@ -134,7 +137,7 @@ function blockSize(
   bytes: Uint8Array,
   start: number,
   end: number,
-  onFlaw?: (flaw: StreamFlaw) => void,
+  onProblem?: (problem: StreamProblem) => void,
 ): number {
   let size = 0;
   let at = start;
@@ -160,6 +163,6 @@ function blockSize(
     at += 2;
     size += extended(token & 15) + MIN_MATCH;
   }
-  if (size > 0) onFlaw?.('irregular');
+  if (size > 0) onProblem?.('irregular');
   return size;
 }

@@ -1,6 +1,6 @@
 /** Creates the Node.js implementations of all ports. */
 import type { Logger, Ports } from '@relevo/base/ports';
-import { ClientBook } from './client-limits.ts';
+import { ConnectionLimiter } from './client-limits.ts';
 import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
@@ -36,7 +36,7 @@ export interface ProcessPorts extends Ports, Network {
 export function createPorts(options: PortsOptions = {}): ProcessPorts {
   const logger = createLogger(options.logger);
   const metrics = new PromMetrics();
-  const clients = clientBook(options.clientLimits, logger, metrics);
+  const clients = connectionLimiter(options.clientLimits, logger, metrics);
   return {
     clock: new SystemClock(),
     timers: new NodeTimers(),
@@ -55,17 +55,17 @@ export function createPorts(options: PortsOptions = {}): ProcessPorts {
 /** Rejections are logged at most this often. */
 const REFUSAL_LINE_MS = 10_000;
 
-function clientBook(
+function connectionLimiter(
   limits: ClientLimits | undefined,
   logger: Logger,
   metrics: PromMetrics,
-): ClientBook {
+): ConnectionLimiter {
   const refused = metrics.counter(
     'relevo_client_refusals_total',
     'Client calls rejected and connections closed because too many were open.',
   );
   let nextLineMs = 0;
-  const book = new ClientBook(limits, (why) => {
+  const limiter = new ConnectionLimiter(limits, (why) => {
     refused.add(1);
     const nowMs = performance.now();
     if (nowMs < nextLineMs) return;
@@ -75,10 +75,10 @@ function clientBook(
   metrics.measure(
     'relevo_client_connections',
     'Open connections, including those of other nodes.',
-    () => [{ value: book.connections }],
+    () => [{ value: limiter.connections }],
   );
   metrics.measure('relevo_client_calls', 'Open calls and streams of clients.', () => [
-    { value: book.calls },
+    { value: limiter.calls },
   ]);
-  return book;
+  return limiter;
 }

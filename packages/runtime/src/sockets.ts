@@ -12,7 +12,7 @@ import type {
   Sockets,
   WebSocketOptions,
 } from '@relevo/base/ports';
-import type { ClientBook } from './client-limits.ts';
+import type { ConnectionLimiter } from './client-limits.ts';
 import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import type { ListenPorts } from './listen-ports.ts';
@@ -33,11 +33,11 @@ const KEEPALIVE_MS = 30_000;
 const NO_BYTES = new Uint8Array(0);
 
 export class NodeSockets implements Sockets {
-  readonly #clients: ClientBook | undefined;
+  readonly #clients: ConnectionLimiter | undefined;
   readonly #ports: ListenPorts | undefined;
 
   /** `clients` counts the connections that others open. */
-  constructor(clients?: ClientBook, ports?: ListenPorts) {
+  constructor(clients?: ConnectionLimiter, ports?: ListenPorts) {
     this.#clients = clients;
     this.#ports = ports;
   }
@@ -172,7 +172,7 @@ function handshakeFailure({ code = '', message }: NodeJS.ErrnoException): string
 }
 
 /** Connections that are not used for the longest time are closed first if there are too many. */
-function watchUse(socket: NetSocket, peer: string, clients: ClientBook): void {
+function watchUse(socket: NetSocket, peer: string, clients: ConnectionLimiter): void {
   let notedMs = -Infinity;
   socket.on('data', () => {
     const nowMs = performance.now();

@@ -9,7 +9,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { pathsOf, startOf, tlsMaterial } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
-import { flawsOf } from './tls-flaws.ts';
+import { problemsOf } from './tls-problems.ts';
 
 const POLL_MS = 250;
 /** OpenSSL reads a coarser clock, in whole seconds. */
@@ -96,17 +96,17 @@ export class TlsRenewal {
       const next = isChanged ? tlsMaterial(this.#settings, contents) : working;
       const starts = [...next.chain, ...next.authorities].map((one) => startOf(one) + CLOCK_LAG_MS);
       this.#retryMs = Math.min(this.#retryMs, ...starts.filter((ms) => ms > Date.now()));
-      const flaws = await flawsOf(next, working, this.#settings);
+      const problems = await problemsOf(next, working, this.#settings);
       if (isChanged) {
-        const known = await flawsOf(working, working, this.#settings);
-        for (const [check, reason] of flaws) if (!known.has(check)) return reason;
+        const known = await problemsOf(working, working, this.#settings);
+        for (const [check, reason] of problems) if (!known.has(check)) return reason;
         this.#material = next;
         this.#onChange(working);
         this.#logger.info('loaded the changed TLS files', { validTo: next.leaf.validTo });
       }
-      if (flaws.size > 0)
+      if (problems.size > 0)
         this.#logger.warn("peers may refuse this node's certificate", {
-          reasons: [...flaws.values()],
+          reasons: [...problems.values()],
         });
       return undefined;
     } catch (error) {

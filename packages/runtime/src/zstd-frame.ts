@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
-import type { StreamFlaw } from '@relevo/record/compression';
+import type { StreamProblem } from '@relevo/record/compression';
 import { ZstdBlocks } from './zstd-block.ts';
 
 const MAGIC = 0xfd2fb528;
@@ -24,12 +24,12 @@ const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 export async function zstdFits(
   bytes: Uint8Array,
   maxBytes: number,
-  onFlaw?: (flaw: StreamFlaw) => void,
+  onProblem?: (problem: StreamProblem) => void,
 ): Promise<boolean> {
   // Usually it is enough that the largest possible blocks would fit.
   if (await fits(bytes, maxBytes)) return true;
   if (!(await fits(bytes, maxBytes, new ZstdBlocks()))) return false;
-  if (!(await fits(bytes, EARLIER_BOUND_BYTES_MAX))) onFlaw?.('irregular');
+  if (!(await fits(bytes, EARLIER_BOUND_BYTES_MAX))) onProblem?.('irregular');
   return true;
 }
 

@@ -1,18 +1,18 @@
-import { ClientBook } from '@relevo/runtime/client-limits';
+import { ConnectionLimiter } from '@relevo/runtime/client-limits';
 import { describe, expect, test } from 'vitest';
 
 const LIMITS = { connections: 3, calls: 4, callsPerConnection: 2 };
 
-function book(...peers: string[]): { book: ClientBook; closed: string[] } {
-  const made = new ClientBook(LIMITS);
+function limiter(...peers: string[]): { limiter: ConnectionLimiter; closed: string[] } {
+  const made = new ConnectionLimiter(LIMITS);
   const closed: string[] = [];
   for (const peer of peers) made.connected(peer, { close: () => closed.push(peer) });
-  return { book: made, closed };
+  return { limiter: made, closed };
 }
 
 describe('limits for clients', () => {
   test('calls per connection, and in total', () => {
-    const { book: calls } = book('a', 'b', 'c');
+    const { limiter: calls } = limiter('a', 'b', 'c');
     const outcomes = ['a', 'a', 'a', 'b', 'b', 'c'].map(
       (peer) => calls.open(peer, 'client')?.message,
     );
@@ -34,7 +34,7 @@ describe('limits for clients', () => {
   });
 
   test("the cluster's own calls are never rejected and do not count", () => {
-    const { book: calls } = book('a', 'b');
+    const { limiter: calls } = limiter('a', 'b');
     for (let i = 0; i < 10; i++) expect(calls.open('a', 'cluster')).toBeUndefined();
     expect(calls.open('a', 'client')).toBeUndefined();
     expect(calls.open('a', 'client')).toBeUndefined();
@@ -44,7 +44,7 @@ describe('limits for clients', () => {
   });
 
   test('with too many connections, the one that has been idle for longest is closed', () => {
-    const { book: calls, closed } = book('a', 'b', 'c', 'd', 'e', 'f', 'g');
+    const { limiter: calls, closed } = limiter('a', 'b', 'c', 'd', 'e', 'f', 'g');
     for (const peer of ['a', 'b', 'c']) calls.open(peer, 'client');
     calls.release('c', 'client');
     calls.release('b', 'client');
@@ -59,7 +59,7 @@ describe('limits for clients', () => {
   });
 
   test("clients' connections leave room for those of the cluster", () => {
-    const { book: calls, closed } = book('a', 'b', 'c', 'd');
+    const { limiter: calls, closed } = limiter('a', 'b', 'c', 'd');
     for (const peer of ['a', 'b', 'c']) calls.open(peer, 'client');
     expect(calls.open('d', 'cluster')).toBeUndefined();
     expect(closed).toEqual([]);
@@ -67,7 +67,7 @@ describe('limits for clients', () => {
 
   test('of the connections without any call, the oldest is closed above 1,000', () => {
     const silent = Array.from({ length: 1001 }, (_, index) => `silent-${index}`);
-    const { book: calls, closed } = book(...silent);
+    const { limiter: calls, closed } = limiter(...silent);
     expect(closed).toEqual(['silent-0']);
     expect(calls.connections).toBe(1000);
   });
@@ -76,7 +76,7 @@ describe('limits for clients', () => {
     'a node gets in although 1,000 callers of cluster services %s',
     (how) => {
       const outsiders = Array.from({ length: 1000 }, (_, index) => `outsider-${index}`);
-      const { book: calls, closed } = book();
+      const { limiter: calls, closed } = limiter();
       const connect = (peer: string): void =>
         calls.connected(peer, { close: () => closed.push(peer) });
       connect('a node since yesterday');
@@ -93,7 +93,7 @@ describe('limits for clients', () => {
   );
 
   test('a port that is used again before its last connection has ended counts once', () => {
-    const made = new ClientBook(LIMITS);
+    const made = new ConnectionLimiter(LIMITS);
     const [first, second] = [{ close: () => undefined }, { close: () => undefined }];
     for (let i = 0; i < 10; i++) {
       made.connected('a', first);
@@ -108,7 +108,7 @@ describe('limits for clients', () => {
   });
 
   test('a call that outlives its connection is still released', () => {
-    const { book: calls } = book('a');
+    const { limiter: calls } = limiter('a');
     calls.open('a', 'client');
     calls.disconnected('a');
     calls.release('a', 'client');

@@ -39,8 +39,8 @@ describe.each(PACKED)('%s', (type) => {
       fc.asyncProperty(input, async (bytes) => {
         const packed = await codecs.compress(type, bytes);
         // The leader would store other bytes, and receipts would not be IDENTICAL.
-        const onFlaw = (flaw: string): never => expect.unreachable(flaw);
-        const plain = await codecs.decompress(type, packed, LIMIT, { onFlaw });
+        const onProblem = (problem: string): never => expect.unreachable(problem);
+        const plain = await codecs.decompress(type, packed, LIMIT, { onProblem });
         expect(Buffer.isBuffer(plain)).toBe(true);
         expect(Buffer.from(plain).equals(bytes)).toBe(true);
       }),
@@ -161,11 +161,11 @@ test('the decoder for large LZ4 frames agrees with the library, also about damag
 
 test('zstd with more blocks than released SDKs read is marked, so that the leader writes it again', async () => {
   const many = CODEC_STREAMS.find(({ name }) => name === '3,000 blocks')?.of(Buffer.from('text'));
-  const flaws: string[] = [];
+  const problems: string[] = [];
   await codecs.decompress('zstd', many ?? Buffer.alloc(0), LIMIT, {
-    onFlaw: (flaw) => flaws.push(flaw),
+    onProblem: (problem) => problems.push(problem),
   });
-  expect(flaws).toEqual(['irregular']);
+  expect(problems).toEqual(['irregular']);
 });
 
 test('plain snappy is accepted as well as xerial’s framing', async () => {

@@ -1,7 +1,7 @@
 /** The limits for clients with real connections. */
 import { RpcError, route, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, StreamEvents } from '@relevo/base/ports';
-import { ClientBook } from '@relevo/runtime/client-limits';
+import { ConnectionLimiter } from '@relevo/runtime/client-limits';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { echo, echoStream } from './transport-peer.ts';
@@ -12,10 +12,10 @@ const internalStream: Method<string, string, 'bidi'> = {
   audience: 'cluster',
 };
 const refusals: string[] = [];
-const book = new ClientBook({ connections: 4, calls: 12, callsPerConnection: 5 }, (why) =>
+const limiter = new ConnectionLimiter({ connections: 4, calls: 12, callsPerConnection: 5 }, (why) =>
   refusals.push(why),
 );
-const transport = new GrpcTransport({ logger: SILENT_LOGGER, clients: book });
+const transport = new GrpcTransport({ logger: SILENT_LOGGER, clients: limiter });
 const channels: Channel[] = [];
 let address = '';
 let close: () => Promise<void>;
@@ -79,7 +79,7 @@ test('streams above the limit are rejected at once; when one ends, there is room
   const [first] = opened;
   if (first === undefined || first instanceof RpcError) throw new Error('it was opened');
   first.cancel(new RpcError('CANCELLED', 'enough'));
-  await vi.waitFor(() => expect(book.calls).toBe(4), 10_000);
+  await vi.waitFor(() => expect(limiter.calls).toBe(4), 10_000);
   expect(await open(channel)).not.toBeInstanceOf(RpcError);
   expect(refusals).toHaveLength(2);
 });
@@ -93,7 +93,7 @@ test('there is a limit for all connections together, and broken ones free their 
   expect(errors).toHaveLength(3);
   for (const error of errors) expect(error).toMatchObject(EXHAUSTED);
   for (const channel of channels.splice(0)) channel.close();
-  await vi.waitFor(() => expect([book.calls, book.connections]).toEqual([0, 0]), 10_000);
+  await vi.waitFor(() => expect([limiter.calls, limiter.connections]).toEqual([0, 0]), 10_000);
   expect(await open(dial())).not.toBeInstanceOf(RpcError);
 });
 
@@ -103,9 +103,9 @@ test('with too many connections an idle one is closed, not one with calls', asyn
   for (let i = 0; i < 8; i++) {
     expect(await dial().call(echo, `caller ${i}`, { deadlineMs: 60_000 })).toBe(`caller ${i}`);
   }
-  await vi.waitFor(() => expect(book.connections).toBe(4), 10_000);
+  await vi.waitFor(() => expect(limiter.connections).toBe(4), 10_000);
   expect(stream).not.toBeInstanceOf(RpcError);
-  expect(book.calls).toBe(1);
+  expect(limiter.calls).toBe(1);
   // Clients whose connections were closed connect again.
   for (const channel of channels) {
     expect(await channel.call(echo, 'again', { deadlineMs: 60_000 })).toBe('again');

@@ -21,14 +21,14 @@ export function budgeted(route: Route, pool: MemoryPool): Route {
   const isConsumer = BYTE_QUOTAS.get(path) === 'consumer_byte_rate';
   if (route.kind === 'unary' || !(isConsumer || RELAYING.has(path))) return route;
   const counted = (stream: MessageStream<unknown>): MessageStream<unknown> => {
-    const claim = pool.claim();
+    const reservation = pool.reservation();
     stream.limitQueue?.({
       bytesMax: () => pool.readBytes / (pool.isTight ? 2 : 1),
       onChange: (bytes, reset) => {
-        if (bytes === 0) return claim.release();
-        if (bytes < claim.bytes) claim.resumed();
-        claim.set(bytes);
-        if (isConsumer) claim.stalled(reset);
+        if (bytes === 0) return reservation.release();
+        if (bytes < reservation.bytes) reservation.resumed();
+        reservation.set(bytes);
+        if (isConsumer) reservation.stalled(reset);
       },
     });
     return stream;

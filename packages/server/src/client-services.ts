@@ -23,7 +23,7 @@ import { transactionsOverGrpc } from './doors/grpc/transaction-door.ts';
 import { overKafka } from './doors/kafka/kafka-door.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from './lifecycle/controller-client.ts';
-import type { Standing } from './lifecycle/standing.ts';
+import type { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
 import type { MetadataPublisher } from './metadata/metadata-publisher.ts';
 import type { StartOptions } from './node-types.ts';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
@@ -69,7 +69,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly publisher: MetadataPublisher;
   readonly partitions: PartitionIo;
   readonly lifecycle: BrokerLifecycle;
-  readonly standing: Standing;
+  readonly freshness: MetadataFreshness;
   readonly client: ControllerClient;
   readonly controller: ControllerAdminClient;
   readonly access: Access;
@@ -214,12 +214,12 @@ function buildServices(wiring: Wiring): Services {
 }
 
 function buildSchemas({ node, nodeId, env }: Wiring) {
-  const { brokerCalls, standing, controller, access } = node;
+  const { brokerCalls, freshness, controller, access } = node;
   const { component, payloadChecks, ...registry } = createSchemas({
     ...withLimitedLog(env),
     nodeId,
     access,
-    standing,
+    freshness,
     controller,
     brokerCalls,
   });
@@ -246,13 +246,13 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
 }
 
 function buildRelay({ node, env }: Wiring, built: Built<'schemas' | 'records'>) {
-  const { brokerCalls, standing, access, fetchBudget, topicDefaults } = node;
+  const { brokerCalls, freshness, access, fetchBudget, topicDefaults } = node;
   const { payloadChecks } = built.schemas;
   const { relay, leaders } = createRelay({
     ...env,
     ...built.records.services,
     brokerCalls,
-    standing,
+    freshness,
     access,
     fetchBudget,
     topicDefaults,
@@ -262,11 +262,11 @@ function buildRelay({ node, env }: Wiring, built: Built<'schemas' | 'records'>) 
 }
 
 function buildGroupCoordinators({ config, node }: Wiring, built: Built<'records'>) {
-  const { lifecycle, standing, access, settings, topicDefaults } = node;
+  const { lifecycle, freshness, access, settings, topicDefaults } = node;
   const { groups, component } = createGroups(config, {
     ...built.records.coordinatorDeps,
     lifecycle,
-    standing,
+    freshness,
     settings,
     topicDefaults,
     mayDescribe: (actor, topic) => access.allows(callerFor(actor), 'joinGroup', 'topic', topic),
@@ -279,7 +279,7 @@ function buildTransactions(
   { config, node, env }: Wiring,
   built: Built<'records' | 'coordinators'>,
 ) {
-  const { partitions, brokerCalls, standing, access } = node;
+  const { partitions, brokerCalls, freshness, access } = node;
   const { produces, producerIds } = built.records.services;
   const { groups } = built.coordinators;
   const { component, ...running } = createTransactions(config, {
@@ -292,7 +292,7 @@ function buildTransactions(
     access,
     groups,
     producerIds,
-    standing,
+    freshness,
     partitions,
     brokerCalls,
     produces,
@@ -301,12 +301,12 @@ function buildTransactions(
 }
 
 function buildShares({ config, node }: Wiring, built: Built<'records'>) {
-  const { lifecycle, standing, access, fetchBudget, settings, topicDefaults } = node;
+  const { lifecycle, freshness, access, fetchBudget, settings, topicDefaults } = node;
   const { producerIds } = built.records.services;
   return createShares(config, {
     ...built.records.coordinatorDeps,
     lifecycle,
-    standing,
+    freshness,
     settings,
     topicDefaults,
     producerIds,
@@ -319,13 +319,13 @@ function buildQueues(
   { config, node, nodeId, env }: Wiring,
   built: Built<'relay' | 'coordinators' | 'shares'>,
 ) {
-  const { partitions, brokerCalls, standing, controller, access, fetchBudget, topics, admin } =
+  const { partitions, brokerCalls, freshness, controller, access, fetchBudget, topics, admin } =
     node;
   const { offsets } = built.relay;
   const { groups } = built.coordinators;
   const { shares } = built.shares;
-  const queueSettings = new QueueSettings(config, { ...env, controller, admin, standing });
-  const queueDeps = { ...env, access, standing, shares, queueSettings };
+  const queueSettings = new QueueSettings(config, { ...env, controller, admin, freshness });
+  const queueDeps = { ...env, access, freshness, shares, queueSettings };
   const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
   const queues = new QueueAdmin({ ...queueDeps, groups, offsets });
   const workers = new Workers(config['group.consumer.disconnect.grace.ms'], workerDeps);
@@ -343,7 +343,7 @@ function buildGroups(
   { config, node, env }: Wiring,
   built: Built<'relay' | 'coordinators' | 'transactions' | 'queues'>,
 ) {
-  const { partitions, brokerCalls, standing, access } = node;
+  const { partitions, brokerCalls, freshness, access } = node;
   const { relay, offsets } = built.relay;
   const { groups } = built.coordinators;
   const { transactionAdmin } = built.transactions.services;
@@ -365,7 +365,7 @@ function buildGroups(
     ...env,
     brokerCalls,
     access,
-    standing,
+    freshness,
     groupService,
     groupMembers,
     offsets,
@@ -378,7 +378,7 @@ function buildMirrors(
   { node, nodeId, env }: Wiring,
   built: Built<'schemas' | 'relay' | 'coordinators'>,
 ) {
-  const { partitions, brokerCalls, standing, controller, access, admin, securityAdmin } = node;
+  const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
   const { groups } = built.coordinators;
   return createMirrorServices({
@@ -386,7 +386,7 @@ function buildMirrors(
     nodeId,
     access,
     admin,
-    standing,
+    freshness,
     controller,
     brokerCalls,
     partitions,
@@ -422,7 +422,7 @@ function buildStateless(
 }
 
 function buildMqtt({ config, node, nodeId, env }: Wiring, built: Built<'records' | 'relay'>) {
-  const { standing, access, admin } = node;
+  const { freshness, access, admin } = node;
   const { producerIds } = built.records.services;
   const { relay, leaders, offsets } = built.relay;
   return createMqtt(config, {
@@ -430,7 +430,7 @@ function buildMqtt({ config, node, nodeId, env }: Wiring, built: Built<'records'
     ...withLimitedLog(env),
     nodeId,
     access,
-    standing,
+    freshness,
     admin,
     relay,
     leaders,
@@ -452,7 +452,7 @@ function buildInspection(
     | 'stateless'
   >,
 ) {
-  const { brokerCalls, standing, publisher, access, brokerSettings, logs } = node;
+  const { brokerCalls, freshness, publisher, access, brokerSettings, logs } = node;
   const { produces } = built.records.services;
   const { relay, leaders, offsets } = built.relay;
   const { groups } = built.coordinators;
@@ -468,7 +468,7 @@ function buildInspection(
     access,
     brokerCalls,
     publisher,
-    standing,
+    freshness,
     brokerSettings,
     logs,
     produces,

@@ -8,8 +8,8 @@ import { settingsAt } from './config/node-settings.ts';
 import type { NodeSettings } from './config/node-settings.ts';
 import type { BrokerLifecycle } from './lifecycle/broker-lifecycle.ts';
 import type { ControllerClient } from './lifecycle/controller-client.ts';
-import type { DiskProof } from './lifecycle/disk-proof.ts';
-import type { Standing } from './lifecycle/standing.ts';
+import type { DiskHealthCheck } from './lifecycle/disk-health-check.ts';
+import type { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
 import { stretched } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { LoadReporter } from '@relevo/replicas/load-reporter';
@@ -23,8 +23,8 @@ export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, L
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
   readonly settings: NodeSettings;
-  readonly standing: Standing;
-  readonly diskProof: DiskProof;
+  readonly freshness: MetadataFreshness;
+  readonly diskHealthCheck: DiskHealthCheck;
 }
 
 export function createPartitions(
@@ -32,7 +32,7 @@ export function createPartitions(
   deps: PartitionsDeps,
   topicDefaults: TopicSettings,
 ): PartitionManager {
-  const { client, lifecycle, settings, standing, diskProof } = deps;
+  const { client, lifecycle, settings, freshness, diskHealthCheck } = deps;
   return new PartitionManager(
     {
       ...deps,
@@ -41,8 +41,8 @@ export function createPartitions(
         client.call(ArchiveControllerService.commitPointers, request, REPORT_LIMITS),
       reportReplicas: (request) => client.reportReplicas(request),
       brokerEpoch: () => lifecycle.brokerEpoch,
-      lease: standing.leaseOf(lifecycle),
-      synced: (tookMs) => diskProof.synced(tookMs),
+      lease: freshness.leaseOf(lifecycle),
+      synced: (tookMs) => diskHealthCheck.synced(tookMs),
       // The files of other brokers are not known here, and are taken to be like this one's.
       throttleOf: (id, side) =>
         settingsAt(settings.configured, deps.image(), id).config[
@@ -98,7 +98,7 @@ const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
 export function loadReportsComponent(
   config: NodeConfig,
   partitions: PartitionManager,
-  deps: Omit<PartitionsDeps, 'standing' | 'diskProof'>,
+  deps: Omit<PartitionsDeps, 'freshness' | 'diskHealthCheck'>,
 ): Component {
   const { client, lifecycle } = deps;
   const reporter = new LoadReporter({

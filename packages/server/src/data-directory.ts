@@ -12,7 +12,7 @@ export const openDirectory = (config: NodeConfig, ports: Ports): LogDirectory =>
       clusterId: config['cluster.id'],
       newDirectoryId: () => uuidFromBytes(ports.random.bytes(16)),
       reserveBytes: config['log.disk.reserve.bytes'],
-      youngBytesMax: config['log.young.bytes.max'],
+      journalBackedBytesMax: config['log.young.bytes.max'],
     },
     ports,
   );

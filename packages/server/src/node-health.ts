@@ -1,25 +1,25 @@
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { Standing } from './lifecycle/standing.ts';
+import type { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
 import type { PartitionManager, PartitionsStatus } from '@relevo/replicas/partition-manager';
 import type { Members } from './security/members.ts';
 import type { NodeState } from './services/core/node-description.ts';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {
-  readonly #standing: Standing;
+  readonly #freshness: MetadataFreshness;
   readonly #directory: LogDirectory;
   readonly #partitions: PartitionManager | undefined;
   readonly #members: Members | undefined;
 
   constructor(parts: {
-    readonly standing: Standing;
+    readonly freshness: MetadataFreshness;
     readonly directory: LogDirectory;
     /** Undefined: the node is not a broker. */
     readonly partitions: PartitionManager | undefined;
     /** Undefined: the cluster has no secret. */
     readonly members: Members | undefined;
   }) {
-    this.#standing = parts.standing;
+    this.#freshness = parts.freshness;
     this.#directory = parts.directory;
     this.#partitions = parts.partitions;
     this.#members = parts.members;
@@ -27,7 +27,7 @@ export class NodeHealth {
 
   /** Why the node should get no traffic now; undefined: it is ready. */
   unready(excluded?: 'disk'): string | undefined {
-    const why = this.#standing.cutOff;
+    const why = this.#freshness.cutOff;
     if (why !== undefined) {
       const trouble = this.#members?.trouble;
       return trouble === undefined ? why : `${why}: ${trouble}`;

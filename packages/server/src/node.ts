@@ -22,10 +22,10 @@ import { metadataOverGrpc } from './doors/grpc/grpc-door.ts';
 import { ChangeOrder } from './lifecycle/change-order.ts';
 import { ControllerClient } from './lifecycle/controller-client.ts';
 import { createLifecycle, lifecycleComponent } from './lifecycle/create-lifecycle.ts';
-import { DiskProof } from './lifecycle/disk-proof.ts';
+import { DiskHealthCheck } from './lifecycle/disk-health-check.ts';
 import { watchDistance } from './lifecycle/distance-watch.ts';
 import { retire } from './lifecycle/retirement.ts';
-import { Standing } from './lifecycle/standing.ts';
+import { MetadataFreshness } from './lifecycle/metadata-freshness.ts';
 import { Listeners } from './listeners.ts';
 import { LocalHealth } from '@relevo/base/local-health';
 import { KnownVoters } from './metadata/known-voters.ts';
@@ -80,7 +80,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const sessionTimeoutMs = config['broker.session.timeout.ms'];
   const controllers = (): readonly string[] => known.addresses();
   const client = new ControllerClient(deps, { controllers, sessionTimeoutMs });
-  const diskProof = new DiskProof(deps, { directory: directory.root });
+  const diskHealthCheck = new DiskHealthCheck(deps, { directory: directory.root });
   const controller = config['process.roles'].includes('controller')
     ? createController(config, measured, defaults, options)
     : undefined;
@@ -92,23 +92,27 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   };
   const onCounted = watchDistance(deps, config['controller.quorum.heartbeat.interval.ms']);
   const lifecycle = config['process.roles'].includes('broker')
-    ? createLifecycle(config, { ...measured, client, diskProof, onCounted, onFatal: refused })
+    ? createLifecycle(config, { ...measured, client, diskHealthCheck, onCounted, onFatal: refused })
     : undefined;
   const order = new ChangeOrder(deps);
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
-  const standing = new Standing({ ...deps, controller: controllerAdmin, lifecycle });
+  const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
 
   // Services for clients.
   const partitions =
     lifecycle &&
-    createPartitions(config, { ...deps, client, lifecycle, standing, diskProof }, topicDefaults);
-  const health = new NodeHealth({ standing, directory, partitions, members });
+    createPartitions(
+      config,
+      { ...deps, client, lifecycle, freshness, diskHealthCheck },
+      topicDefaults,
+    );
+  const health = new NodeHealth({ freshness, directory, partitions, members });
   const brokerCalls = new BrokerCalls(brokerId(config['node.id']), deps);
   const below = {
     ...deps,
     controller: controllerAdmin,
     client,
-    standing,
+    freshness,
     topicDefaults,
     brokerCalls,
   };
@@ -148,7 +152,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
       start: () => known.start(),
       stop: () => known.close(),
     },
-    { name: 'disk proof', stop: () => diskProof.close() },
+    { name: 'disk proof', stop: () => diskHealthCheck.close() },
     { name: 'order of changes', start: () => order.start(), stop: () => order.stop() },
     { name: 'controller client', stop: () => client.close() },
     revocations,

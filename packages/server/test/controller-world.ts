@@ -17,7 +17,7 @@ import { TOPIC_DEFAULTS } from '@relevo/controller/topic-config';
 import { ControllerService } from '#compiled/controller/controller-service';
 import { BrokerLifecycle } from '#compiled/lifecycle/broker-lifecycle';
 import { ControllerClient } from '#compiled/lifecycle/controller-client';
-import { DiskProof } from '#compiled/lifecycle/disk-proof';
+import { DiskHealthCheck } from '#compiled/lifecycle/disk-health-check';
 import { MetadataFollower } from '#compiled/metadata/metadata-follower';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import type { CommittedEntry } from '#compiled/metadata/metadata-publisher';
@@ -237,7 +237,8 @@ export class ControllerWorld {
             publisher,
             members: () => ({ voters: [], observers: [], history: '' }),
             propose: (data) => voter?.propose(data) ?? this.quorum.propose(id, ports, data),
-            confirm: (isPatient) => voter?.readBarrier(isPatient) ?? this.quorum.confirm(id, ports),
+            confirm: (awaitsHeartbeat) =>
+              voter?.readBarrier(awaitsHeartbeat) ?? this.quorum.confirm(id, ports),
           },
           {
             nodeId: id,
@@ -268,7 +269,7 @@ export class ControllerWorld {
         ...ports,
         publisher,
         client,
-        diskProof: new DiskProof(ports, { directory: '/data' }),
+        diskHealthCheck: new DiskHealthCheck(ports, { directory: '/data' }),
         onFatal: (error) => (node.fatal = error),
       },
       {

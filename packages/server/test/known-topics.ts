@@ -9,7 +9,7 @@ export const knownTopics = (image: () => ClusterImage, access: Access = new Acce
     access,
     image,
     controllerId: () => undefined,
-    standing: {
+    freshness: {
       isInformed: true,
       isCurrent: true,
       assertInformed: () => undefined,

@@ -5,7 +5,7 @@ import { RpcError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
 import { notController } from '#compiled/controller/controller-errors';
 import { ControllerLocator } from '#compiled/lifecycle/controller-locator';
-import { DiskProof } from '#compiled/lifecycle/disk-proof';
+import { DiskHealthCheck } from '#compiled/lifecycle/disk-health-check';
 import type { ControllerInfo } from '#compiled/metadata/metadata-publisher';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import { World } from '@relevo/simulation/world';
@@ -75,14 +75,19 @@ describe('the controller to ask', () => {
 
 describe('the disk check', () => {
   async function withProof(
-    scenario: (proof: DiskProof, disk: SimulatedDisk, world: World, ports: Ports) => Promise<void>,
+    scenario: (
+      proof: DiskHealthCheck,
+      disk: SimulatedDisk,
+      world: World,
+      ports: Ports,
+    ) => Promise<void>,
   ): Promise<void> {
     const world = new World({ seed: 1, disk: { capacityBytes: 1024 } });
     const process = world.process('broker');
     await world.run(async () => {
       const ports = await new Promise<Ports>((resolve) => process.boot(resolve));
       ports.disk.makeDirectory('/data');
-      const proof = new DiskProof(ports, { directory: '/data' });
+      const proof = new DiskHealthCheck(ports, { directory: '/data' });
       await scenario(proof, process.disk, world, ports);
       proof.close();
     });

@@ -17,10 +17,10 @@ function fullPool(graceMs = 3_000) {
   );
   const reclaimed: number[] = [];
   const readers = Array.from({ length: 8 }, (_, index) => {
-    const claim = pool.claim();
-    claim.set(32 * MIB);
-    claim.stalled(() => (reclaimed.push(index), claim.release()));
-    return claim;
+    const reservation = pool.reservation();
+    reservation.set(32 * MIB);
+    reservation.stalled(() => (reclaimed.push(index), reservation.release()));
+    return reservation;
   });
   const pass = (ms: number): void => {
     nowMs += ms;
@@ -32,22 +32,22 @@ function fullPool(graceMs = 3_000) {
 test('reads shrink in a full pool, and large claims do not keep small ones out', () => {
   const { pool, readers } = fullPool();
   expect(pool.readBytes).toBe(MIB / 4);
-  expect([8 * MIB, MIB].map((bytes) => pool.claim().trySet(bytes))).toEqual([false, true]);
+  expect([8 * MIB, MIB].map((bytes) => pool.reservation().trySet(bytes))).toEqual([false, true]);
   for (const reader of readers) reader.release();
   expect(pool.readBytes).toBeGreaterThan(7 * MIB);
-  expect(pool.claim().trySet(300 * MIB)).toBe(true);
+  expect(pool.reservation().trySet(300 * MIB)).toBe(true);
 });
 
 test('only what others need is reclaimed, after the grace; the oldest get a minute to finish', async () => {
   const { pool, reclaimed, pass } = fullPool();
-  const room = pool.claim().wait(32 * MIB);
+  const room = pool.reservation().wait(32 * MIB);
   pass(2_999);
   expect(reclaimed).toEqual([]);
   pass(1);
   expect(await room).toBe(true);
   pass(60_000);
   expect(reclaimed).toEqual([2]);
-  void pool.claim().wait(32 * MIB);
+  void pool.reservation().wait(32 * MIB);
   pass(250);
   expect(reclaimed).toEqual([2, 0]);
 });
@@ -55,13 +55,13 @@ test('only what others need is reclaimed, after the grace; the oldest get a minu
 test('without a grace, a read displaces the oldest stalled claim at once', () => {
   const { pool, readers, reclaimed } = fullPool(0);
   readers[0]?.resumed();
-  expect(pool.claim().trySet(8 * MIB)).toBe(true);
+  expect(pool.reservation().trySet(8 * MIB)).toBe(true);
   expect(reclaimed).toEqual([1]);
 });
 
 test('a reader that has taken much does not wait behind all others', async () => {
   const { pool, readers, pass } = fullPool(Infinity);
-  const waits = [0, 0, 9, 0].map((rank) => pool.claim(() => rank).wait(32 * MIB));
+  const waits = [0, 0, 9, 0].map((rank) => pool.reservation(() => rank).wait(32 * MIB));
   for (const reader of readers.slice(0, 2)) reader.release();
   pass(5_000);
   expect(await Promise.all(waits)).toEqual([true, false, true, false]);
@@ -69,7 +69,7 @@ test('a reader that has taken much does not wait behind all others', async () =>
 
 test('the oldest and the newest waiter take turns, and the others give up in time', async () => {
   const { pool, readers, pass } = fullPool(Infinity);
-  const waits = Array.from({ length: 4 }, () => pool.claim().wait(32 * MIB));
+  const waits = Array.from({ length: 4 }, () => pool.reservation().wait(32 * MIB));
   for (const reader of readers.slice(0, 2)) reader.release();
   pass(5_000);
   expect(await Promise.all(waits)).toEqual([true, false, false, true]);

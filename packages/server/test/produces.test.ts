@@ -15,7 +15,7 @@ function started() {
     partitions: { append: (_, __, ___, done) => void appended.push(done) },
     access: new Access(),
     topics: { refusal: () => undefined },
-    inHandBytesMax: LIMIT,
+    inFlightBytesMax: LIMIT,
   });
   return { produces, appended };
 }

@@ -177,9 +177,9 @@ test('an observer that was dropped while it was cut off joins again', () =>
   withObservers('aaaa', async (it, leader) => {
     // Until then it still introduces itself, as at its start.
     await it.world.sleep(2000);
-    const mend = it.world.cut('node-4', ['node-1', 'node-2', 'node-3']);
+    const repair = it.world.cut('node-4', ['node-1', 'node-2', 'node-3']);
     await it.until('it is dropped', () => leader.live.status().peers.length === 2, 35_000);
-    mend();
+    repair();
     await it.propose(leader, 'second');
     await it.world.sleep(5000);
     await it.untilEqual(['second']);

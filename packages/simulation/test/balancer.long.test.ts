@@ -400,12 +400,12 @@ test('partitions that wait for a broker that is down for good go on without it, 
         await admin.createTopic({ topic, assignment: [replicas], config });
         await producer.send({ topic, value: 'before' });
       }
-      const mend = world.cut(hostOf(follower), [leader, dead].map(hostOf));
+      const repair = world.cut(hostOf(follower), [leader, dead].map(hostOf));
       await relevo.producer({ acks: 'leader' }).send({ topic: 'refusing', value: 'not copied' });
       await stage.kill(follower);
       for (const other of [leader, dead])
         world.network.breakConnections(hostOf(follower), hostOf(other));
-      mend();
+      repair();
       await world.until('the follower has left', () => isrOf('leaderless') === '3', 10_000);
       await stage.kill(dead);
       await world.until('the leader is alone', () => isrOf('refusing') === '4', 10_000);

@@ -76,11 +76,11 @@ test('a follower gives the same records as its leader, promptly, and leaves all 
     }
 
     const waiting = fetch(1, { fetchOffset: 15 });
-    const mend = stage.cluster.cut(1, { out: true, into: true }, []);
+    const repair = stage.cluster.cut(1, { out: true, into: true }, []);
     expect(await waiting).toMatchObject(SENT_BACK);
     await world.sleep(2000);
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(SERVED);
-    mend();
+    repair();
     await world.sleep(8000);
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(REDIRECTED);
   }));
@@ -120,12 +120,12 @@ test('a distant follower sends its clients back in the end if only it has lost t
 test('a follower serves tiered records, unless its store fails or they are deleted', () =>
   inZones(async ({ world, stage, fetch }) => {
     await stage.untilRemote('t');
-    const mend = stage.store.outage({ host: 'broker-1' });
+    const repair = stage.store.outage({ host: 'broker-1' });
     while ((await fetch(1)).errorCode !== SENT_BACK.errorCode) await world.sleep(100);
     await world.sleep(10);
     const atLeader = await fetch(0);
     expect(atLeader).toMatchObject(SERVED);
-    mend();
+    repair();
     await world.sleep(11_000);
     expect(await fetch(0)).toMatchObject(REDIRECTED);
     expect(await fetch(1)).toEqual(atLeader);
@@ -167,9 +167,9 @@ test('the SDK reads in its zone, at the leader while it cannot, and then in its 
     };
     expect(await bytesOfLeader(11)).toBe(0);
     expect(served(1, 'relevo_follower_fetch_bytes_total')).toBeGreaterThan(2200);
-    const mend = world.cut('client-broker', ['broker-1']);
+    const repair = world.cut('client-broker', ['broker-1']);
     expect(await bytesOfLeader(12)).toBeGreaterThan(0);
-    mend();
+    repair();
     await world.sleep(5000);
     expect(await bytesOfLeader(13)).toBe(0);
     expect(read).toEqual(numbers(0, 13));

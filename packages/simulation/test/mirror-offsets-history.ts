@@ -45,10 +45,10 @@ export function offsetsHistory(seed: number) {
           const others = [...source.cluster.hosts, ...target.cluster.hosts].filter(
             (host) => host !== cluster.hosts[id],
           );
-          const mend = isCut ? world.cut(cluster.hosts[id], others) : () => cluster.start([id]);
+          const repair = isCut ? world.cut(cluster.hosts[id], others) : () => cluster.start([id]);
           if (!isCut) await cluster.process(id).kill({ unsynced: 'lose' });
           await world.sleep(downMs);
-          await Promise.resolve(mend());
+          await Promise.resolve(repair());
         });
       };
       const commitThere = async (group: string) => {

@@ -29,7 +29,7 @@ test('a wide gap holds up neither a read of the newest records nor retention', (
       topic: image().topicsByName.get('t'),
       ends: new Map([[0, Infinity]]),
       limit: 100,
-      claim: fetchBudget.responses.claim(),
+      reservation: fetchBudget.responses.reservation(),
     });
     expect(page.records.map(({ offset }) => offset).reverse()).toEqual([
       ...numbers(0, 5),

@@ -84,10 +84,10 @@ test('bytes and the time left are right, also after the controller has changed',
 
 test('a stalled move names its cause, and goes on when that is mended', () =>
   moving(async ({ world, cluster, admin, stalled, metric }) => {
-    const mended = async (cause: string, mend: () => unknown): Promise<void> => {
+    const repaired = async (cause: string, repair: () => unknown): Promise<void> => {
       expect(await stalled(cause)).toMatchObject({ remainingMs: -1 });
       expect(metric('relevo_controller_moves_stalled')).toBe(1);
-      await mend();
+      await repair();
       await stalled('');
     };
     for (const [id, cause] of [
@@ -95,23 +95,23 @@ test('a stalled move names its cause, and goes on when that is mended', () =>
       [2, 'no leader to copy from: start broker 2'],
     ] as const) {
       await cluster.process(id).kill({ unsynced: 'keep' });
-      await mended(cause, () => cluster.start([id]));
+      await repaired(cause, () => cluster.start([id]));
     }
 
     const { disk } = cluster.process(TARGET);
     const { capacityBytes } = disk;
     disk.capacityBytes = disk.usedBytes + SIZE;
-    await mended('the disk of broker 3 is full', () => (disk.capacityBytes = capacityBytes));
+    await repaired('the disk of broker 3 is full', () => (disk.capacityBytes = capacityBytes));
 
     const rate = 'follower.replication.throttled.rate';
     const set = { 'follower.replication.throttled.replicas': '0:3' };
     await admin.alterTopicConfig({ topic: 'orders', set });
     await admin.alterBrokerSettings({ broker: TARGET, set: { [rate]: 0 } });
-    await mended(`${rate} of broker 3 is 0`, () =>
+    await repaired(`${rate} of broker 3 is 0`, () =>
       admin.alterBrokerSettings({ broker: TARGET, unset: [rate] }),
     );
 
     const heal = world.cut('broker-3', ['broker-2']);
-    await mended('broker 3 does not', heal);
+    await repaired('broker 3 does not', heal);
     await admin.moves.wait();
   }));

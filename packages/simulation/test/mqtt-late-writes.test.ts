@@ -1,7 +1,7 @@
 import { lateWrites } from '#compiled/workloads/mqtt/check-mqtt';
 import { expect, test } from 'vitest';
 
-const wills = [{ payload: 'will', fate: 'due', origin: { device: 'a', connection: 1 } }];
+const wills = [{ payload: 'will', outcome: 'due', origin: { device: 'a', connection: 1 } }];
 
 test.each([
   ['m1@a@1 will m1@a@2 m2@b@1', 0],

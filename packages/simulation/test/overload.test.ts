@@ -48,7 +48,7 @@ test.each([1, 2, 3, 4])('the start of starvation causes no election (seed %i)', 
   });
 });
 
-const PATIENT = {
+const LONG_TIMEOUTS = {
   settings: () => ({
     'controller.quorum.election.timeout.ms': '5000',
     'broker.session.timeout.ms': '10000',
@@ -57,7 +57,7 @@ const PATIENT = {
 
 test('short stalls do not lengthen a long election timeout', async () => {
   const world = new World({ seed: 1 });
-  const cluster = new SimulatedCluster(world, PATIENT);
+  const cluster = new SimulatedCluster(world, LONG_TIMEOUTS);
   const lines = world.recordLines();
   const leader = () =>
     lines.findLast(({ event }) => event === 'leader of the quorum elected')?.fields['leader'];
@@ -75,7 +75,7 @@ test('short stalls do not lengthen a long election timeout', async () => {
 
 test.each([3, 8])('a starved cluster is soon ready after a restart (seed %i)', async (seed) => {
   const world = new World({ seed });
-  const cluster = new SimulatedCluster(world, PATIENT);
+  const cluster = new SimulatedCluster(world, LONG_TIMEOUTS);
   await world.run(async () => {
     await cluster.start();
     await Promise.all(cluster.ids.map((id) => cluster.stop(id)));

@@ -64,7 +64,7 @@ describe('the checks of MQTT', () => {
     const history = {
       sent: ['a', 'b'].map(message),
       sessions: [{ device: 'd', subscriptions, received: got.split('').map(message) }],
-      wills: [{ payload: 'w', fate: 'due' }],
+      wills: [{ payload: 'w', outcome: 'due' }],
       log: new Map().set(name, log.split('')).set('wills', wills.split('')),
     };
     expect([...anomalies(history), ...outstanding(history)].join('\n')).toMatch(found);

@@ -38,7 +38,7 @@ const FIXED: Readonly<Record<string, string>> = {
  * does. Nobody must lose a leadership because of that. A killed broker is noticed without these
  * timeouts, because its connections break.
  */
-const PATIENT: BrokerSettings = {
+const LONG_TIMEOUTS: BrokerSettings = {
   'broker.session.timeout.ms': 10_000,
   'controller.quorum.election.timeout.ms': 5000,
   'controlled.shutdown.timeout.ms': 2000,
@@ -90,7 +90,7 @@ export function brokerConfigs(
         'deleted.topic.retention.ms': 0,
         'group.initial.rebalance.delay.ms': 0,
         'http.api': true,
-        ...PATIENT,
+        ...LONG_TIMEOUTS,
         ...(zones !== undefined && localZoneSettings(index + 1, zones)),
         ...settings,
         ...security,

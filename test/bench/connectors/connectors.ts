@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { chosen, countOf } from '../../lib/command.ts';
 import type { Figures } from '../../lib/figures.ts';
 import type { LineProcess } from '../../lib/line-process.ts';
@@ -60,7 +60,7 @@ export function run(): Promise<boolean> {
   const rounds = countOf('rounds', values.rounds ?? (values.quick ? '1' : '3'), 100);
   return compared(values, async (comparison) => {
     const settings = {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'default.replication.factor': 1,
       'group.initial.rebalance.delay.ms': 0,
     };

@@ -1,6 +1,6 @@
 /** The MQTT servers that are compared. */
 import { join } from 'node:path';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { mqttPorts, WITH_MQTT } from '../../lib/mqtt-ports.ts';
 import { freePorts } from '../../lib/ports.ts';
 import type { Daemon } from '../../lib/servers/daemon.ts';
@@ -21,7 +21,7 @@ export interface Servers {
 export async function startRelevo(profiles?: string): Promise<Servers> {
   const cluster = await TestCluster.start({
     ...WITH_MQTT,
-    settings: { ...PATIENT, 'max.connections': 20_000 },
+    settings: { ...LONG_TIMEOUTS, 'max.connections': 20_000 },
     ownSessions: true,
     nodeArguments: (id) =>
       profiles === undefined

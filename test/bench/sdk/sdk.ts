@@ -9,7 +9,7 @@ import { randomUUID } from 'node:crypto';
 import { join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster, processCost } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, processCost } from '../../lib/cluster.ts';
 import { chosen, countOf } from '../../lib/command.ts';
 import type { Figures } from '../../lib/figures.ts';
 import { ROOT } from '../../lib/paths.ts';
@@ -49,7 +49,7 @@ interface Load {
 const clusters: TestCluster[] = [];
 
 async function start(options: { readonly cli?: string } = {}): Promise<TestCluster> {
-  const cluster = await TestCluster.start({ ...options, settings: PATIENT });
+  const cluster = await TestCluster.start({ ...options, settings: LONG_TIMEOUTS });
   clusters.push(cluster);
   return cluster;
 }

@@ -3,7 +3,7 @@ import { appendFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { until } from '../../lib/wait.ts';
 import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
 
@@ -18,7 +18,11 @@ test.skipIf(!hasCommit(COMMIT)).each(['without a store', 'with a store'])(
     const previous = earlierVersion(COMMIT);
     onTestFinished(() => previous.remove());
     const cluster = await TestCluster.create({
-      settings: { ...PATIENT, 'log.segment.bytes': 65_536, 'log.retention.check.interval.ms': 100 },
+      settings: {
+        ...LONG_TIMEOUTS,
+        'log.segment.bytes': 65_536,
+        'log.retention.check.interval.ms': 100,
+      },
     });
     onTestFinished(() => cluster.destroy());
     for (const broker of cluster.brokers) broker.start([previous.cli]);

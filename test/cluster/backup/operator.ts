@@ -1,13 +1,13 @@
 /** A cluster with a store, and the command line of its operator. */
 import { expect, onTestFinished } from 'vitest';
 import { relevo } from '../../../packages/cli/test/host.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 
 export async function operate(store: string, { brokers = 1, settings = {}, env = {} } = {}) {
   const cluster = await TestCluster.start({
     brokers,
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       ...(store && { 'archive.store': store }),
       'backup.interval.ms': 0,
       'default.replication.factor': brokers,

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 
 const TOPICS = ['a', 'b'];
 const PARTITIONS = [...Array(5000).keys()];
@@ -12,7 +12,7 @@ test('10,000 partitions come back, which takes several metadata entries', async 
   const store = mkdtempSync(join(tmpdir(), 'relevo-store-'));
   onTestFinished(() => rmSync(store, { recursive: true }));
   const withCluster = async (use: (relevo: Relevo) => Promise<unknown>) => {
-    const settings = { ...PATIENT, 'archive.store': store, 'backup.interval.ms': 0 };
+    const settings = { ...LONG_TIMEOUTS, 'archive.store': store, 'backup.interval.ms': 0 };
     const cluster = await TestCluster.start({ brokers: 1, settings });
     const relevo = await Relevo.connect({ brokers: cluster.bootstrap, logLevel: 'error' });
     try {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll, searchAll } from '../../lib/http.ts';
 import { until } from '../../lib/wait.ts';
 
@@ -13,7 +13,7 @@ let cluster: TestCluster, relevo: Relevo, api: ReturnType<typeof clientOf>;
 beforeAll(async () => {
   const settings = {
     ...API,
-    ...PATIENT,
+    ...LONG_TIMEOUTS,
     'http.allowed.origins': 'https://shop.example',
     'metrics.groups.interval.ms': 200,
   };

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll } from '../../lib/http.ts';
 import { ONE_BROKER } from '../security/callers.ts';
 
 test('no partition is emptied while some leaders may be too old for it', async () => {
-  const settings = { ...API, ...PATIENT, ...ONE_BROKER, 'metadata.version.max': 11 };
+  const settings = { ...API, ...LONG_TIMEOUTS, ...ONE_BROKER, 'metadata.version.max': 11 };
   const cluster = await TestCluster.start({ brokers: 1, settings });
   onTestFinished(() => cluster.destroy());
   const api = clientOf(cluster);

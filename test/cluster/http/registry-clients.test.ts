@@ -1,12 +1,12 @@
 /** What Confluent's clients and tools rely on, and what has gone wrong in other registries. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API } from '../../lib/http.ts';
 
 let cluster: TestCluster;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ brokers: 1, settings: { ...API, ...PATIENT } });
+  cluster = await TestCluster.start({ brokers: 1, settings: { ...API, ...LONG_TIMEOUTS } });
 });
 afterAll(() => cluster.destroy());
 

@@ -1,6 +1,6 @@
 /** Confluent's API, and the checks of plain records. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API } from '../../lib/http.ts';
 import { connectInbox } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
@@ -16,7 +16,7 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     ...WITH_MQTT,
     brokers: 1,
-    settings: { ...API, ...PATIENT, ...single },
+    settings: { ...API, ...LONG_TIMEOUTS, ...single },
   });
 });
 afterAll(() => cluster.destroy());

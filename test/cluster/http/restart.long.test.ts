@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, httpClient } from '../../lib/http.ts';
 
 test('a topic or partition that lacks a restarting broker is retriable; too many replicas are not', async () => {
-  const cluster = await TestCluster.start({ settings: { ...API, ...PATIENT } });
+  const cluster = await TestCluster.start({ settings: { ...API, ...LONG_TIMEOUTS } });
   onTestFinished(() => cluster.destroy());
   const api = httpClient([cluster.broker(1).httpAddress]);
   await api.ok('POST /v1/topics', { name: 'old' });

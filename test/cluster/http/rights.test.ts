@@ -1,7 +1,7 @@
 /** Every route of the OpenAPI document needs a login, and asks for rights. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, basicLogin, httpClient } from '../../lib/http.ts';
 import { createSecrets } from '../../lib/intruding-requests.ts';
 import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
@@ -31,7 +31,7 @@ beforeAll(async () => {
     brokers: 4,
     settings: {
       ...files.settings,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'balancer.mode': 'off',
       'offsets.topic.num.partitions': 3,
       'connection.failed.authentication.delay.ms': 1,

@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS } from '../../lib/cluster.ts';
 import { httpClient, readAll, searchAll } from '../../lib/http.ts';
 import { until } from '../../lib/wait.ts';
 
@@ -11,7 +11,7 @@ let cluster: Awaited<ReturnType<typeof startCluster>>,
   api: ReturnType<typeof httpClient>;
 
 beforeAll(async () => {
-  cluster = await startCluster({ brokers: 3, settings: PATIENT });
+  cluster = await startCluster({ brokers: 3, settings: LONG_TIMEOUTS });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   api = httpClient(cluster.httpUrls.map((url) => new URL(url).host));
 });

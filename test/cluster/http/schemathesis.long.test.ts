@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { programFromPypi, required } from '../../interop/install.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { firstSeed } from '../../lib/history-seeds.ts';
 import { API, clientOf } from '../../lib/http.ts';
 
@@ -29,7 +29,7 @@ def before_call(context, case, kwargs):
 
 test('no request gets a 5xx, and every answer fits the document', async () => {
   const [program] = required('schemathesis', programFromPypi('st', 'schemathesis==4.32.5'));
-  const cluster = await TestCluster.start({ settings: { ...API, ...PATIENT } });
+  const cluster = await TestCluster.start({ settings: { ...API, ...LONG_TIMEOUTS } });
   onTestFinished(() => cluster.destroy());
   const api = clientOf(cluster);
   await api.ok('POST /v1/topics', { name: 'orders', partitions: 3 });

@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll, searchAll } from '../../lib/http.ts';
 import { until } from '../../lib/wait.ts';
 
@@ -10,7 +10,7 @@ let cluster: TestCluster, relevo: Relevo, api: ReturnType<typeof clientOf>;
 
 beforeAll(async () => {
   cluster = await TestCluster.start({
-    settings: { ...API, ...PATIENT, 'transaction.state.log.num.partitions': 1 },
+    settings: { ...API, ...LONG_TIMEOUTS, 'transaction.state.log.num.partitions': 1 },
   });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   api = clientOf(cluster);

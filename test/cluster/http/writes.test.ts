@@ -5,7 +5,7 @@ import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync, constants } 
 import { Relevo } from '@relevo/client';
 import { codecs } from '@relevo/runtime/compression';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, clientOf, readAll } from '../../lib/http.ts';
 
 let cluster: TestCluster, relevo: Relevo, api: ReturnType<typeof clientOf>;
@@ -18,7 +18,10 @@ beforeAll(async () => {
     'transaction.state.log.replication.factor': 1,
     'transaction.state.log.num.partitions': 1,
   };
-  cluster = await TestCluster.start({ brokers: 1, settings: { ...API, ...PATIENT, ...single } });
+  cluster = await TestCluster.start({
+    brokers: 1,
+    settings: { ...API, ...LONG_TIMEOUTS, ...single },
+  });
   const logger = { debug() {}, info() {}, error() {}, warn: (_, fields) => logged.push(fields) };
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logger });
   api = clientOf(cluster);

@@ -1,7 +1,7 @@
 /** What widespread clients expect of a broker: MQTT.js, Home Assistant, Sparkplug and health checks. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { PERSISTENT } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
 import { until } from '../../lib/wait.ts';
@@ -14,7 +14,7 @@ let cluster: TestCluster, url: string;
 
 beforeAll(async () => {
   const settings = {
-    ...PATIENT,
+    ...LONG_TIMEOUTS,
     'default.replication.factor': 1,
     'mqtt.topics': 'spBv1.0/#=sparkplug:2+4',
     'mqtt.inflight.max': IN_FLIGHT,

@@ -4,7 +4,7 @@ import { Framer } from '@relevo/server/doors/mqtt/framer';
 import { Refusal } from '@relevo/server/doors/mqtt/reasons';
 import { Prng } from '@relevo/simulation/world/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { firstSeed } from '../../lib/history-seeds.ts';
 import { WITH_MQTT } from '../../lib/mqtt-ports.ts';
 import { ONE_BROKER } from '../security/callers.ts';
@@ -26,7 +26,7 @@ beforeAll(async () => {
   cluster = await TestCluster.start({
     ...WITH_MQTT,
     brokers: 1,
-    settings: { ...ONE_BROKER, ...PATIENT },
+    settings: { ...ONE_BROKER, ...LONG_TIMEOUTS },
   });
   url = `mqtt://${cluster.addressOf(1, 'mqtt')}`;
 });

@@ -4,7 +4,7 @@ import { Relevo } from '@relevo/client';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { OAuth2Issuer } from 'oauth2-mock-server';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
 import { ONE_BROKER } from '../security/callers.ts';
 import { bytesOf, device, expectServed, hello, raw } from './door-clients.ts';
@@ -28,7 +28,7 @@ beforeAll(async () => {
     settings: {
       ...files.settings,
       ...ONE_BROKER,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'ssl.client.auth': 'required',
       'super.users': 'User:anna;User:ben;User:CN=sensor',
       'sasl.oauthbearer.jwks.endpoint.url': pathToFileURL(keys).href,
@@ -114,7 +114,7 @@ test('listener.any serves MQTT and WebSocket beside HTTP and gRPC', async () => 
   const shared = await TestCluster.start({
     brokers: 1,
     onePort: true,
-    settings: { ...ONE_BROKER, ...PATIENT },
+    settings: { ...ONE_BROKER, ...LONG_TIMEOUTS },
     settingsOf: (id, addressOf) => ({ 'listener.mqtt': addressOf(id) }),
   });
   onTestFinished(() => shared.destroy());

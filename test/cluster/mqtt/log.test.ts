@@ -1,7 +1,7 @@
 /** MQTT and the topics that store its messages. Each test has a topic of its own. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { MqttConnection } from '../../lib/mqtt-connection.ts';
 import { PERSISTENT, connectInbox } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
@@ -25,7 +25,7 @@ let cluster: TestCluster, relevo: Relevo;
 
 beforeAll(async () => {
   const rules = TOPICS.map((topic) => `${topic}/#=${topic}`).join();
-  const settings = { ...PATIENT, 'mqtt.topics': rules, 'mqtt.retained.max.bytes': 1_000_000 };
+  const settings = { ...LONG_TIMEOUTS, 'mqtt.topics': rules, 'mqtt.retained.max.bytes': 1_000_000 };
   cluster = await TestCluster.start({ ...WITH_MQTT, settings });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
 });

@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { relevo as command } from '../../../packages/cli/test/host.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { PERSISTENT, connectInbox } from '../../lib/mqtt-inbox.ts';
 import { WITH_MQTT, mqttPorts } from '../../lib/mqtt-ports.ts';
 import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
@@ -17,7 +17,7 @@ let connections = 0;
 beforeAll(async () => {
   cluster = await TestCluster.start({
     ...WITH_MQTT,
-    settings: { ...files.settings, ...PATIENT, 'mqtt.topics': 'vault/#=vault' },
+    settings: { ...files.settings, ...LONG_TIMEOUTS, 'mqtt.topics': 'vault/#=vault' },
   });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, ...files.admin });
   for (const topic of ['mqtt', 'vault']) await relevo.admin.createTopic({ topic, partitions: 1 });

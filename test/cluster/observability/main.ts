@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Relevo } from '@relevo/client';
-import { nowMs, PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { nowMs, LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { freePorts } from '../../lib/ports.ts';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';
@@ -81,13 +81,13 @@ async function watched(program: string): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), 'relevo-observability-'));
   const cluster = await TestCluster.create({
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       ...SOON,
       ...(await withCertificate()),
       'archive.store': storeDirectory(),
     },
   });
-  const source = await TestCluster.create({ brokers: 1, settings: PATIENT });
+  const source = await TestCluster.create({ brokers: 1, settings: LONG_TIMEOUTS });
   let prometheus: Prometheus | undefined;
   let relevo: Relevo | undefined;
   try {

@@ -3,7 +3,7 @@ import { Relevo } from '@relevo/client';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { ADMIN, BROKER, secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
 import { basic, channelTo } from './callers.ts';
@@ -29,7 +29,7 @@ beforeAll(async () => {
   ];
   cluster = await TestCluster.create({
     secret: false,
-    settings: { ...files.settings, ...PATIENT, 'cluster.node.subjects': BROKER.subject },
+    settings: { ...files.settings, ...LONG_TIMEOUTS, 'cluster.node.subjects': BROKER.subject },
     settingsOf: (id) => ({
       'ssl.certificate.location': paths[id - 1],
       'ssl.key.location': paths[id - 1],

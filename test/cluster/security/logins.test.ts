@@ -10,7 +10,7 @@ import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { OAuth2Issuer, OAuth2Server } from 'oauth2-mock-server';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { freePorts } from '../../lib/ports.ts';
 import { ADMIN, BROKER, secureFiles } from '../../lib/secure-files.ts';
@@ -33,7 +33,7 @@ beforeAll(async () => {
     settings: {
       ...files.settings,
       ...ONE_BROKER,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'log.level': 'debug',
       'offsets.topic.num.partitions': 1,
       'listener.security.protocol.map': 'default:SASL_SSL,http:SASL_SSL',

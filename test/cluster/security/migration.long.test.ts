@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { ADMIN, BROKER } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
@@ -16,10 +16,10 @@ const GUIDE = readFileSync(new URL('../../../docs/security.md', import.meta.url)
 const STEPS = [...GUIDE.matchAll(/```yaml\n(.*?)```/gs)].map(([, yaml]) =>
   yaml.trim().split(/\n */),
 );
-const FLAWLESS = { failed: 0, lost: 0, duplicated: 0, reordered: 0, consumerAnomalies: 0 };
+const NO_ANOMALIES = { failed: 0, lost: 0, duplicated: 0, reordered: 0, consumerAnomalies: 0 };
 
 test('no request fails while a cluster is secured, and its certificates and CA are replaced', async () => {
-  const cluster = await TestCluster.start({ settings: PATIENT });
+  const cluster = await TestCluster.start({ settings: LONG_TIMEOUTS });
   onTestFinished(() => cluster.destroy());
   const write = (name: string, text: string) =>
     writeFileSync(join(cluster.directory, name), text, { mode: 0o600 });
@@ -41,7 +41,7 @@ test('no request fails while a cluster is secured, and its certificates and CA a
     load.start();
     return load;
   };
-  const goesOn = ({ arrivals }: Workload, count = arrivals.length + 50) =>
+  const expectProgress = ({ arrivals }: Workload, count = arrivals.length + 50) =>
     until('more records', () => arrivals.length > count);
   const restartWith = async (lines: string[], operator: Relevo) => {
     for (const broker of cluster.brokers) {
@@ -86,9 +86,9 @@ test('no request fails while a cluster is secured, and its certificates and CA a
   await admin.admin.security.setPassword({ user: 'shop', password: 'pw' });
   const shop = await connect({ tls, sasl: { username: 'shop', password: 'pw' } });
   const load = startLoad(shop, 'after');
-  await goesOn(load);
+  await expectProgress(load);
   await oldLoad.stop();
-  expect(await oldLoad.verify(admin)).toMatchObject(FLAWLESS);
+  expect(await oldLoad.verify(admin)).toMatchObject(NO_ANOMALIES);
   await plain.close();
   const { grants, skipped } = await admin.admin.security.suggest();
   expect(skipped).toContainEqual(expect.objectContaining({ name: 'before', reason: 'anonymous' }));
@@ -110,7 +110,7 @@ test('no request fails while a cluster is secured, and its certificates and CA a
     await expectServed((identity = renewed));
   }
   await changeFile('ca.pem', newCa.cert);
-  await goesOn(load);
+  await expectProgress(load);
 
   // The admin's password is lost.
   await admin.admin.security.allow({ user: 'shop', monitor: true });
@@ -121,6 +121,6 @@ test('no request fails while a cluster is secured, and its certificates and CA a
     sasl: { ...ADMIN, password: 'a new one' },
   });
   await load.stop();
-  expect(await load.verify(again)).toMatchObject(FLAWLESS);
+  expect(await load.verify(again)).toMatchObject(NO_ANOMALIES);
   expect([...oldLoad.consumerErrors, ...load.consumerErrors]).toEqual([]);
 }, 400_000);

@@ -9,7 +9,7 @@ import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/secu
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { OAuth2Server } from 'oauth2-mock-server';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { ADMIN, BROKER, secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
@@ -52,7 +52,7 @@ beforeAll(async () => {
     settings: {
       ...files.settings,
       ...ONE_BROKER,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'cluster.secret.file': secret,
       'log.disk.reserve.bytes': 2 ** 50,
       'ssl.client.auth': 'required',

@@ -7,7 +7,7 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { relevo as command } from '../../../packages/cli/test/host.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API, basicLogin, httpClient } from '../../lib/http.ts';
 import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
@@ -25,7 +25,7 @@ beforeAll(async () => {
     settings: {
       ...files.settings,
       ...ONE_BROKER,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       ...API,
       'sasl.plaintext.secrets.allowed': true,
       'security.transition': 'accept',

@@ -6,7 +6,7 @@ import { FetchService, consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
@@ -22,7 +22,7 @@ let withPasswords, withCertificates;
 async function start(settings, login) {
   // A job that comes again within the test was released, and has not timed out.
   const patient = {
-    ...PATIENT,
+    ...LONG_TIMEOUTS,
     'group.consumer.disconnect.grace.ms': 30_000,
     'offsets.topic.num.partitions': 1,
   };

@@ -13,7 +13,7 @@ import { createPorts } from '@relevo/runtime/ports';
 import { Prng } from '@relevo/simulation/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { KafkaRequests } from '../../faults/stress/kafka-requests.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import {
   LISTINGS,
   OPEN,
@@ -37,7 +37,7 @@ beforeAll(async () => {
     listeners: ['direct', 'proxy'],
     settings: {
       ...files.settings,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'balancer.mode': 'off',
       'offsets.topic.num.partitions': 1,
       'transaction.state.log.num.partitions': 1,

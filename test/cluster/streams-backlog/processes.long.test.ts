@@ -1,7 +1,7 @@
 /** The merge behind a repartition topic, with instances that are killed or upgraded. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { readResults, startInstance, writeOrders } from '../../lib/stream-orders.ts';
 import { until } from '../../lib/wait.ts';
 import { PREVIOUS_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
@@ -13,7 +13,7 @@ const RIGHT = { wrong: 0, repeated: 0 };
 beforeAll(async () => {
   cluster = await TestCluster.start({
     brokers: 1,
-    settings: { ...PATIENT, 'default.replication.factor': 1 },
+    settings: { ...LONG_TIMEOUTS, 'default.replication.factor': 1 },
   });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
 });

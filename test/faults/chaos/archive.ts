@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { Relevo } from '@relevo/client';
 import type { RestorePoint } from '@relevo/client';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import type { Figures } from '../../lib/figures.ts';
 import { startMinio } from '../../lib/servers/minio.ts';
 import { pause, until } from '../../lib/wait.ts';
@@ -139,7 +139,7 @@ export async function archive(context: Context, options: Options): Promise<Figur
     const brokers = SIZES[turn % SIZES.length];
     const restored = await TestCluster.start({
       brokers,
-      settings: { ...store.settings, ...PATIENT, 'cluster.id': `restored-${turn}` },
+      settings: { ...store.settings, ...LONG_TIMEOUTS, 'cluster.id': `restored-${turn}` },
     });
     let isSound = false;
     try {

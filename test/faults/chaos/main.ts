@@ -15,7 +15,7 @@ import { Relevo } from '@relevo/client';
 import { printFigures, type Bars, type Figures } from '../../lib/figures.ts';
 import { refuse, refuseUnknown, chosen, countOf, writeJson } from '../../lib/command.ts';
 import { HistoryFile } from '../history/history-file.ts';
-import { PATIENT, TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, type ClusterOptions } from '../../lib/cluster.ts';
 import { freeze } from './freeze.ts';
 import { leaderKills } from './leader-kills.ts';
 import { CLIENTS_OF, MODES, SUBJECTS } from './modes.ts';
@@ -196,7 +196,7 @@ async function chosenSuite(): Promise<Suite> {
     const rounds = values.faults === undefined ? 3 : faults;
     return {
       scenarios: { mirror: (context) => mirror(context, rounds) },
-      settings: { ...PATIENT, ...MIRROR_SETTINGS },
+      settings: { ...LONG_TIMEOUTS, ...MIRROR_SETTINGS },
       cluster: { ownSessions: true },
       bars: MIRROR_BARS,
     };

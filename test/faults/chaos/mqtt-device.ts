@@ -17,7 +17,7 @@ interface Options {
   readonly protocolVersion: 4 | 5;
   readonly filter: string;
   /** It leaves a broker that is silent for so long. */
-  readonly patienceMs: number;
+  readonly waitLimitMs: number;
 }
 
 export class MqttDevice {
@@ -75,7 +75,7 @@ export class MqttDevice {
   }
 
   #tick(): void {
-    const limit = this.#isAccepted ? this.options.patienceMs / TICK_MS : CONNECT_TICKS;
+    const limit = this.#isAccepted ? this.options.waitLimitMs / TICK_MS : CONNECT_TICKS;
     if (this.#connection.socket.destroyed || ++this.#silentTicks > limit) this.move();
     else if (this.#isAccepted && this.#silentTicks > 1) this.#connection.send({ cmd: 'pingreq' });
   }

@@ -40,7 +40,7 @@ export async function mqtt(
       clientId: `device-${at}`,
       protocolVersion: at % 4 < 2 ? 4 : 5,
       // Some leave a frozen broker, which wakes up with their old connections.
-      patienceMs: at % 3 === 0 ? 30_000 : 1500,
+      waitLimitMs: at % 3 === 0 ? 30_000 : 1500,
       filter,
     });
     devices.push(device);

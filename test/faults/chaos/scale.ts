@@ -3,7 +3,7 @@
  * the other scenarios run on it, each with its own checker.
  */
 import type { Relevo } from '@relevo/client';
-import { PATIENT } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS } from '../../lib/cluster.ts';
 import type { Bars, Figures } from '../../lib/figures.ts';
 import { pause, until } from '../../lib/wait.ts';
 import { BulkLoad } from './bulk-load.ts';
@@ -37,7 +37,7 @@ export interface ScaleOptions {
 
 /** Nothing is frozen here, so no session needs to be short. */
 export const scaleSettings = (partitions: number): Record<string, string | number | boolean> => ({
-  ...PATIENT,
+  ...LONG_TIMEOUTS,
   // The default for 100 partitions; a small run stays small.
   'offsets.topic.num.partitions': Math.min(50, Math.ceil(partitions / 2)),
   'group.min.session.timeout.ms': TIMEOUT_MS,

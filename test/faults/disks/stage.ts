@@ -3,14 +3,14 @@ import { spawnSync } from 'node:child_process';
 import { cpSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
-import { PATIENT, TestCluster, nowMs, type ClusterOptions } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, nowMs, type ClusterOptions } from '../../lib/cluster.ts';
 import { RecordedLoad } from '../../lib/recorded-load.ts';
 import { DEADLINE_MS, until } from '../../lib/wait.ts';
 import { untilHandedBack } from '../../lib/workload.ts';
 
 /** Small segments and short pauses, so that files are often created, replaced and removed. */
 const SETTINGS = {
-  ...PATIENT,
+  ...LONG_TIMEOUTS,
   'log.segment.bytes': 65_536,
   'log.cleaner.backoff.ms': 100,
   'leader.handback.delay.ms': 100,

@@ -41,7 +41,7 @@ const VALID_MAX = 20;
 /** A valid request without an answer after this time counts as forgotten. */
 const ANSWER_WITHIN_MS = 20_000;
 /** How long a connection waits for the answer to a damaged request. */
-const PATIENCE_MS = 100;
+const TIMEOUT_MS = 100;
 const SLOW_CLIENTS = 10;
 const SLOW_BYTE_MS = 20;
 const HEARD_MAX = 50;
@@ -294,7 +294,7 @@ class Session {
     let outcome: Outcome = 'forgotten';
     if (first === 'answered') {
       socket.write(Buffer.concat([this.#damaged, ping(LAST_PING)]));
-      outcome = await Promise.race([hasEnded, hasSurvived, after(PATIENCE_MS, 'silent')]);
+      outcome = await Promise.race([hasEnded, hasSurvived, after(TIMEOUT_MS, 'silent')]);
     } else if (first === 'closed' && ENDING.has(this.#valid.at(-1)?.answer ?? 'soon')) {
       outcome = 'closed';
     } else {

@@ -11,7 +11,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { endOffsetOf } from '@relevo/record/validate';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { PATIENT, TestCluster, nowMs } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster, nowMs } from '../../lib/cluster.ts';
 import type { BrokerProcess } from '../../lib/cluster.ts';
 import { chosen } from '../../lib/command.ts';
 import type { Figures } from '../../lib/figures.ts';
@@ -87,7 +87,7 @@ async function underCap(test: Case): Promise<Figures> {
     onePort: true,
     ...(test.cli !== undefined && { cli: test.cli }),
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'http.api': true,
       'default.replication.factor': 2,
       'min.insync.replicas': 1,

@@ -1,6 +1,6 @@
 /** Holds Relevo's answers against those that were recorded from Kafka. */
 import { expect } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
 import { DIFFERENCES, SECURED_DIFFERENCES } from './differences.ts';
 import type { Difference } from './differences.ts';
@@ -38,7 +38,7 @@ export async function compareSecured(cases: readonly Case[]): Promise<Set<Differ
   const cluster = await TestCluster.start({
     brokers: 1,
     settings: {
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'listener.security.protocol.map': 'default:SASL_PLAINTEXT',
       'sasl.admin.password.file': files.settings['sasl.admin.password.file'],
       'sasl.enabled.mechanisms': 'PLAIN,SCRAM-SHA-256',

@@ -8,7 +8,7 @@ import { logIn } from './login.ts';
 import { completed, errorsOf, shapeOf, valuesOf } from './messages.ts';
 import type { Message } from './messages.ts';
 
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 const POLL_MS = 5;
 export const TOPIC = 2;
 /** They say "not yet". */
@@ -132,7 +132,7 @@ export class Scene {
     const name = this.topic;
     const configs = configsOf({ 'retention.ms': '-1', ...settings });
     const topics = [{ name, numPartitions, replicationFactor: 1, configs }];
-    const created = await this.must('CreateTopics', { topics, timeoutMs: PATIENCE_MS });
+    const created = await this.must('CreateTopics', { topics, timeoutMs: TIMEOUT_MS });
     this.topicId = String(valuesOf(created, 'topicId')[0]);
     const partitions = Array.from({ length: numPartitions }, (_, partitionIndex) => ({
       partitionIndex,
@@ -144,7 +144,7 @@ export class Scene {
   produce(records: Uint8Array | null, more: Message = {}): Message {
     const { topic: name, topicId } = this;
     const topicData = [{ name, topicId, partitionData: [{ index: 0, records }] }];
-    return { acks: -1, timeoutMs: PATIENCE_MS, topicData, ...more };
+    return { acks: -1, timeoutMs: TIMEOUT_MS, topicData, ...more };
   }
 
   /** Waits until the broker knows all that the controller has decided: changes reach it in order. */
@@ -163,7 +163,7 @@ export class Scene {
 
   async end(): Promise<void> {
     if (this.topic.startsWith(this.name)) {
-      await this.send('DeleteTopics', { topics: [{ name: this.topic }], timeoutMs: PATIENCE_MS });
+      await this.send('DeleteTopics', { topics: [{ name: this.topic }], timeoutMs: TIMEOUT_MS });
     }
     for (const connection of this.#connections.values()) connection.close();
   }
@@ -175,7 +175,7 @@ const SILENCE = new Error('the broker is silent');
 
 async function connected(address: string, user: string | undefined): Promise<KafkaConnection> {
   const connection = await KafkaConnection.open(address);
-  connection.socket.setTimeout(PATIENCE_MS, () => connection.socket.destroy(SILENCE));
+  connection.socket.setTimeout(TIMEOUT_MS, () => connection.socket.destroy(SILENCE));
   if (user !== undefined) await logIn(connection, user);
   return connection;
 }
@@ -188,7 +188,7 @@ async function repeated<T>(
   get: () => Promise<T>,
   isGood: (got: T) => boolean,
 ): Promise<T> {
-  const deadlineMs = performance.now() + PATIENCE_MS;
+  const deadlineMs = performance.now() + TIMEOUT_MS;
   for (let pauseMs = POLL_MS; ; pauseMs *= 1.3) {
     const got = await get();
     if (isGood(got)) return got;

@@ -1,6 +1,6 @@
 import { Relevo, serializers } from '@relevo/client';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { mqttPorts, WITH_MQTT } from '../../lib/mqtt-ports.ts';
 import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
 import { until } from '../../lib/wait.ts';
@@ -13,9 +13,9 @@ const files = await secureFiles();
 let cluster: TestCluster, secure: TestCluster, relevo: Relevo;
 
 beforeAll(async () => {
-  const alone = { ...PATIENT, ...files.settings, 'default.replication.factor': 1 };
+  const alone = { ...LONG_TIMEOUTS, ...files.settings, 'default.replication.factor': 1 };
   [cluster, secure] = await Promise.all([
-    TestCluster.start({ ...WITH_MQTT, settings: { ...PATIENT, ...LAYOUT } }),
+    TestCluster.start({ ...WITH_MQTT, settings: { ...LONG_TIMEOUTS, ...LAYOUT } }),
     TestCluster.start({ ...WITH_MQTT, brokers: 1, settings: alone }),
   ]);
   relevo = await Relevo.connect({ brokers: cluster.bootstrap });

@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { ONE_BROKER } from '../../cluster/security/callers.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { CONFLUENT_KAFKA, JAVA } from '../clients.ts';
 import { installed } from '../install.ts';
 import { Program } from '../program.ts';
@@ -22,7 +22,7 @@ let cluster: TestCluster;
 let relevo: Relevo;
 
 beforeAll(async () => {
-  cluster = await TestCluster.start({ brokers: 1, settings: { ...ONE_BROKER, ...PATIENT } });
+  cluster = await TestCluster.start({ brokers: 1, settings: { ...ONE_BROKER, ...LONG_TIMEOUTS } });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
 });
 

@@ -9,7 +9,7 @@ import { jsonSchema } from '@relevo/client/json-schema';
 import { protobuf } from '@relevo/client/protobuf';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ONE_BROKER } from '../../cluster/security/callers.ts';
-import { PATIENT, TestCluster } from '../../lib/cluster.ts';
+import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { API } from '../../lib/http.ts';
 import { secureFiles } from '../../lib/secure-files.ts';
 import { installed } from '../install.ts';
@@ -95,7 +95,7 @@ describe.skipIf(commands.length < found.length).each([
     const settings = {
       ...API,
       ...ONE_BROKER,
-      ...PATIENT,
+      ...LONG_TIMEOUTS,
       'group.initial.rebalance.delay.ms': 0,
       ...(isSecure && files.settings),
     };

@@ -215,8 +215,8 @@ function findLogs(nodeDisk: Disk, directory: string): Found {
 function directoryMeant(disk: Disk, path: string): string {
   const [root, log] = [dirname(path), parsePartitionName(basename(path))];
   if (log === undefined || !disk.exists(join(root, META_PROPERTIES_FILE))) return path;
-  const young = withJournal(disk, root).disk;
-  return join(root, new DirectoryNames(young, root).of(log));
+  const journalBacked = withJournal(disk, root).disk;
+  return join(root, new DirectoryNames(journalBacked, root).of(log));
 }
 
 /** `path` may be a log, with records that only the journal of its data directory has. */

@@ -40,7 +40,7 @@ import { durationText, plural } from '../units.ts';
 /** A cluster with many partitions takes a while to start. After this time it counts as stuck. */
 const READY_TIMEOUT_MS = 60_000;
 /** Time to hand over leadership and close the logs, before SIGKILL. */
-const STOP_PATIENCE_MS = 20_000;
+const STOP_TIMEOUT_MS = 20_000;
 /** Time limit for an answer from a broker that has reported ready. */
 const ANSWER_TIMEOUT_MS = 10_000;
 /** How often we check for other running brokers when our own processes have all ended. */
@@ -370,11 +370,11 @@ async function stopOwn(
   if (running.length === 0) return;
   const started = performance.now();
   context.out.note(`stopping ${plural(running.length, 'broker')} …`);
-  const orderly = await Promise.all(running.map((one) => one.stop(STOP_PATIENCE_MS)));
+  const orderly = await Promise.all(running.map((one) => one.stop(STOP_TIMEOUT_MS)));
   running.forEach(({ broker }, index) => {
     if (orderly[index] === true) return;
     context.out.note(
-      `broker ${broker.id} did not stop within ${durationText(STOP_PATIENCE_MS)} and was killed; ` +
+      `broker ${broker.id} did not stop within ${durationText(STOP_TIMEOUT_MS)} and was killed; ` +
         `see ${broker.logFile}`,
     );
   });

@@ -79,17 +79,17 @@ export class BrokerProcess {
     if (this.#end !== undefined && !this.hasLeft) throw this.#startFailure(this.#end);
   }
 
-  /** Asks the broker to stop, and sends SIGKILL after `patienceMs`. Returns whether the process ended without SIGKILL. */
-  async stop(patienceMs: number): Promise<boolean> {
+  /** Asks the broker to stop, and sends SIGKILL after `waitLimitMs`. Returns whether the process ended without SIGKILL. */
+  async stop(waitLimitMs: number): Promise<boolean> {
     // On Windows every signal kills at once.
     if (process.platform === 'win32') this.#child.stdin?.destroy();
     else this.#child.kill('SIGTERM');
-    const patience = new AbortController();
-    const late = delay(patienceMs, true, { signal: patience.signal, ref: false }).catch(
+    const waitLimit = new AbortController();
+    const late = delay(waitLimitMs, true, { signal: waitLimit.signal, ref: false }).catch(
       () => false,
     );
     if (!(await Promise.race([this.ended.then(() => false), late]))) {
-      patience.abort();
+      waitLimit.abort();
       return true;
     }
     this.#child.kill('SIGKILL');

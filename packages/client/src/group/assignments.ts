@@ -14,7 +14,7 @@ import type { RelevoError } from '../errors.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 import { deferred, isDoneWithin, sleepUnlessAborted } from '../waiting.ts';
 import { Callbacks } from './callbacks.ts';
-import { Claim } from './claim.ts';
+import { Ownership } from './ownership.ts';
 import { EarlierRecords } from './earlier-records.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
@@ -48,7 +48,7 @@ export class Assignments<Key, Value> {
   readonly #deps: PartitionSetDeps;
   readonly #partitions: PartitionSet<Key, Value>;
   readonly #events: AssignmentEvents;
-  readonly #claims = new Map<PartitionReader, Claim>();
+  readonly #ownerships = new Map<PartitionReader, Ownership>();
   readonly #earlier = new EarlierRecords();
   /** Partitions of each topic when the consumer joined, by topic id: a topic can be deleted and created again. */
   #countsAtStart: ReadonlyMap<string, number> = new Map();
@@ -56,7 +56,7 @@ export class Assignments<Key, Value> {
   readonly #finished = deferred<void>();
   #givingUp: Promise<void> = Promise.resolve();
   /** To be committed before these partitions are read. */
-  readonly #starts: { readonly claim: Claim; readonly offset: number }[] = [];
+  readonly #starts: { readonly ownership: Ownership; readonly offset: number }[] = [];
   #keeping: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
@@ -120,19 +120,19 @@ export class Assignments<Key, Value> {
   }
 
   /** Also partitions that are being given up. */
-  get claims(): readonly Claim[] {
-    return [...this.#claims.values()];
+  get ownerships(): readonly Ownership[] {
+    return [...this.#ownerships.values()];
   }
 
-  claimOf(reader: PartitionReader): Claim {
-    const claim = this.#claims.get(reader);
-    if (claim === undefined) throw new Error(`${reader.name} is read, but not assigned`);
-    return claim;
+  ownershipOf(reader: PartitionReader): Ownership {
+    const ownership = this.#ownerships.get(reader);
+    if (ownership === undefined) throw new Error(`${reader.name} is read, but not assigned`);
+    return ownership;
   }
 
-  find({ topic, partition }: TopicPartition): Claim | undefined {
-    for (const claim of this.#claims.values()) {
-      if (claim.partition === partition && claim.topic === topic) return claim;
+  find({ topic, partition }: TopicPartition): Ownership | undefined {
+    for (const ownership of this.#ownerships.values()) {
+      if (ownership.partition === partition && ownership.topic === topic) return ownership;
     }
     return undefined;
   }
@@ -141,43 +141,45 @@ export class Assignments<Key, Value> {
    * The partition that an offset can be committed for. Undefined: this consumer does not have it, or got the record before the
    * offset when it had the partition earlier. Others may have gone on from there.
    */
-  findFor(at: TopicPartition & { readonly offset: number }): Claim | undefined {
-    const claim = this.find(at);
-    return claim === undefined || this.#earlier.isBefore(claim, at.offset) ? undefined : claim;
+  findFor(at: TopicPartition & { readonly offset: number }): Ownership | undefined {
+    const ownership = this.find(at);
+    return ownership === undefined || this.#earlier.isBefore(ownership, at.offset)
+      ? undefined
+      : ownership;
   }
 
   /** Commits what was processed since the last commit. */
-  async commit(claims: readonly Claim[] = this.claims): Promise<void> {
-    const news = claims.flatMap((claim) => {
-      const reached = claim.isLost ? undefined : claim.reached();
-      if (reached === undefined || reached.offset === claim.committed?.offset) return [];
-      if (reached.offset < claim.committedByHand) return [];
-      return [{ claim, reached }];
+  async commit(ownerships: readonly Ownership[] = this.ownerships): Promise<void> {
+    const news = ownerships.flatMap((ownership) => {
+      const reached = ownership.isLost ? undefined : ownership.reached();
+      if (reached === undefined || reached.offset === ownership.committed?.offset) return [];
+      if (reached.offset < ownership.committedByHand) return [];
+      return [{ ownership, reached }];
     });
     if (news.length === 0) return;
     await this.offsets.commit(
-      news.map(({ claim: { topicId, topic, partition }, reached }) => ({
+      news.map(({ ownership: { topicId, topic, partition }, reached }) => ({
         topicId,
         topic,
         partition,
         ...reached,
       })),
     );
-    for (const { claim, reached } of news) {
-      claim.committed = reached;
-      if (reached.offset === claim.reader.position) claim.hasNewRecords = false;
+    for (const { ownership, reached } of news) {
+      ownership.committed = reached;
+      if (reached.offset === ownership.reader.position) ownership.hasNewRecords = false;
     }
   }
 
   /** Reads these partitions again from their committed offsets, because a transaction has failed. */
-  rewind(claims: readonly Claim[]): void {
-    for (const claim of claims) {
-      this.#noteDropped(claim);
-      claim.rewinds++;
-      claim.restart();
-      claim.reader.reset();
+  rewind(ownerships: readonly Ownership[]): void {
+    for (const ownership of ownerships) {
+      this.#noteDropped(ownership);
+      ownership.rewinds++;
+      ownership.restart();
+      ownership.reader.reset();
     }
-    const open = claims.filter(({ isOpen }) => isOpen);
+    const open = ownerships.filter(({ isOpen }) => isOpen);
     if (open.length === 0) return;
     this.#beginOrFail(
       open,
@@ -192,9 +194,9 @@ export class Assignments<Key, Value> {
     return dropped;
   }
 
-  #noteDropped(claim: Claim): void {
-    if (claim.hasNewRecords) this.#dropped = claim.name;
-    claim.hasNewRecords = false;
+  #noteDropped(ownership: Ownership): void {
+    if (ownership.hasNewRecords) this.#dropped = ownership.name;
+    ownership.hasNewRecords = false;
   }
 
   /**
@@ -204,25 +206,25 @@ export class Assignments<Key, Value> {
   async end({ isAborted, isLoopBusy }: { isAborted: boolean; isLoopBusy: boolean }): Promise<void> {
     this.#isEnding = true;
     this.#commitTimer?.cancel();
-    const claims = this.claims.filter(({ isClosing }) => !isClosing);
-    for (const claim of claims) claim.isClosing = true;
-    if (isAborted) for (const claim of this.claims) claim.abort();
+    const ownerships = this.ownerships.filter(({ isClosing }) => !isClosing);
+    for (const ownership of ownerships) ownership.isClosing = true;
+    if (isAborted) for (const ownership of this.ownerships) ownership.abort();
     const { group } = this.#settings;
     const timeoutMs = isLoopBusy ? this.#revocationMs : CLOSE_TIMEOUT_MS;
     const endMs = this.#deps.ports.clock.monotonicMs() + timeoutMs;
     try {
-      await this.#finish(claims, 'the consumer was closed', timeoutMs);
+      await this.#finish(ownerships, 'the consumer was closed', timeoutMs);
       await this.#isDone(this.#givingUp, endMs);
     } catch (error) {
       this.#deps.ports.logger.error('onRevoked failed', { group, why: messageOf(error) });
     }
     this.#finished.resolve();
     await this.membership.leave();
-    for (const claim of this.claims) {
-      claim.lose();
-      this.#noteDropped(claim);
+    for (const ownership of this.ownerships) {
+      ownership.lose();
+      this.#noteDropped(ownership);
     }
-    this.#claims.clear();
+    this.#ownerships.clear();
   }
 
   // -------------------------------------------------------------------------------------------- claim
@@ -230,27 +232,30 @@ export class Assignments<Key, Value> {
   async #claimPartitions(partitions: readonly GroupPartition[], reason: string): Promise<void> {
     if (this.#isEnding) return;
     const sinceMs = this.#deps.ports.clock.wallMs();
-    const claims = partitions.map((each) => {
+    const ownerships = partitions.map((each) => {
       const topic = { name: each.topic, topicId: each.topicId };
       const reader = this.#partitions.add(topic, each.partition, undefined);
       reader.isPaused = this.isPaused;
-      const claim = new Claim(each, reader, { sinceMs, reason });
-      this.#claims.set(reader, claim);
-      return claim;
+      const ownership = new Ownership(each, reader, { sinceMs, reason });
+      this.#ownerships.set(reader, ownership);
+      return ownership;
     });
-    const committed = this.#untilAnswered(claims, () => this.offsets.fetch(claims));
+    const committed = this.#untilAnswered(ownerships, () => this.offsets.fetch(ownerships));
     committed.catch(() => undefined);
     await this.callbacks.tell(
       'onAssigned',
       this.#listeners.onAssigned,
-      this.#changeOf(claims, reason),
+      this.#changeOf(ownerships, reason),
     );
-    this.#beginOrFail(claims, committed);
+    this.#beginOrFail(ownerships, committed);
   }
 
-  #beginOrFail(claims: readonly Claim[], committed: Promise<readonly CommittedOffset[]>): void {
-    this.#begin(claims, committed).catch((error: unknown) => {
-      if (claims.some(({ isOpen }) => isOpen)) {
+  #beginOrFail(
+    ownerships: readonly Ownership[],
+    committed: Promise<readonly CommittedOffset[]>,
+  ): void {
+    this.#begin(ownerships, committed).catch((error: unknown) => {
+      if (ownerships.some(({ isOpen }) => isOpen)) {
         this.#events.onFailed(callError('starting to read new partitions', error));
       }
     });
@@ -261,9 +266,9 @@ export class Assignments<Key, Value> {
    * gets the partition could start later, and the records between would be skipped.
    */
   async keepStart(reader: PartitionReader, offset: number): Promise<void> {
-    const claim = this.#claims.get(reader);
-    if (claim === undefined) return;
-    this.#starts.push({ claim, offset });
+    const ownership = this.#ownerships.get(reader);
+    if (ownership === undefined) return;
+    this.#starts.push({ ownership, offset });
     this.#keeping ??= this.#keepStarts();
     await this.#keeping;
   }
@@ -273,12 +278,12 @@ export class Assignments<Key, Value> {
     await this.offsets.settled();
     const starts = this.#starts.splice(0);
     this.#keeping = undefined;
-    const claims = starts.map(({ claim }) => claim);
+    const ownerships = starts.map(({ ownership }) => ownership);
     const commit = (): Promise<void> => {
       // The next owner decides where the others start.
-      const ours = starts.filter(({ claim: { isOpen } }) => isOpen);
+      const ours = starts.filter(({ ownership: { isOpen } }) => isOpen);
       return this.offsets.commit(
-        ours.map(({ claim: { topicId, topic, partition }, offset }) => ({
+        ours.map(({ ownership: { topicId, topic, partition }, offset }) => ({
           topicId,
           topic,
           partition,
@@ -287,16 +292,16 @@ export class Assignments<Key, Value> {
       );
     };
     try {
-      await this.#untilAnswered(claims, commit);
+      await this.#untilAnswered(ownerships, commit);
     } catch (error) {
       // The coordinator takes the partitions of a deleted topic away. The others were committed.
       if (!isGone(error)) throw error;
     }
-    for (const { claim, offset } of starts) claim.committed ??= { offset, leaderEpoch: -1 };
+    for (const { ownership, offset } of starts) ownership.committed ??= { offset, leaderEpoch: -1 };
   }
 
   async #untilAnswered<Answer>(
-    claims: readonly Claim[],
+    ownerships: readonly Ownership[],
     call: () => Promise<Answer>,
   ): Promise<Answer> {
     for (;;) {
@@ -304,7 +309,7 @@ export class Assignments<Key, Value> {
         return await call();
       } catch (error) {
         const failure = callError('the offsets of new partitions', error);
-        const isOpen = claims.some((claim) => claim.isOpen);
+        const isOpen = ownerships.some((ownership) => ownership.isOpen);
         if (!isOpen || !(failure.retriable || isFenced(failure))) throw failure;
         // If the member was removed, the next heartbeat says so, and the partitions are lost.
         await sleepUnlessAborted(this.#deps.ports.timers, FETCH_AGAIN_MS);
@@ -313,39 +318,39 @@ export class Assignments<Key, Value> {
   }
 
   async #begin(
-    claims: readonly Claim[],
+    ownerships: readonly Ownership[],
     committed: Promise<readonly CommittedOffset[]>,
   ): Promise<void> {
     const offsets = new Map(
       (await committed).map((each) => [partitionName(each.topic, each.partition), each]),
     );
     const { metadata } = this.#deps;
-    for (const claim of claims) {
+    for (const ownership of ownerships) {
       // The coordinator can know a new topic earlier than this client.
-      while (claim.isOpen && metadata.view.topicById(claim.topicId) === undefined) {
+      while (ownership.isOpen && metadata.view.topicById(ownership.topicId) === undefined) {
         metadata.refresh();
         await metadata.nextChange(TOPIC_WAIT_MS);
       }
     }
     // `onAssigned` may have called `seek`.
-    const open = claims.filter(({ isOpen, reader }) => isOpen && reader.position === undefined);
-    for (const claim of open) {
-      const found = offsets.get(claim.name);
-      claim.metadata = found?.metadata;
+    const open = ownerships.filter(({ isOpen, reader }) => isOpen && reader.position === undefined);
+    for (const ownership of open) {
+      const found = offsets.get(ownership.name);
+      ownership.metadata = found?.metadata;
       if (found === undefined) {
-        claim.reader.start = this.#startOf(claim);
+        ownership.reader.start = this.#startOf(ownership);
         continue;
       }
       const { offset, leaderEpoch = -1 } = found;
-      claim.committed = { offset, leaderEpoch };
-      claim.reader.start = { offset, leaderEpoch };
+      ownership.committed = { offset, leaderEpoch };
+      ownership.reader.start = { offset, leaderEpoch };
     }
     this.#logStart(open.filter(({ name }) => !offsets.has(name)));
     this.#partitions.resolveStarts(open.map(({ reader }) => reader));
   }
 
   /** Otherwise the records before `from` would be skipped without a word. */
-  #logStart(uncommitted: readonly Claim[]): void {
+  #logStart(uncommitted: readonly Ownership[]): void {
     const { group, reading } = this.#settings;
     const { from } = reading;
     const partitions = uncommitted.flatMap(({ reader, name }) =>
@@ -361,7 +366,7 @@ export class Assignments<Key, Value> {
   }
 
   /** Without a committed offset. A partition that is newer than this consumer is read from its beginning. */
-  #startOf({ topic, topicId, partition }: Claim): StartPosition {
+  #startOf({ topic, topicId, partition }: Ownership): StartPosition {
     const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
     const isNew = partition >= (this.#countsAtStart.get(topicId) ?? 0);
     return from === 'latest' && isNew ? 'earliest' : from;
@@ -371,45 +376,49 @@ export class Assignments<Key, Value> {
 
   async #giveUp(partitions: readonly GroupPartition[], reason: string): Promise<void> {
     const wanted = new Set(partitions.map((each) => partitionName(each.topicId, each.partition)));
-    const claims = this.claims.filter(({ topicId, partition }) =>
+    const ownerships = this.ownerships.filter(({ topicId, partition }) =>
       wanted.has(partitionName(topicId, partition)),
     );
     if (this.#isEnding) {
       // `end` is finishing their records. Until then, no other consumer may get them.
       const endMs = this.#deps.ports.clock.monotonicMs() + this.#revocationMs;
       await this.#isDone(this.#finished.promise, endMs);
-      for (const claim of claims) {
-        claim.lose();
-        this.#noteDropped(claim);
+      for (const ownership of ownerships) {
+        ownership.lose();
+        this.#noteDropped(ownership);
       }
       return;
     }
-    for (const claim of claims) claim.isClosing = true;
-    this.#partitions.remove(claims.map(({ reader }) => reader));
-    this.#givingUp = this.#finish(claims, reason, this.#revocationMs);
+    for (const ownership of ownerships) ownership.isClosing = true;
+    this.#partitions.remove(ownerships.map(({ reader }) => reader));
+    this.#givingUp = this.#finish(ownerships, reason, this.#revocationMs);
     await this.#givingUp;
-    for (const claim of claims) {
+    for (const ownership of ownerships) {
       // The application may still work on a record, if that took too long.
-      claim.isLost = true;
-      this.#claims.delete(claim.reader);
-      this.#earlier.add(claim);
-      this.#noteDropped(claim);
+      ownership.isLost = true;
+      this.#ownerships.delete(ownership.reader);
+      this.#earlier.add(ownership);
+      this.#noteDropped(ownership);
     }
   }
 
-  async #finish(claims: readonly Claim[], reason: string, timeoutMs: number): Promise<void> {
+  async #finish(
+    ownerships: readonly Ownership[],
+    reason: string,
+    timeoutMs: number,
+  ): Promise<void> {
     const { clock, logger } = this.#deps.ports;
     const endMs = clock.monotonicMs() + timeoutMs;
-    const idle = Promise.all(claims.map((claim) => claim.idle()));
+    const idle = Promise.all(ownerships.map((ownership) => ownership.idle()));
     if (!(await this.#isDone(idle, endMs))) {
-      const partitions = claims.filter(({ isIdle }) => !isIdle).map(({ name }) => name);
+      const partitions = ownerships.filter(({ isIdle }) => !isIdle).map(({ name }) => name);
       logger.warn('processing takes too long: giving up the partitions', {
         partitions,
         timeoutMs,
       });
-      for (const claim of claims) claim.abort();
+      for (const ownership of ownerships) ownership.abort();
     }
-    const ours = claims.filter(({ isLost }) => !isLost);
+    const ours = ownerships.filter(({ isLost }) => !isLost);
     if (ours.length === 0) return;
     const told = this.callbacks.tell(
       'onRevoked',
@@ -425,13 +434,13 @@ export class Assignments<Key, Value> {
   }
 
   /** Commits if `autoCommit` is on. A failure is only logged. */
-  async autoCommit(claims: readonly Claim[]): Promise<void> {
+  async autoCommit(ownerships: readonly Ownership[]): Promise<void> {
     if (!this.#settings.autoCommit) return;
     const { logger } = this.#deps.ports;
     try {
-      await this.commit(claims);
+      await this.commit(ownerships);
     } catch (error) {
-      const partitions = claims.map(({ name }) => name);
+      const partitions = ownerships.map(({ name }) => name);
       const why = messageOf(error);
       const level = isGone(error) ? 'debug' : 'warn';
       logger[level]('could not commit, so some records will be processed again', {
@@ -442,20 +451,20 @@ export class Assignments<Key, Value> {
   }
 
   #lose({ code, reason }: Loss): void {
-    const claims = this.claims;
-    for (const claim of claims) {
-      claim.lose();
-      this.#earlier.add(claim);
-      this.#noteDropped(claim);
+    const ownerships = this.ownerships;
+    for (const ownership of ownerships) {
+      ownership.lose();
+      this.#earlier.add(ownership);
+      this.#noteDropped(ownership);
     }
-    this.#partitions.remove(claims.map(({ reader }) => reader));
-    this.#claims.clear();
-    if (claims.length === 0) return;
+    this.#partitions.remove(ownerships.map(({ reader }) => reader));
+    this.#ownerships.clear();
+    if (ownerships.length === 0) return;
     const { group } = this.#settings;
-    const partitions = claims.map(({ name }) => name);
+    const partitions = ownerships.map(({ name }) => name);
     this.#deps.ports.logger.warn('partitions lost', { group, partitions, code, why: reason });
     this.callbacks
-      .tell('onLost', this.#listeners.onLost, { ...this.#changeOf(claims, reason), code })
+      .tell('onLost', this.#listeners.onLost, { ...this.#changeOf(ownerships, reason), code })
       .catch((error: unknown) => this.#events.onFailed(callError('onLost', error)));
   }
 
@@ -465,8 +474,8 @@ export class Assignments<Key, Value> {
     return this.#settings.rebalanceTimeoutMs * FINISH_PART;
   }
 
-  #changeOf(claims: readonly Claim[], reason: string): AssignmentChange {
-    const partitions = claims.map(({ topic, partition }) => ({ topic, partition }));
+  #changeOf(ownerships: readonly Ownership[], reason: string): AssignmentChange {
+    const partitions = ownerships.map(({ topic, partition }) => ({ topic, partition }));
     return { partitions, reason, memberEpoch: this.membership.lastEpoch };
   }
 

@@ -18,7 +18,7 @@ import type { TopicPartition } from '../topic-partition.ts';
 import { deferred, onAbort } from '../waiting.ts';
 import type { Deferred } from '../waiting.ts';
 import { Assignments } from './assignments.ts';
-import type { AssignedPartition, Claim } from './claim.ts';
+import type { AssignedPartition, Ownership } from './ownership.ts';
 import { checkOffsets, groupSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import { GroupStream } from './group-stream.ts';
@@ -117,7 +117,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       let first: PartitionReader | undefined;
       const records = this.#partitions.takeBatch((record, reader) => {
         if (first === undefined) {
-          last.add(this.#assignments.claimOf(reader), record.offset);
+          last.add(this.#assignments.ownershipOf(reader), record.offset);
         }
         first = reader;
         return record;
@@ -159,7 +159,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#runner = new Runner(settings, this.#deps, {
       group: this.group,
       partitions: this.#partitions,
-      claimOf: (reader) => this.#assignments.claimOf(reader),
+      ownershipOf: (reader) => this.#assignments.ownershipOf(reader),
       mayRead: () => this.#assignments.membership.mayRead(),
       onFailed: (error) => this.#fail(error),
     });
@@ -187,7 +187,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   /** The partitions that this consumer has at the moment, since when, and why. */
   assignment(): readonly AssignedPartition[] {
-    return this.#assignments.claims
+    return this.#assignments.ownerships
       .filter(({ isOpen }) => isOpen)
       .map(({ topic, partition, sinceMs, reason }) => ({ topic, partition, sinceMs, reason }));
   }
@@ -213,9 +213,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     try {
       checkedOffset(to.offset);
       checkedEpoch(to.leaderEpoch);
-      const claim = this.#own(to);
-      claim.restart();
-      this.#partitions.moveTo(claim.reader, to.offset, to.leaderEpoch);
+      const ownership = this.#own(to);
+      ownership.restart();
+      this.#partitions.moveTo(ownership.reader, to.offset, to.leaderEpoch);
       return Promise.resolve();
     } catch (error) {
       return Promise.reject(error as RelevoError);
@@ -229,8 +229,8 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   /** The number of records after the position; undefined if it is not known, or the consumer does not have the partition. */
   lag(partition: TopicPartition): number | undefined {
-    const claim = this.#assignments.find(partition);
-    return claim === undefined ? undefined : this.#partitions.lag(claim.reader);
+    const ownership = this.#assignments.find(partition);
+    return ownership === undefined ? undefined : this.#partitions.lag(ownership.reader);
   }
 
   // --------------------------------------------------------------------------------------------- offsets
@@ -253,17 +253,17 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     }
     checkOffsets(offsets);
     const own = offsets.map((each) => {
-      const claim = this.#assignments.findFor(each);
-      if (claim === undefined) throw notAssigned(each);
-      return { claim, each };
+      const ownership = this.#assignments.findFor(each);
+      if (ownership === undefined) throw notAssigned(each);
+      return { ownership, each };
     });
     await this.#assignments.offsets.commit(
-      own.map(({ claim: { topicId }, each }) => ({ ...each, topicId })),
+      own.map(({ ownership: { topicId }, each }) => ({ ...each, topicId })),
     );
-    for (const { claim, each } of own) {
+    for (const { ownership, each } of own) {
       const { offset, leaderEpoch = -1 } = each;
-      claim.committed = { offset, leaderEpoch };
-      claim.committedByHand = offset;
+      ownership.committed = { offset, leaderEpoch };
+      ownership.committedByHand = offset;
     }
   }
 
@@ -278,11 +278,11 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     }
     const assignments = consumer.#assignments;
     // A revocation that waits for the loop must now wait for the transaction.
-    const { claims } = assignments;
-    for (const claim of claims) claim.enter();
+    const { ownerships } = assignments;
+    for (const ownership of ownerships) ownership.enter();
     if (!assignments.callbacks.isInside) for (const last of consumer.#lastReturned) last.finish();
     const offsets = new OffsetSnapshot(consumer.group, assignments, assignments.takeDropped());
-    for (const claim of claims) claim.leave();
+    for (const ownership of ownerships) ownership.leave();
     return offsets;
   }
 
@@ -293,7 +293,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   /** The committed offsets of the partitions of this consumer. Partitions without one are missing. */
   async committed(): Promise<readonly GroupOffset[]> {
-    const found = await this.#assignments.offsets.fetch(this.#assignments.claims);
+    const found = await this.#assignments.offsets.fetch(this.#assignments.ownerships);
     return found.map(({ topic, partition, offset, leaderEpoch, metadata }) => ({
       topic,
       partition,
@@ -324,7 +324,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     const { group } = this;
     this.#deps.ports.logger.info('closing waits until a loop has finished its record', { group });
     // The caller may end the process.
-    return this.#assignments.autoCommit(this.#assignments.claims);
+    return this.#assignments.autoCommit(this.#assignments.ownerships);
   }
 
   /** Resolves when the consumer is closed and has left its group. Do not wait for it in a loop or a handler. */
@@ -369,7 +369,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   #records(last: LastReturned): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
     const track = (record: ConsumedRecord<Key, Value>, reader: PartitionReader): typeof record => {
-      last.add(this.#assignments.claimOf(reader), record.offset);
+      last.add(this.#assignments.ownershipOf(reader), record.offset);
       return record;
     };
     return this.#iterate(last, () => this.#partitions.take(track));
@@ -411,20 +411,20 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
 
   #setPaused(partitions: readonly TopicPartition[] | undefined, isPaused: boolean): void {
     if (partitions === undefined) this.#assignments.isPaused = isPaused;
-    const claims =
+    const ownerships =
       partitions === undefined
-        ? this.#assignments.claims
+        ? this.#assignments.ownerships
         : partitions.flatMap((each) => this.#assignments.find(each) ?? []);
     this.#partitions.setPaused(
-      claims.map(({ reader }) => reader),
+      ownerships.map(({ reader }) => reader),
       isPaused,
     );
     if (!isPaused) this.#runner?.resume();
   }
 
-  #own(wanted: TopicPartition): Claim {
-    const claim = this.#assignments.find(wanted);
-    if (claim !== undefined) return claim;
+  #own(wanted: TopicPartition): Ownership {
+    const ownership = this.#assignments.find(wanted);
+    if (ownership !== undefined) return ownership;
     throw notAssigned(wanted);
   }
 }

@@ -1,8 +1,8 @@
-import type { Claim } from './claim.ts';
+import type { Ownership } from './ownership.ts';
 import type { OpenRecords } from './progress.ts';
 
 interface Returned {
-  readonly claim: Claim;
+  readonly ownership: Ownership;
   readonly open: OpenRecords;
   lastOffset: number;
 }
@@ -16,9 +16,9 @@ export class LastReturned {
   #items: Returned[] = [];
   #isOver = false;
 
-  add(claim: Claim, offset: number): void {
-    claim.enter();
-    const item = { claim, open: claim.open(offset), lastOffset: offset };
+  add(ownership: Ownership, offset: number): void {
+    ownership.enter();
+    const item = { ownership, open: ownership.open(offset), lastOffset: offset };
     // A push to an empty array would reserve room for 17 items, for each record.
     if (this.#isOver) this.#items = [item];
     else this.#items.push(item);
@@ -33,23 +33,23 @@ export class LastReturned {
 
   /** Whether the application may still work on it, in a partition that this consumer has. */
   get isBusy(): boolean {
-    return !this.#isOver && this.#items.some(({ claim }) => !claim.isLost);
+    return !this.#isOver && this.#items.some(({ ownership }) => !ownership.isLost);
   }
 
   get isLost(): boolean {
-    return this.#items.some(({ claim }) => claim.isLost);
+    return this.#items.some(({ ownership }) => ownership.isLost);
   }
 
   /** A partition that was lost before this was committed; undefined: there is none. */
-  get uncommittable(): Claim | undefined {
-    const isLate = ({ claim: { isLost, committed }, lastOffset }: Returned): boolean =>
+  get uncommittable(): Ownership | undefined {
+    const isLate = ({ ownership: { isLost, committed }, lastOffset }: Returned): boolean =>
       isLost && (committed?.offset ?? 0) <= lastOffset;
-    return this.#items.find(isLate)?.claim;
+    return this.#items.find(isLate)?.ownership;
   }
 
   finish(): void {
     if (this.#isOver) return;
-    for (const { claim, open } of this.#items) claim.finish(open);
+    for (const { ownership, open } of this.#items) ownership.finish(open);
     this.abandon();
   }
 
@@ -57,6 +57,6 @@ export class LastReturned {
   abandon(): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    for (const { claim } of this.#items) claim.leave();
+    for (const { ownership } of this.#items) ownership.leave();
   }
 }

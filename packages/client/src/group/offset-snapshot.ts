@@ -7,20 +7,20 @@ import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
 import { RelevoError } from '../errors.ts';
 import { deferred } from '../waiting.ts';
 import type { Assignments } from './assignments.ts';
-import type { Claim } from './claim.ts';
+import type { Ownership } from './ownership.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
 import type { OwnOffset } from './offsets.ts';
 import type { Reached } from './progress.ts';
 
 interface Entry {
-  readonly claim: Claim;
+  readonly ownership: Ownership;
   readonly reached: Reached;
   readonly rewinds: number;
 }
 
 type Source = Pick<
   Assignments<never, never>,
-  'claims' | 'membership' | 'rewind' | 'transactionsEnded'
+  'ownerships' | 'membership' | 'rewind' | 'transactionsEnded'
 >;
 
 export class OffsetSnapshot {
@@ -39,17 +39,17 @@ export class OffsetSnapshot {
     this.#source = source;
     this.#dropped = dropped;
     this.earlierEnded = source.transactionsEnded;
-    this.entries = source.claims.flatMap((claim) => {
-      const reached = claim.isLost ? undefined : claim.reached();
+    this.entries = source.ownerships.flatMap((ownership) => {
+      const reached = ownership.isLost ? undefined : ownership.reached();
       if (reached === undefined) return [];
       const isNews =
-        reached.offset !== claim.committed?.offset ||
-        (claim.hasNewRecords && claim.openCount === 0);
-      return isNews ? [{ claim, reached, rewinds: claim.rewinds }] : [];
+        reached.offset !== ownership.committed?.offset ||
+        (ownership.hasNewRecords && ownership.openCount === 0);
+      return isNews ? [{ ownership, reached, rewinds: ownership.rewinds }] : [];
     });
-    for (const { claim } of this.entries) {
-      claim.hasNewRecords = claim.openCount > 0;
-      claim.enter();
+    for (const { ownership } of this.entries) {
+      ownership.hasNewRecords = ownership.openCount > 0;
+      ownership.enter();
     }
     if (!this.isEmpty) source.transactionsEnded = this.earlierEnded.then(() => this.#ended.promise);
   }
@@ -62,7 +62,7 @@ export class OffsetSnapshot {
   check(): void {
     // Finds out whether the lease is over.
     this.#source.membership.mayRead();
-    const name = this.#dropped ?? this.entries.find((entry) => !isValid(entry))?.claim.name;
+    const name = this.#dropped ?? this.entries.find((entry) => !isValid(entry))?.ownership.name;
     if (name === undefined) return;
     throw new RelevoError(
       'FENCED_MEMBER_EPOCH',
@@ -74,7 +74,7 @@ export class OffsetSnapshot {
   /** They carry an epoch in which the member has the partitions. Throws like `check`. */
   requests(): CommitOffsetsRequest[] {
     this.check();
-    const offsets = this.entries.map(({ claim: { topicId, topic, partition }, reached }) => ({
+    const offsets = this.entries.map(({ ownership: { topicId, topic, partition }, reached }) => ({
       topicId,
       topic,
       partition,
@@ -84,17 +84,17 @@ export class OffsetSnapshot {
   }
 
   committed(): void {
-    for (const { claim, reached } of this.entries) {
-      claim.committed = reached;
-      claim.leave();
+    for (const { ownership, reached } of this.entries) {
+      ownership.committed = reached;
+      ownership.leave();
     }
     this.#ended.resolve();
   }
 
   /** The transaction was aborted, or its outcome is unknown. The group's coordinator knows where to continue. */
   failed(): void {
-    this.#source.rewind(this.entries.filter(isValid).map(({ claim }) => claim));
-    for (const { claim } of this.entries) claim.leave();
+    this.#source.rewind(this.entries.filter(isValid).map(({ ownership }) => ownership));
+    for (const { ownership } of this.entries) ownership.leave();
     this.#ended.resolve();
   }
 }
@@ -116,4 +116,5 @@ export function commitRequests(
   return requests;
 }
 
-const isValid = ({ claim, rewinds }: Entry): boolean => !claim.isLost && claim.rewinds === rewinds;
+const isValid = ({ ownership, rewinds }: Entry): boolean =>
+  !ownership.isLost && ownership.rewinds === rewinds;

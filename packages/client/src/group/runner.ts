@@ -19,7 +19,7 @@ import { DeadLetters } from '../consumer/dead-letters.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
 import { RelevoError, callError } from '../errors.ts';
-import type { Claim } from './claim.ts';
+import type { Ownership } from './ownership.ts';
 import { Lanes } from './lanes.ts';
 import type { Work } from './lanes.ts';
 import type { OpenRecords } from './progress.ts';
@@ -28,7 +28,7 @@ import type { RunSettings } from './run-options.ts';
 export interface RunnerHost<Key, Value> {
   readonly group: string;
   readonly partitions: PartitionSet<Key, Value>;
-  claimOf(reader: PartitionReader): Claim;
+  ownershipOf(reader: PartitionReader): Ownership;
   /** False: call `pump` when that has changed. */
   mayRead(): boolean;
   /** The consumer cannot go on. */
@@ -36,7 +36,7 @@ export interface RunnerHost<Key, Value> {
 }
 
 interface Task<Key, Value> {
-  readonly claim: Claim;
+  readonly ownership: Ownership;
   readonly open: OpenRecords;
   readonly record: ConsumedRecord<Key, Value>;
   /** As in the log, for dead letters. */
@@ -65,7 +65,7 @@ export class Runner<Key, Value> {
   /** Jobs whose backoff or pause is over. */
   readonly #again = new Fifo<Job<Key, Value>>();
   /** Jobs that wait until their partition is resumed. Their lanes wait too. */
-  readonly #paused = new Map<Claim, Job<Key, Value>[]>();
+  readonly #paused = new Map<Ownership, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
   readonly #ahead: number;
   #running = 0;
@@ -104,9 +104,9 @@ export class Runner<Key, Value> {
 
   /** Goes on with partitions that are not paused any more, and frees the lanes of those that are gone. */
   resume(): void {
-    for (const [claim, jobs] of this.#paused) {
-      if (claim.isOpen && claim.reader.isPaused) continue;
-      this.#paused.delete(claim);
+    for (const [ownership, jobs] of this.#paused) {
+      if (ownership.isOpen && ownership.reader.isPaused) continue;
+      this.#paused.delete(ownership);
       for (const job of jobs) this.#again.push(job);
     }
     this.pump();
@@ -154,65 +154,69 @@ export class Runner<Key, Value> {
   #pullBatch(): number | undefined {
     const tasks = this.#host.partitions.takeBatch(
       (record, reader, view): Task<Key, Value> => {
-        const claim = this.#host.claimOf(reader);
-        const open = claim.open(record.offset);
+        const ownership = this.#host.ownershipOf(reader);
+        const open = ownership.open(record.offset);
         // Views into a Buffer are Buffers.
         const { key, value } = view as { key: Buffer | null; value: Buffer | null };
         // A decoded record lacks the headers with schema ids, which its dead letter needs.
         const { headers } = this.#deps.decoderOf === undefined ? record : view;
-        return { claim, open, record, key, value, headers };
+        return { ownership, open, record, key, value, headers };
       },
-      (reader) => Math.max(1, this.#ahead - this.#host.claimOf(reader).openCount),
+      (reader) => Math.max(1, this.#ahead - this.#host.ownershipOf(reader).openCount),
     );
     const [first] = tasks ?? [];
     if (tasks === undefined || first === undefined) return undefined;
     for (const task of tasks) this.#lanes.add(this.#laneOf(task), task);
-    const { claim } = first;
-    if (claim.openCount >= this.#ahead) claim.reader.isHeld = true;
+    const { ownership } = first;
+    if (ownership.openCount >= this.#ahead) ownership.reader.isHeld = true;
     return tasks.length;
   }
 
-  #laneOf({ claim, record: { offset }, key }: Task<Key, Value>): string {
-    if (this.#settings.by === 'partition') return claim.name;
-    return key === null ? `${claim.name}#${offset}` : `${claim.name}:${key.toString('latin1')}`;
+  #laneOf({ ownership, record: { offset }, key }: Task<Key, Value>): string {
+    if (this.#settings.by === 'partition') return ownership.name;
+    return key === null
+      ? `${ownership.name}#${offset}`
+      : `${ownership.name}:${key.toString('latin1')}`;
   }
 
   // ---------------------------------------------------------------------------------------------- run
 
   async #run(job: Job<Key, Value>): Promise<void> {
-    const tasks = job.work.items.filter(({ claim, open }) => claim.isOpen && !open.isDropped);
+    const tasks = job.work.items.filter(
+      ({ ownership, open }) => ownership.isOpen && !open.isDropped,
+    );
     const [first] = tasks;
     if (first === undefined) {
       this.#lanes.done(job.work);
       return;
     }
-    const { claim } = first;
-    if (claim.reader.isPaused) {
-      const jobs = this.#paused.get(claim) ?? [];
+    const { ownership } = first;
+    if (ownership.reader.isPaused) {
+      const jobs = this.#paused.get(ownership) ?? [];
       jobs.push(job);
-      this.#paused.set(claim, jobs);
+      this.#paused.set(ownership, jobs);
       return;
     }
     this.#running++;
-    claim.enter();
+    ownership.enter();
     job.attempts++;
     try {
       const records = tasks.map(({ record }) => record);
-      const { signal } = claim;
+      const { signal } = ownership;
       const failure = await this.#call(records, { signal, attempt: job.attempts });
       // A handler that was told to stop may return without having done its work.
       if (signal.aborted) this.#lanes.done(job.work);
       else if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
-        for (const task of tasks) claim.finish(task.open);
+        for (const task of tasks) ownership.finish(task.open);
         this.#lanes.done(job.work);
-        this.#release(claim);
+        this.#release(ownership);
       }
     } catch (error) {
       this.#lanes.done(job.work);
-      if (!claim.isLost) this.#host.onFailed(callError(claim.name, error));
+      if (!ownership.isLost) this.#host.onFailed(callError(ownership.name, error));
     } finally {
       this.#running--;
-      claim.leave();
+      ownership.leave();
       this.pump();
     }
   }
@@ -239,12 +243,12 @@ export class Runner<Key, Value> {
     const { ports } = this.#deps;
     const [first] = tasks;
     if (first === undefined) return true;
-    const { claim, record } = first;
-    if (!claim.isOpen) {
+    const { ownership, record } = first;
+    if (!ownership.isOpen) {
       this.#lanes.done(job.work);
       return false;
     }
-    const facts = { partition: claim.name, offset: record.offset, attempt: job.attempts };
+    const facts = { partition: ownership.name, offset: record.offset, attempt: job.attempts };
     const why = messageOf(error);
     if (job.attempts < attempts) {
       ports.logger.debug('a handler failed, trying again', { ...facts, why });
@@ -268,7 +272,7 @@ export class Runner<Key, Value> {
   }
 
   /** The partition can be read on when half of the records that were taken are finished. */
-  #release({ reader, openCount }: Claim): void {
+  #release({ reader, openCount }: Ownership): void {
     if (!reader.isHeld || openCount > this.#ahead / 2) return;
     reader.isHeld = false;
     this.#host.partitions.release([reader]);

@@ -1,7 +1,7 @@
 /** A partition of a `TransactionalMember`, which is read record by record, without promises. */
 import type { RecordView } from '@relevo/record/records';
 import type { PartitionSet } from '../consumer/partition-set.ts';
-import type { Claim } from '../group/claim.ts';
+import type { Ownership } from '../group/ownership.ts';
 import type { OwnOffset } from '../group/offsets.ts';
 import type { TopicPartition } from '../topic-partition.ts';
 
@@ -30,58 +30,58 @@ export interface Progress {
   isValid(): boolean;
 }
 
-export class ClaimedPartition implements OwnedPartition {
+export class ProcessorPartition implements OwnedPartition {
   readonly topic: string;
   readonly partition: number;
-  readonly #claim: Claim;
+  readonly #ownership: Ownership;
   readonly #partitions: PartitionSet<unknown, unknown>;
 
-  constructor(claim: Claim, partitions: PartitionSet<unknown, unknown>) {
-    this.topic = claim.topic;
-    this.partition = claim.partition;
-    this.#claim = claim;
+  constructor(ownership: Ownership, partitions: PartitionSet<unknown, unknown>) {
+    this.topic = ownership.topic;
+    this.partition = ownership.partition;
+    this.#ownership = ownership;
     this.#partitions = partitions;
   }
 
   get isOpen(): boolean {
-    return this.#claim.isOpen;
+    return this.#ownership.isOpen;
   }
 
   get position(): number | undefined {
-    return this.#claim.reader.position;
+    return this.#ownership.reader.position;
   }
 
   get metadata(): string | undefined {
-    return this.#claim.metadata;
+    return this.#ownership.metadata;
   }
 
   get lag(): number | undefined {
-    return this.#partitions.lag(this.#claim.reader);
+    return this.#partitions.lag(this.#ownership.reader);
   }
 
   peek(): RecordView | undefined {
-    return this.#partitions.peekAt(this.#claim.reader);
+    return this.#partitions.peekAt(this.#ownership.reader);
   }
 
   advance(): void {
-    this.#claim.reader.advance();
+    this.#ownership.reader.advance();
   }
 
   seek(offset: number): void {
-    this.#partitions.moveTo(this.#claim.reader, offset, undefined);
+    this.#partitions.moveTo(this.#ownership.reader, offset, undefined);
   }
 
   progress(metadata: string, offset?: number): Progress {
-    const claim = this.#claim;
-    const { topicId, topic, partition, rewinds } = claim;
-    let reached = claim.reached();
+    const ownership = this.#ownership;
+    const { topicId, topic, partition, rewinds } = ownership;
+    let reached = ownership.reached();
     if (reached !== undefined && offset !== undefined && offset !== reached.offset) {
       const isRead = offset < reached.offset;
-      reached = { offset, leaderEpoch: (isRead ? claim.reader.epochBefore(offset) : -1) ?? -1 };
+      reached = { offset, leaderEpoch: (isRead ? ownership.reader.epochBefore(offset) : -1) ?? -1 };
     }
     return {
       offset: { topicId, topic, partition, metadata, offset: 0, ...reached },
-      isValid: () => reached !== undefined && !claim.isLost && claim.rewinds === rewinds,
+      isValid: () => reached !== undefined && !ownership.isLost && ownership.rewinds === rewinds,
     };
   }
 }

@@ -15,7 +15,7 @@ import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { RelevoError, callError } from '../errors.ts';
-import type { AssignedPartition, Claim } from '../group/claim.ts';
+import type { AssignedPartition, Ownership } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
@@ -56,7 +56,7 @@ export class Processor {
   readonly #transform: Transform;
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
-  readonly #outboxes = new WeakMap<Claim, Outbox>();
+  readonly #outboxes = new WeakMap<Ownership, Outbox>();
   /** The open transaction needs the event loop, or it times out. */
   readonly #turns: Turns;
   #nextTurn = deferred<void>();
@@ -171,13 +171,13 @@ export class Processor {
   }
 
   async #handle(record: RawRecord, context: HandlerContext): Promise<void> {
-    const claim = GroupConsumer.assignmentsOf(this.#consumer).find(record);
-    assert(claim !== undefined, 'a handler starts only for an assigned partition');
-    const { rewinds } = claim;
+    const ownership = GroupConsumer.assignmentsOf(this.#consumer).find(record);
+    assert(ownership !== undefined, 'a handler starts only for an assigned partition');
+    const { rewinds } = ownership;
     for (let wait = this.#admit(); wait !== undefined; wait = this.#admit()) await wait;
     // In both cases the consumer does not count the record as processed.
-    if (context.signal.aborted || claim.rewinds !== rewinds) return;
-    const outbox = this.#outboxOf(claim);
+    if (context.signal.aborted || ownership.rewinds !== rewinds) return;
+    const outbox = this.#outboxOf(ownership);
     const refusal = outbox.refused.get(record.offset);
     const outputs =
       refusal === undefined
@@ -212,9 +212,9 @@ export class Processor {
     if (this.#isFull()) this.#round.due.resolve();
   }
 
-  #outboxOf(claim: Claim): Outbox {
-    const outbox = this.#outboxes.get(claim) ?? new Outbox(claim);
-    this.#outboxes.set(claim, outbox);
+  #outboxOf(ownership: Ownership): Outbox {
+    const outbox = this.#outboxes.get(ownership) ?? new Outbox(ownership);
+    this.#outboxes.set(ownership, outbox);
     return outbox;
   }
 
@@ -237,18 +237,18 @@ export class Processor {
     const offsets = new OffsetSnapshot(this.group, GroupConsumer.assignmentsOf(this.#consumer));
     // After a failure, even an empty transaction is useful: it settles the last one, which blocks the committed offsets.
     if (offsets.isEmpty && !transactor.isUnsettled) return;
-    const taken = offsets.entries.map(({ claim, reached }) => ({
-      claim,
-      all: this.#outboxOf(claim).takeBelow(reached.offset),
+    const taken = offsets.entries.map(({ ownership, reached }) => ({
+      ownership,
+      all: this.#outboxOf(ownership).takeBelow(reached.offset),
     }));
     const work = (open: OpenTransaction): void => {
-      for (const { claim, all } of taken)
-        for (const outputs of all) this.#add(open, claim, outputs);
+      for (const { ownership, all } of taken)
+        for (const outputs of all) this.#add(open, ownership, outputs);
     };
     try {
       await transactor.run({ work, offsets });
-      for (const { claim, reached } of offsets.entries)
-        this.#outboxOf(claim).committed(reached.offset);
+      for (const { ownership, reached } of offsets.entries)
+        this.#outboxOf(ownership).committed(reached.offset);
       this.#failedInARow = 0;
       this.#roundRecordsMax = Math.min(2 * this.#roundRecordsMax, this.#settings.commitRecords);
     } catch (thrown) {
@@ -258,14 +258,18 @@ export class Processor {
     }
   }
 
-  #add(open: OpenTransaction, claim: Claim, { offset, records, isDeadLetter }: Outputs): void {
+  #add(
+    open: OpenTransaction,
+    ownership: Ownership,
+    { offset, records, isDeadLetter }: Outputs,
+  ): void {
     const reject = (cause: RelevoError, isCause: boolean): void => {
       if (!isCause || !isRecordRefused(cause.code) || isTransient(cause)) return;
       if (!isDeadLetter) {
-        this.#outboxOf(claim).refused.set(offset, cause);
+        this.#outboxOf(ownership).refused.set(offset, cause);
         return;
       }
-      const message = `${claim.name}: the dead-letter topic refuses the record at offset ${offset}: ${cause.message}`;
+      const message = `${ownership.name}: the dead-letter topic refuses the record at offset ${offset}: ${cause.message}`;
       this.#fail(new RelevoError(cause.code, message, { cause }));
     };
     for (const record of records) open.add(record, { reject });

@@ -24,7 +24,7 @@ import type { TopicPartition } from '../topic-partition.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
 import { Transactor, mayGoOnAfter } from '../transactions/transactor.ts';
 import { abortOrphans } from './orphans.ts';
-import { ClaimedPartition } from './owned-partition.ts';
+import { ProcessorPartition } from './owned-partition.ts';
 import type { OwnedPartition, Progress } from './owned-partition.ts';
 import { processorId } from './processor-id.ts';
 
@@ -140,14 +140,14 @@ export class TransactionalMember {
   }
 
   assignment(): readonly OwnedPartition[] {
-    return this.#assignments.claims
+    return this.#assignments.ownerships
       .filter(({ isOpen }) => isOpen)
-      .map((claim) => new ClaimedPartition(claim, this.#partitions));
+      .map((ownership) => new ProcessorPartition(ownership, this.#partitions));
   }
 
   lag(partition: TopicPartition): number | undefined {
-    const claim = this.#assignments.find(partition);
-    return claim && this.#partitions.lag(claim.reader);
+    const ownership = this.#assignments.find(partition);
+    return ownership && this.#partitions.lag(ownership.reader);
   }
 
   /** Undefined: the member does not have the partition. */
@@ -168,9 +168,10 @@ export class TransactionalMember {
   }
 
   seek(partition: OwnedPartition, offset: number): void {
-    const claim = partition.isOpen ? this.#assignments.find(partition) : undefined;
-    if (claim === undefined) throw new RelevoError('FENCED_MEMBER_EPOCH', 'a partition was lost');
-    this.#partitions.moveTo(claim.reader, offset, undefined);
+    const ownership = partition.isOpen ? this.#assignments.find(partition) : undefined;
+    if (ownership === undefined)
+      throw new RelevoError('FENCED_MEMBER_EPOCH', 'a partition was lost');
+    this.#partitions.moveTo(ownership.reader, offset, undefined);
   }
 
   /** The committed offsets of the whole group, without waiting for open transactions. */

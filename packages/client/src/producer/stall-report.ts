@@ -9,9 +9,9 @@ import type { PartitionWriter } from './partition-writer.ts';
 
 const LOOK_MS = 1_000;
 /** How long records wait before it is worth a warning. */
-const PATIENCE_MS = 5_000;
+const WARN_AFTER_MS = 5_000;
 /** Brokers that have just come back need some seconds to elect leaders. */
-const PATIENCE_AFTER_OUTAGE_MS = 10_000;
+const WARN_AFTER_OUTAGE_MS = 10_000;
 /** Partitions that stall later share the next warning. */
 const INTERVAL_MS = 30_000;
 
@@ -63,11 +63,11 @@ export class StallReport {
     const { clock, logger } = this.#ports;
     const nowMs = clock.monotonicMs();
     if (this.#contact.status.state === 'disconnected') {
-      this.#quietUntilMs = nowMs + PATIENCE_AFTER_OUTAGE_MS;
+      this.#quietUntilMs = nowMs + WARN_AFTER_OUTAGE_MS;
     }
     if (nowMs < this.#quietUntilMs) return;
     const late = [...this.#active].filter(
-      (writer) => nowMs - writer.waitingSinceMs >= PATIENCE_MS && !this.#stalled.has(writer),
+      (writer) => nowMs - writer.waitingSinceMs >= WARN_AFTER_MS && !this.#stalled.has(writer),
     );
     const [first] = late;
     if (first === undefined) return;

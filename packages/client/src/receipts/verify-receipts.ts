@@ -149,11 +149,11 @@ class Places {
       return { verdict: 'unknown', message };
     }
     const currentId = this.#topicIds.get(topic);
-    const fate = currentId === undefined ? 'deleted' : 'deleted and created again';
+    const outcome = currentId === undefined ? 'deleted' : 'deleted and created again';
     const message =
       currentId === topicId
         ? `topic "${topic}" has no partition ${partition}`
-        : `topic "${topic}" was ${fate}, or the receipt is from another cluster`;
+        : `topic "${topic}" was ${outcome}, or the receipt is from another cluster`;
     return { verdict: 'no-topic', message };
   }
 }

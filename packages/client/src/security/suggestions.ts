@@ -3,7 +3,7 @@ import type { AuditEvent } from '@relevo/base/audit-event';
 import {
   CLIENT_ID_PLACEHOLDER,
   filterFor,
-  flawOfMqttRule,
+  validateMqttRule,
   isPlaceholder,
 } from '@relevo/base/mqtt-rules';
 import { printable } from '@relevo/base/printable';
@@ -109,7 +109,7 @@ const isExact = (name: string): boolean =>
 
 const fitsMqttRule = (right: Right): boolean =>
   right.type !== 'mqttTopic' ||
-  (flawOfMqttRule({ ...right, prefixed: false }) === undefined &&
+  (validateMqttRule({ ...right, prefixed: false }) === undefined &&
     !right.name.split('/').some(isPlaceholder));
 
 function patternOf(right: Right, user: string, clientId: string): RightPattern {

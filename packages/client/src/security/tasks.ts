@@ -1,5 +1,5 @@
 /** What a service does, and the rights that this needs. */
-import { flawOfMqttRule } from '@relevo/base/mqtt-rules';
+import { validateMqttRule } from '@relevo/base/mqtt-rules';
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { RelevoError } from '../errors.ts';
@@ -95,8 +95,8 @@ export function rightsFor(tasks: Tasks): NeededRight[] {
   );
   const rights = [...ofTasks, ...list('rights', tasks.rights ?? []).map(single)];
   for (const right of rights) {
-    const flaw = right.type === 'mqttTopic' ? flawOfMqttRule(right) : undefined;
-    if (flaw !== undefined) throw new RelevoError('INVALID_ARGUMENT', flaw);
+    const problem = right.type === 'mqttTopic' ? validateMqttRule(right) : undefined;
+    if (problem !== undefined) throw new RelevoError('INVALID_ARGUMENT', problem);
   }
   if (rights.length > 0) return rights;
   throw new RelevoError('INVALID_ARGUMENT', `name at least one task: ${TASKS.join(', ')}`);

@@ -36,9 +36,9 @@ async function chaos(scene: GroupWorld): Promise<void> {
       await world.sleep(ms);
       instance.process.resume();
     } else if (action === 'cut') {
-      const mend = await scene.cut(instance);
+      const repair = await scene.cut(instance);
       await world.sleep(ms);
-      mend();
+      repair();
     } else if (action === 'broker dies') {
       await cluster.process(broker).kill({ unsynced: 'keep' });
       await world.sleep(ms);

@@ -156,11 +156,11 @@ describe('consumers of a group', () => {
       await scene.world.until('a reads', () => scene.values('a').length > 3, 10_000);
       if (frozenMs > 0) a.process.pause();
       await scene.world.sleep(500);
-      const mend = await scene.cut(a);
+      const repair = await scene.cut(a);
       await scene.world.sleep(frozenMs);
       a.process.resume();
       await scene.untilRead(400, 20_000);
-      mend();
+      repair();
       await scene.untilAssigned([a, b], 4);
       expect(a.told.filter((line) => line.startsWith('lost'))).toHaveLength(1);
       await a.consumer.close();

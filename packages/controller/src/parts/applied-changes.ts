@@ -2,7 +2,7 @@
  * The ids of the latest changes of users, rights and quotas. Clients and brokers repeat calls, and an attempt that
  * was delayed could otherwise bring back a right that has been revoked since (A3).
  */
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 const KEPT = 1000;
@@ -31,7 +31,7 @@ export const APPLIED_CHANGE_RECORDS: RecordDefinitions<
 > = {
   appliedChange: {
     parse: ({ id }) => ({ kind: 'appliedChange', id }),
-    flaw: ({ id }) => flawOfText('the id of the change', id, 1, ID_MAX),
+    validate: ({ id }) => validateText('the id of the change', id, 1, ID_MAX),
     replay({ id }, { state }) {
       state.appliedChanges = [...state.appliedChanges, id].slice(-KEPT);
     },

@@ -1,7 +1,7 @@
 /** What the cluster has in its object store: one pointer for each partition, and the restore points. */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
@@ -113,7 +113,7 @@ export const ARCHIVE_FIELDS: FieldDefinitions<ArchiveState, ArchiveRecord> = {
 export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveState>> = {
   archiveChange: {
     parse: (fields) => ({ ...fields, kind: 'archiveChange' }),
-    flaw: ({ generation }) => flawOfText('the generation', generation, 1),
+    validate: ({ generation }) => validateText('the generation', generation, 1),
     replay(record, { state }) {
       if (record.generation !== state.archive?.generation) {
         state.points = new Map();
@@ -125,7 +125,7 @@ export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveStat
 
   pointChange: {
     parse: (fields) => ({ ...fields, kind: 'pointChange' }),
-    flaw: ({ id }) => flawOfText('the id of the point', id, 1),
+    validate: ({ id }) => validateText('the id of the point', id, 1),
     replay(record, { state, writable }) {
       const points = writable(state.points);
       if (record.removed) points.delete(record.id);
@@ -136,7 +136,7 @@ export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveStat
 
   pointerChange: {
     parse: (fields) => ({ ...fields, kind: 'pointerChange', topicId: uuid(fields.topicId) }),
-    flaw: ({ pointer = NO_POINTER }) => flawOfPointer(pointer),
+    validate: ({ pointer = NO_POINTER }) => validatePointer(pointer),
     replay({ topicId, partition, pointer = NO_POINTER }, { state, writable }) {
       const ofTopic = writable(state.pointers.get(topicId) ?? new Map<number, ArchivePointer>());
       state.pointers = writable(state.pointers).set(topicId, ofTopic.set(partition, pointer));
@@ -144,7 +144,7 @@ export const ARCHIVE_RECORDS: RecordDefinitions<ArchiveRecord, Draft<ArchiveStat
   },
 };
 
-export const flawOfPointer = ({ startOffset, endOffset }: ArchivePointer): string | undefined =>
+export const validatePointer = ({ startOffset, endOffset }: ArchivePointer): string | undefined =>
   startOffset >= 0 && startOffset <= endOffset
     ? undefined
     : `${startOffset} to ${endOffset} is not a range of offsets`;

@@ -1,7 +1,7 @@
 /** Where the replicas of a partition are, and where they are moving. `../moves.ts` has the rules. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { flawOfMembers, flawOfText } from './limits.ts';
+import { validateMembers, validateText } from './limits.ts';
 import type { Plain } from './part.ts';
 
 export interface Assignment {
@@ -63,13 +63,15 @@ function parseMove({ from, to, reason, bytesPerSecond, limitId }: Plain<Move>): 
   return { from: from.map(brokerId), to: to.map(brokerId), reason: known, bytesPerSecond, limitId };
 }
 
-export function flawOfAssignment({ replicas, move }: Assignment): string | undefined {
-  const flaw = flawOfMembers(replicas, 1);
-  if (flaw !== undefined || move === undefined) return flaw;
+export function validateAssignment({ replicas, move }: Assignment): string | undefined {
+  const problem = validateMembers(replicas, 1);
+  if (problem !== undefined || move === undefined) return problem;
   const { from, to, bytesPerSecond, limitId } = move;
   if (!from.every((id) => replicas.includes(id)) || !to.every((id, at) => replicas[at] === id))
     return 'the replicas do not match their move';
   if (!Number.isSafeInteger(bytesPerSecond) || bytesPerSecond < 0)
     return 'the limit of a move is invalid';
-  return flawOfMembers(from, 1) ?? flawOfMembers(to, 1) ?? flawOfText('the limit id', limitId, 0);
+  return (
+    validateMembers(from, 1) ?? validateMembers(to, 1) ?? validateText('the limit id', limitId, 0)
+  );
 }

@@ -3,7 +3,7 @@ import { assert } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokersState } from './brokers.ts';
-import { flawOfMembers, flawOfText } from './limits.ts';
+import { validateMembers, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /** A directory that is older than these can register again, as a broker without replicas. */
@@ -81,9 +81,9 @@ export const BALANCER_RECORDS: RecordDefinitions<
       if (rebalance === undefined) throw new RangeError('a rebalance has an unknown origin');
       return { kind: 'balancerChange', ...fields, rebalance, lost: fields.lost.map(brokerId) };
     },
-    flaw: ({ bytesPerSecond, lost }) =>
+    validate: ({ bytesPerSecond, lost }) =>
       Number.isSafeInteger(bytesPerSecond) && bytesPerSecond >= 0
-        ? flawOfMembers(lost, 0)
+        ? validateMembers(lost, 0)
         : 'the limit of a rebalance is invalid',
     replay({ isAutoByDefault, rebalance, bytesPerSecond, lost }, { state }) {
       state.balancer = { isAutoByDefault, rebalance, bytesPerSecond, lost };
@@ -96,7 +96,7 @@ export const BALANCER_RECORDS: RecordDefinitions<
       ...fields,
       brokerId: brokerId(fields.brokerId),
     }),
-    flaw: (record) => flawOfMembers([record.brokerId], 1),
+    validate: (record) => validateMembers([record.brokerId], 1),
     replay({ brokerId: id, isActive }, { state }) {
       assert(state.brokers.has(id), 'a broker is registered while it is decommissioned', { id });
       const others = [...state.decommissioning].filter((other) => other !== id);
@@ -110,8 +110,9 @@ export const BALANCER_RECORDS: RecordDefinitions<
       ...fields,
       brokerId: brokerId(fields.brokerId),
     }),
-    flaw: (record) =>
-      flawOfMembers([record.brokerId], 1) ?? flawOfText('the directory id', record.directoryId, 1),
+    validate: (record) =>
+      validateMembers([record.brokerId], 1) ??
+      validateText('the directory id', record.directoryId, 1),
     replay({ brokerId: id, directoryId }, { state }) {
       const retired = { brokerId: id, directoryId };
       state.retiredDirectories = [...state.retiredDirectories, retired].slice(-RETIRED_MAX);

@@ -1,7 +1,7 @@
 /** The settings of nodes that were changed while the cluster ran. The server knows their names and valid values. */
 import { NO_BROKER, brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
@@ -44,9 +44,9 @@ export const BROKER_SETTING_RECORDS: RecordDefinitions<
 > = {
   brokerSetting: {
     parse: (fields) => ({ kind: 'brokerSetting', ...fields, brokerId: brokerId(fields.brokerId) }),
-    flaw: ({ name, value }) =>
-      flawOfText('the name of the setting', name, 1) ??
-      flawOfText('the value of the setting', value ?? '', 0),
+    validate: ({ name, value }) =>
+      validateText('the name of the setting', name, 1) ??
+      validateText('the value of the setting', value ?? '', 0),
     replay({ brokerId: id, name, value }, { state, writable }) {
       const all = writable(state.brokerSettings);
       const values = new Map(all.get(id));

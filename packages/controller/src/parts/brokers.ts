@@ -4,7 +4,7 @@ import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { BrokerSettingsState } from './broker-settings.ts';
 import type { CountersState } from './counters.ts';
-import { COUNTER_MAX, flawOfText } from './limits.ts';
+import { COUNTER_MAX, validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
 
@@ -91,7 +91,7 @@ interface BrokersDraft extends Draft<BrokersState & BrokerSettingsState & Counte
 export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
   brokerRegistration: {
     parse: (fields) => ({ kind: 'brokerRegistration', ...fields, ...parseIds(fields) }),
-    flaw: (record) => flawOfIds(record) ?? flawOfRegistration(record),
+    validate: (record) => validateIds(record) ?? validateRegistration(record),
     replay(record, { state, writable }) {
       const { kind: _, brokerId, brokerEpoch, ...rest } = record;
       const known = state.brokers.get(brokerId);
@@ -119,7 +119,7 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
 
   brokerState: {
     parse: (fields) => ({ kind: 'brokerState', ...fields, ...parseIds(fields) }),
-    flaw: flawOfIds,
+    validate: validateIds,
     replay(record, { state, writable }) {
       const broker = state.brokers.get(record.brokerId);
       assert(
@@ -138,7 +138,7 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
 
   brokerRemoval: {
     parse: (fields) => ({ kind: 'brokerRemoval', ...parseIds(fields) }),
-    flaw: flawOfIds,
+    validate: validateIds,
     replay({ brokerId, brokerEpoch }, { state, writable, topics }) {
       const broker = state.brokers.get(brokerId);
       const facts = { broker: brokerId, registered: broker?.epoch, record: brokerEpoch };
@@ -159,7 +159,7 @@ export const BROKER_RECORDS: RecordDefinitions<BrokerRecord, BrokersDraft> = {
 };
 
 /** What is wrong with the data that a broker registers. */
-export function flawOfRegistration(
+export function validateRegistration(
   broker: Pick<
     BrokerRegistrationRecord,
     'incarnationId' | 'directoryId' | 'clientAddress' | 'peerAddress' | 'rack' | 'listeners'
@@ -170,12 +170,12 @@ export function flawOfRegistration(
   }
   const names = broker.listeners.map(({ listener }) => listener);
   if (new Set(names).size < names.length) return 'two of its listeners have the same name';
-  const flawOfName = names.map((name) => flawOfText('a listener name', name, 1)).find(Boolean);
+  const validateName = names.map((name) => validateText('a listener name', name, 1)).find(Boolean);
   return (
-    flawOfText('its incarnation id', broker.incarnationId, 1) ??
-    flawOfText('its directory id', broker.directoryId, 1) ??
-    flawOfText('its rack', broker.rack, 0) ??
-    flawOfName ??
+    validateText('its incarnation id', broker.incarnationId, 1) ??
+    validateText('its directory id', broker.directoryId, 1) ??
+    validateText('its rack', broker.rack, 0) ??
+    validateName ??
     [broker.clientAddress, broker.peerAddress, ...broker.listeners.map(({ address }) => address)]
       .filter((address) => !ADDRESS.test(address))
       .map((address) => `its address ${JSON.stringify(address.slice(0, 100))} is not host:port`)[0]
@@ -189,7 +189,7 @@ const parseIds = (fields: PlainFields<BrokerIds>): BrokerIds => ({
   brokerEpoch: brokerEpoch(fields.brokerEpoch),
 });
 
-function flawOfIds({ brokerId: id, brokerEpoch: epoch }: BrokerIds): string | undefined {
+function validateIds({ brokerId: id, brokerEpoch: epoch }: BrokerIds): string | undefined {
   if (id < 0) return `${id} is not a valid broker id`;
   return epoch >= 1 && epoch <= COUNTER_MAX
     ? undefined

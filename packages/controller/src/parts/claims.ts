@@ -1,6 +1,6 @@
 /** What the latest admin changes were about. `../claims.ts` has the rules. Needs metadata.version 12. */
 import { assert } from '@relevo/base/assert';
-import { COUNTER_MAX, flawOfText } from './limits.ts';
+import { COUNTER_MAX, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /** Twice the number of topics that one Kafka request can create. */
@@ -29,9 +29,9 @@ export const CLAIM_FIELDS: FieldDefinitions<ClaimsState, ChangeClaim> = {
 export const CLAIM_RECORDS: RecordDefinitions<ChangeClaim, Draft<ClaimsState>> = {
   changeClaim: {
     parse: ({ sequence, subject, digest }) => ({ kind: 'changeClaim', sequence, subject, digest }),
-    flaw: ({ sequence, subject }) =>
+    validate: ({ sequence, subject }) =>
       sequence > 0 && sequence <= COUNTER_MAX
-        ? flawOfText('the subject of the change', subject, 0)
+        ? validateText('the subject of the change', subject, 0)
         : `the sequence number ${sequence} is out of range`,
     replay(claim, { state, writable }) {
       assert(claim.sequence >= state.lastClaim, 'claims are in order');

@@ -2,7 +2,7 @@
 import { assert } from '@relevo/base/assert';
 import { levelOf } from '../features.ts';
 import type { FeatureLevels } from '../features.ts';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
@@ -59,7 +59,7 @@ export const CLUSTER_FIELDS: FieldDefinitions<ClusterState, ClusterRecord> = {
 export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterState>> = {
   clusterIdentity: {
     parse: (fields) => ({ kind: 'clusterIdentity', ...fields }),
-    flaw: ({ clusterId }) => flawOfText('the cluster id', clusterId, 1),
+    validate: ({ clusterId }) => validateText('the cluster id', clusterId, 1),
     replay({ clusterId }, { state }) {
       const was = state.clusterId;
       assert(was === undefined || was === clusterId, 'the cluster id never changes', {
@@ -72,7 +72,7 @@ export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterStat
 
   undoDefault: {
     parse: (fields) => ({ kind: 'undoDefault', ...fields }),
-    flaw: () => undefined,
+    validate: () => undefined,
     replay({ isOn }, { state }) {
       state.hasUndoByDefault = isOn;
     },
@@ -80,8 +80,8 @@ export const CLUSTER_RECORDS: RecordDefinitions<ClusterRecord, Draft<ClusterStat
 
   featureLevel: {
     parse: (fields) => ({ kind: 'featureLevel', ...fields }),
-    flaw: ({ name, level }) =>
-      flawOfText('the feature', name, 1) ??
+    validate: ({ name, level }) =>
+      validateText('the feature', name, 1) ??
       (level >= 1 && level <= LEVEL_MAX ? undefined : `${level} is not a valid feature level`),
     replay({ name, level }, { state, writable }) {
       assert(level > levelOf(state.features, name), 'feature levels never fall', { name, level });

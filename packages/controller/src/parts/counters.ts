@@ -40,7 +40,7 @@ export const COUNTER_FIELDS: FieldDefinitions<CountersState, CounterRecord> = {
 export const COUNTER_RECORDS: RecordDefinitions<CounterRecord, Draft<CountersState>> = {
   brokerEpochs: {
     parse: ({ next }) => ({ kind: 'brokerEpochs', next: brokerEpoch(next) }),
-    flaw: flawOfCounter,
+    validate: validateCounter,
     replay({ next }, { state }) {
       assert(next >= state.nextBrokerEpoch, 'broker epochs never decrease');
       state.nextBrokerEpoch = next;
@@ -49,7 +49,7 @@ export const COUNTER_RECORDS: RecordDefinitions<CounterRecord, Draft<CountersSta
 
   producerIds: {
     parse: ({ next }) => ({ kind: 'producerIds', next: producerId(next) }),
-    flaw: flawOfCounter,
+    validate: validateCounter,
     replay({ next }, { state }) {
       assert(next >= state.nextProducerId, 'producer ids are never reused');
       state.nextProducerId = next;
@@ -57,6 +57,6 @@ export const COUNTER_RECORDS: RecordDefinitions<CounterRecord, Draft<CountersSta
   },
 };
 
-function flawOfCounter({ next }: CounterRecord): string | undefined {
+function validateCounter({ next }: CounterRecord): string | undefined {
   return next >= 0 && next <= COUNTER_MAX ? undefined : `the counter ${next} is out of range`;
 }

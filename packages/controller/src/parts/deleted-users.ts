@@ -2,7 +2,7 @@
  * The users that were deleted. What a user leaves outside the metadata, such as an MQTT session, is stored with the
  * epoch of its name. A deletion raises that epoch, so a later user of the same name inherits nothing.
  */
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /** Coordinators act on a deletion within a second, so the oldest ones can be forgotten. */
@@ -36,7 +36,7 @@ export const DELETED_USER_FIELDS: FieldDefinitions<DeletedUsersState, UserDeleti
 export const DELETED_USER_RECORDS: RecordDefinitions<UserDeletion, Draft<DeletedUsersState>> = {
   userDeletion: {
     parse: (fields) => ({ ...fields, kind: 'userDeletion' }),
-    flaw: ({ user }) => flawOfText('the name of the user', user, 1, NAME_MAX),
+    validate: ({ user }) => validateText('the name of the user', user, 1, NAME_MAX),
     replay({ user, epoch }, { state, writable }) {
       const users = writable(state.deletedUsers);
       users.delete(user);

@@ -1,6 +1,6 @@
 /** The settings of groups. Members and offsets are not metadata: the coordinators keep them. */
 import type { Actor } from '@relevo/base/rights';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
@@ -31,8 +31,8 @@ export interface GroupSettingRecord {
   readonly value: string | undefined;
 }
 
-export const flawOfGroupId = (id: string): string | undefined =>
-  flawOfText('the group id', id, 1, GROUP_ID_MAX);
+export const validateGroupId = (id: string): string | undefined =>
+  validateText('the group id', id, 1, GROUP_ID_MAX);
 
 export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupRecord> = {
   deadLetterOwners: {
@@ -61,7 +61,7 @@ export const GROUP_FIELDS: FieldDefinitions<GroupsState, GroupRecord> = {
 export const GROUP_RECORDS: RecordDefinitions<GroupRecord, Draft<GroupsState>> = {
   deadLetterOwner: {
     parse: (fields) => ({ kind: 'deadLetterOwner', ...fields }),
-    flaw: ({ groupId }) => flawOfGroupId(groupId),
+    validate: ({ groupId }) => validateGroupId(groupId),
     replay({ groupId, owner }, { state, writable }) {
       const owners = writable(state.deadLetterOwners);
       if (owner === undefined) owners.delete(groupId);
@@ -71,10 +71,10 @@ export const GROUP_RECORDS: RecordDefinitions<GroupRecord, Draft<GroupsState>> =
   },
   groupSetting: {
     parse: (fields) => ({ kind: 'groupSetting', ...fields }),
-    flaw: ({ groupId, name, value }) =>
-      flawOfGroupId(groupId) ??
-      flawOfText('the name of the setting', name, 1) ??
-      flawOfText('the value of the setting', value ?? '', 0),
+    validate: ({ groupId, name, value }) =>
+      validateGroupId(groupId) ??
+      validateText('the name of the setting', name, 1) ??
+      validateText('the value of the setting', value ?? '', 0),
     replay({ groupId, name, value }, { state, writable }) {
       const all = writable(state.groupSettings);
       const config = new Map(all.get(groupId));

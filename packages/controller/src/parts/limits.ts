@@ -12,7 +12,7 @@ const TEXT_MAX = 512;
 /** Leaves room for the counters to grow. */
 export const COUNTER_MAX: number = Number.MAX_SAFE_INTEGER - 2 ** 32;
 
-export function flawOfText(
+export function validateText(
   what: string,
   text: string,
   least: number,
@@ -24,7 +24,7 @@ export function flawOfText(
   return /\p{Cc}/u.test(text) ? `${what} has a control character` : undefined;
 }
 
-export function flawOfMembers(ids: readonly BrokerId[], least: number): string | undefined {
+export function validateMembers(ids: readonly BrokerId[], least: number): string | undefined {
   if (ids.length < least || ids.length > REPLICAS_MAX) return `it has ${ids.length} replicas`;
   if (ids.some((id) => id < 0)) return 'a replica has an invalid broker id';
   return hasDuplicates(ids) ? 'a broker appears twice in a list of replicas' : undefined;

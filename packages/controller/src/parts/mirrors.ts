@@ -10,7 +10,7 @@
  */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
@@ -153,7 +153,7 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
       kind: 'mirrorEntry',
       definition: Uint8Array.from(fields.definition),
     }),
-    flaw: ({ name }) => flawOfText('the name of the mirror', name, 1),
+    validate: ({ name }) => validateText('the name of the mirror', name, 1),
     replay(record, { state, writable }) {
       const mirrors = writable(state.mirrors);
       if (record.removed) mirrors.delete(record.name);
@@ -168,7 +168,7 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
       if (phase === undefined) throw new RangeError(`a mirror has no phase "${fields.phase}"`);
       return { ...fields, kind: 'mirroredTopic', topicId: uuid(fields.topicId), phase };
     },
-    flaw: ({ name }) => flawOfText('the name of the topic', name, 1),
+    validate: ({ name }) => validateText('the name of the topic', name, 1),
     replay(record, draft) {
       const { state, writable } = draft;
       if (record.removed) removeEntry(record.topicId, draft);
@@ -178,7 +178,7 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
 
   mirroredPartition: {
     parse: (fields) => ({ ...fields, kind: 'mirroredPartition', topicId: uuid(fields.topicId) }),
-    flaw: () => undefined,
+    validate: () => undefined,
     replay({ topicId, partition, checkpoint = NO_CHECKPOINT }, { state, writable }) {
       const all = writable(state.mirrorCheckpoints);
       const ofTopic = writable(all.get(topicId) ?? new Map<number, MirrorCheckpoint>());

@@ -26,7 +26,7 @@ export interface RecordDefinition<Record, Target> {
   /** Makes the record from decoded fields. Throws a RangeError if an id is invalid. */
   readonly parse: (fields: PlainFields<Record>) => Record;
   /** What is wrong with the record on its own; undefined if nothing is. See `limits.ts`. */
-  readonly flaw: (record: Record) => string | undefined;
+  readonly validate: (record: Record) => string | undefined;
   /** Applies the record. Asserts that it does not contradict the image. */
   readonly replay: (record: Record, draft: Target) => void;
 }

@@ -9,10 +9,10 @@ import {
   uuid,
 } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, PartitionEpoch, Uuid } from '@relevo/base/ids';
-import { assignmentOf, flawOfAssignment, parseAssignment } from './assignment.ts';
+import { assignmentOf, validateAssignment, parseAssignment } from './assignment.ts';
 import type { Assignment } from './assignment.ts';
 import type { BrokersState } from './brokers.ts';
-import { flawOfMembers } from './limits.ts';
+import { validateMembers } from './limits.ts';
 import type { Draft, RecordDefinitions } from './part.ts';
 
 const PARTITIONS_MAX = 1_000_000;
@@ -137,12 +137,12 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       partitionEpoch: partitionEpoch(fields.partitionEpoch),
       uncleanEpoch: leaderEpoch(fields.uncleanEpoch),
     }),
-    flaw: (record) =>
-      flawOfPartition(record.partition) ??
-      flawOfAssignment(record) ??
-      flawOfMembers(record.isr, 0) ??
-      flawOfMembers(record.elr, 0) ??
-      flawOfMembers(record.offline, 0) ??
+    validate: (record) =>
+      validatePartition(record.partition) ??
+      validateAssignment(record) ??
+      validateMembers(record.isr, 0) ??
+      validateMembers(record.elr, 0) ??
+      validateMembers(record.offline, 0) ??
       (record.leaderEpoch < 0 || record.partitionEpoch < 0 ? 'an epoch is negative' : undefined),
     replay(record, { state, topics }) {
       const { kind: _, topicId, partition, ...image } = record;
@@ -164,10 +164,10 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       replicas: replicas.map((ids) => ids.map(brokerId)),
       ...(placedByHand === true && { placedByHand }),
     }),
-    flaw: (record) =>
-      flawOfPartition(record.first) ??
-      flawOfPartition(record.first + record.replicas.length) ??
-      record.replicas.map((replicas) => flawOfMembers(replicas, 1)).find(Boolean),
+    validate: (record) =>
+      validatePartition(record.first) ??
+      validatePartition(record.first + record.replicas.length) ??
+      record.replicas.map((replicas) => validateMembers(replicas, 1)).find(Boolean),
     replay({ topicId, first, replicas: assignment, placedByHand }, { state, topics }) {
       const topic = topics.edit(topicId);
       assert(first === topic.partitions.length, 'partitions are numbered without gaps', {
@@ -196,13 +196,13 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       ...(epochStep !== undefined && { epochStep }),
       ...(assignment !== undefined && { assignment: parseAssignment(assignment) }),
     }),
-    flaw: (record) =>
-      flawOfPartition(record.partition) ??
+    validate: (record) =>
+      validatePartition(record.partition) ??
       ((record.epochStep ?? 1) < 1 ? 'a leader epoch that does not grow' : undefined) ??
-      (record.assignment && flawOfAssignment(record.assignment)) ??
-      flawOfMembers(record.isr ?? [], 0) ??
-      flawOfMembers(record.elr ?? [], 0) ??
-      flawOfMembers(record.offline ?? [], 0),
+      (record.assignment && validateAssignment(record.assignment)) ??
+      validateMembers(record.isr ?? [], 0) ??
+      validateMembers(record.elr ?? [], 0) ??
+      validateMembers(record.offline ?? [], 0),
     replay(record, { state, topics }) {
       const { partition, leader } = record;
       const topic = topics.edit(record.topicId);
@@ -289,7 +289,7 @@ function setPartition(
   topic.touched.add(partition);
 }
 
-const flawOfPartition = (partition: number): string | undefined =>
+const validatePartition = (partition: number): string | undefined =>
   Number.isInteger(partition) && partition >= 0 && partition < PARTITIONS_MAX
     ? undefined
     : `${partition} is not a valid partition number`;

@@ -8,7 +8,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import { entriesIn, valueIn, withValue } from './buckets.ts';
 import type { Buckets } from './buckets.ts';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
@@ -109,12 +109,13 @@ export const SCHEMA_FIELDS: FieldDefinitions<SchemasState, SchemaRecord> = {
 export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>> = {
   schemaIds: {
     parse: ({ last }) => ({ kind: 'schemaIds', last }),
-    flaw: () => undefined,
+    validate: () => undefined,
     replay: ({ last }, { state }) => void (state.lastSchemaId = Math.max(state.lastSchemaId, last)),
   },
   schemaEntry: {
     parse: (fields) => ({ ...fields, kind: 'schemaEntry' }),
-    flaw: ({ id, guid }) => (id < 1 ? 'its id is not positive' : flawOfText('its GUID', guid, 1)),
+    validate: ({ id, guid }) =>
+      id < 1 ? 'its id is not positive' : validateText('its GUID', guid, 1),
     replay(record, draft) {
       const { state } = draft;
       const { id, guid, digest } = record;
@@ -130,10 +131,10 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
   },
   schemaVersion: {
     parse: (fields) => ({ ...fields, kind: 'schemaVersion' }),
-    flaw: ({ subject, version }) =>
+    validate: ({ subject, version }) =>
       version < 1
         ? 'it is not positive'
-        : flawOfText('its subject', subject, 1, SUBJECT_LENGTH_MAX),
+        : validateText('its subject', subject, 1, SUBJECT_LENGTH_MAX),
     replay(record, draft) {
       const { state } = draft;
       const { subject, version, id } = record;
@@ -148,7 +149,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
   },
   subjectSetting: {
     parse: (fields) => ({ ...fields, kind: 'subjectSetting' }),
-    flaw: ({ subject }) => flawOfText('its subject', subject, 0, SUBJECT_LENGTH_MAX),
+    validate: ({ subject }) => validateText('its subject', subject, 0, SUBJECT_LENGTH_MAX),
     replay(record, draft) {
       const { state } = draft;
       const { subject, name } = record;

@@ -5,7 +5,7 @@ import type { Acl, Right } from '@relevo/base/rights';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import type { UserDeletion } from './deleted-users.ts';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
 
@@ -98,8 +98,8 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
       kind: 'userCredential',
       mechanism: oneOf('mechanism', fields.mechanism, SCRAM_MECHANISMS),
     }),
-    flaw: ({ user, salt }) =>
-      flawOfText('the name of the user', user, 1, NAME_MAX) ?? flawOfText('the salt', salt, 1),
+    validate: ({ user, salt }) =>
+      validateText('the name of the user', user, 1, NAME_MAX) ?? validateText('the salt', salt, 1),
     replay(record, { state, writable }) {
       state.credentials = put(writable(state.credentials), credentialKey(record), record);
     },
@@ -111,19 +111,19 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
       ...(mirror !== undefined && { mirror }),
       kind: 'accessRule',
     }),
-    flaw: ({ principal, host, name }) =>
-      flawOfText('the principal', principal, 1, NAME_MAX) ??
-      flawOfText('the host', host, 0) ??
-      flawOfText('the name of the resource', name, 1, NAME_MAX),
+    validate: ({ principal, host, name }) =>
+      validateText('the principal', principal, 1, NAME_MAX) ??
+      validateText('the host', host, 0) ??
+      validateText('the name of the resource', name, 1, NAME_MAX),
     replay(record, { state, writable }) {
       state.acls = put(writable(state.acls), aclKey(record), record);
     },
   },
   roleMember: {
     parse: (fields) => ({ ...fields, kind: 'roleMember' }),
-    flaw: ({ role, user }) =>
-      flawOfText('the name of the role', role, 1) ??
-      flawOfText('the name of the user', user, 1, NAME_MAX),
+    validate: ({ role, user }) =>
+      validateText('the name of the role', role, 1) ??
+      validateText('the name of the user', user, 1, NAME_MAX),
     replay(record, { state, writable }) {
       state.roleMembers = put(
         writable(state.roleMembers),
@@ -138,10 +138,10 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
       kind: 'clientQuota',
       name: oneOf('quota', fields.name, QUOTA_NAMES),
     }),
-    flaw: ({ user = '', clientId = '', ip = '', name, rate, removed }) =>
-      flawOfText('the entity of the quota', user + clientId + ip, 0, 2 * NAME_MAX) ??
+    validate: ({ user = '', clientId = '', ip = '', name, rate, removed }) =>
+      validateText('the entity of the quota', user + clientId + ip, 0, 2 * NAME_MAX) ??
       (removed || (Number(rate) > 0 && Number(rate) < Infinity)
-        ? flawOfText(name, rate, 0)
+        ? validateText(name, rate, 0)
         : `${name} must be a number above 0`),
     replay(record, { state, writable }) {
       state.quotas = put(writable(state.quotas), quotaKey(record), record);

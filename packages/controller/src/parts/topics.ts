@@ -18,7 +18,7 @@ import type { HiddenTopic, LiveTopic, StoredTopic } from '../topic-image.ts';
 import { checkTopicName } from '../topic-names.ts';
 import { dropPointers } from './archive.ts';
 import type { ArchiveState } from './archive.ts';
-import { flawOfText } from './limits.ts';
+import { validateText } from './limits.ts';
 import { dropDetached } from './mirrors.ts';
 import type { MirrorsState } from './mirrors.ts';
 import { sortedByKey } from './part.ts';
@@ -126,26 +126,27 @@ export const TOPIC_RECORDS: RecordDefinitions<
       topicId: uuid(fields.topicId),
       ...(storageName !== undefined && { storageName }),
     }),
-    flaw: ({ name, storageName = name }) => flawOfTopicName(name) ?? flawOfTopicName(storageName),
+    validate: ({ name, storageName = name }) =>
+      validateTopicName(name) ?? validateTopicName(storageName),
     replay: (record, { topics }) => topics.create(record),
   },
 
   topicHiding: {
     parse: (fields) => ({ kind: 'topicHiding', ...fields, topicId: uuid(fields.topicId) }),
-    flaw: ({ deletedMs }) =>
+    validate: ({ deletedMs }) =>
       Number.isSafeInteger(deletedMs) && deletedMs >= 0 ? undefined : `${deletedMs} is not a time`,
     replay: (record, { topics }) => topics.hide(record),
   },
 
   topicRestoration: {
     parse: (fields) => ({ kind: 'topicRestoration', ...fields, topicId: uuid(fields.topicId) }),
-    flaw: (record) => flawOfTopicName(record.name),
+    validate: (record) => validateTopicName(record.name),
     replay: (record, { topics }) => topics.restore(record),
   },
 
   topicRemoval: {
     parse: ({ topicId }) => ({ kind: 'topicRemoval', topicId: uuid(topicId) }),
-    flaw: () => undefined,
+    validate: () => undefined,
     replay({ topicId }, draft) {
       draft.topics.remove(topicId);
       dropPointers(topicId, draft);
@@ -155,7 +156,7 @@ export const TOPIC_RECORDS: RecordDefinitions<
 
   deletedTopics: {
     parse: ({ topicIds }) => ({ kind: 'deletedTopics', topicIds: topicIds.map(uuid) }),
-    flaw: (record) =>
+    validate: (record) =>
       record.topicIds.length > DELETED_TOPICS_MAX
         ? `it has ${record.topicIds.length} deleted topics; the limit is ${DELETED_TOPICS_MAX}`
         : undefined,
@@ -164,9 +165,9 @@ export const TOPIC_RECORDS: RecordDefinitions<
 
   topicSetting: {
     parse: (fields) => ({ kind: 'topicSetting', ...fields, topicId: uuid(fields.topicId) }),
-    flaw: (record) =>
-      flawOfText('the setting', record.name, 1) ??
-      flawOfText('its value', record.value ?? '', 0, TEXT_BYTES_MAX),
+    validate: (record) =>
+      validateText('the setting', record.name, 1) ??
+      validateText('its value', record.value ?? '', 0, TEXT_BYTES_MAX),
     replay(record, { topics }) {
       const topic = topics.edit(record.topicId);
       const config = new Map(topic.config);
@@ -428,7 +429,7 @@ function topicRecords(topic: StoredTopic): (TopicRecord | PartitionRecord)[] {
   return records;
 }
 
-function flawOfTopicName(name: string): string | undefined {
+function validateTopicName(name: string): string | undefined {
   try {
     checkTopicName(name);
     return undefined;

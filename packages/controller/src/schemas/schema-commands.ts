@@ -17,7 +17,7 @@ import type {
   SchemasState,
   StoredSchema,
 } from '../parts/schemas.ts';
-import { flawOfRecord } from '../records.ts';
+import { validateRecord } from '../records.ts';
 import {
   existingVersion,
   mirrorOf,
@@ -136,7 +136,7 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
         : planSettings(image, subject, change.value);
   let growth = 0;
   for (const record of plan.records) {
-    const invalid = flawOfRecord(record);
+    const invalid = validateRecord(record);
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
     if (record.kind === 'schemaIds') continue;

@@ -139,9 +139,9 @@ export function* compactRecords(
   let hasTombstone = false;
   for (let read = 1; cursor.next(); read++) {
     if (read % RECORDS_PER_STEP === 0) yield;
-    const fate = fateOf(cursor, rules, isOver);
-    if (fate === 'expired') rules.onTombstoneExpired(cursor.offset);
-    if (fate === 'gone' || fate === 'expired') continue;
+    const outcome = outcomeOf(cursor, rules, isOver);
+    if (outcome === 'expired') rules.onTombstoneExpired(cursor.offset);
+    if (outcome === 'gone' || outcome === 'expired') continue;
     const { start, end, timestamp } = cursor;
     if (runs[runs.length - 1] === start) runs[runs.length - 1] = end;
     else runs.push(start, end);
@@ -194,10 +194,10 @@ const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefin
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;
 
 /** `gone`: a later record has its key. `expired`: a tombstone whose time is over. */
-type Fate = 'gone' | 'expired' | 'stays';
+type Outcome = 'gone' | 'expired' | 'stays';
 
 /** `isOver`: tombstones in this batch have stayed long enough. */
-function fateOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver: boolean): Fate {
+function outcomeOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver: boolean): Outcome {
   const { offset, keyAt, keyLength } = cursor;
   if (offset >= upTo) return 'stays';
   // Records without a key were appended before the topic was compacted.

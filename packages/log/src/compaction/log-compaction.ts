@@ -25,7 +25,7 @@ import { LOG_SUFFIX } from '../files/file-names.ts';
 import { runInSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
 
-const NO_PACE = { breathe: (): undefined => undefined };
+const NO_PACE = { yieldIfDue: (): undefined => undefined };
 
 export class LogCompaction {
   readonly #host: CompactionHost;

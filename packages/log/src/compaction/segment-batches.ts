@@ -12,7 +12,7 @@ import type { OpenedBatch } from './compacted-batch.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { ReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
-import { flawOfBatch } from '../segment/stored-batch.ts';
+import { validateStoredBatch } from '../segment/stored-batch.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
 const PIECE_BYTES = 2 ** 19;
@@ -166,8 +166,8 @@ export class SegmentBatches {
       if (!gaps.allow(this.#expected, baseOffset, nextOffset)) {
         this.#fault(`found offset ${baseOffset}, expected ${this.#expected}`);
       }
-      const flaw = flawOfBatch(bytes, at, sizeInBytes, this.#options);
-      if (flaw !== undefined) this.#fault(flaw);
+      const problem = validateStoredBatch(bytes, at, sizeInBytes, this.#options);
+      if (problem !== undefined) this.#fault(problem);
       found.push({ bytes: bytes.subarray(at, at + sizeInBytes), header });
       this.#expected = nextOffset;
       this.#position += sizeInBytes;

@@ -64,6 +64,6 @@ export async function inBatches<Item>(
 ): Promise<void> {
   for (let from = 0; from < items.length; from += atATime) {
     await Promise.all(items.slice(from, from + atATime).map(run));
-    await pace?.breathe();
+    await pace?.yieldIfDue();
   }
 }

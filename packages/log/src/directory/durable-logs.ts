@@ -213,13 +213,13 @@ function lineOf(name: string, topicId: Uuid | undefined): string {
 }
 
 /**
- * Returns the logs that are missing from the data directory `root`. Read-only. `young`: the logs in
+ * Returns the logs that are missing from the data directory `root`. Read-only. `journalBacked`: the logs in
  * the journal, which need no directory.
  */
 export function lostLogs(
   disk: Disk,
   root: string,
-  youngIdOf?: (name: string) => Uuid | undefined,
+  journalBackedIdOf?: (name: string) => Uuid | undefined,
 ): LostLog[] {
   const directories = disk.list(root).filter(({ directory }) => directory);
   const recoveryPoints = readRecoveryPoints(disk, root);
@@ -228,8 +228,8 @@ export function lostLogs(
   const lost: LostLog[] = [];
   for (const [name, topicId] of readNotes(disk, root).notes) {
     const parsed = parsePartitionName(name);
-    const youngId = youngIdOf?.(name);
-    if (youngId !== undefined && youngId === (topicId ?? youngId)) continue;
+    const journalBackedId = journalBackedIdOf?.(name);
+    if (journalBackedId !== undefined && journalBackedId === (topicId ?? journalBackedId)) continue;
     if (parsed === undefined) continue;
     if (deleted.some((each) => isDeletedOf(each.name, parsed))) continue;
     const directory = names.of(parsed);

@@ -23,7 +23,7 @@ const FLUSHES_AT_A_TIME = 2;
 export class JournalCheckpoints {
   readonly #parts: DirectoryParts;
   /** Young logs, oldest first, with the first step that may create their files. */
-  readonly #young: Map<string, number> = new Map();
+  readonly #journalBacked: Map<string, number> = new Map();
   /** Logs from before the start whose replay has failed. */
   readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
   #steps = 0;
@@ -35,8 +35,8 @@ export class JournalCheckpoints {
     this.#parts = parts;
   }
 
-  youngLogBegan(name: string): void {
-    this.#young.set(name, this.#steps + FIRST_WAIT);
+  journalBackedLogBegan(name: string): void {
+    this.#journalBacked.set(name, this.#steps + FIRST_WAIT);
   }
 
   /** If entries may be lost, that is recorded durably first. */
@@ -126,15 +126,15 @@ export class JournalCheckpoints {
 
   #materializeSome(): void {
     this.#allowance = Math.min(AT_ONCE, this.#allowance + PER_STEP);
-    for (const [name, from] of this.#young) {
+    for (const [name, from] of this.#journalBacked) {
       if (this.#allowance < 1) return;
       if (from > this.#steps) continue;
       const log = this.#parts.logs.get(name);
       if (log?.isInJournal === true && log.state === 'online') {
         this.#allowance--;
-        this.#young.set(name, this.#steps + RETRY_WAIT);
+        this.#journalBacked.set(name, this.#steps + RETRY_WAIT);
         void log.flush();
-      } else this.#young.delete(name);
+      } else this.#journalBacked.delete(name);
     }
   }
 }

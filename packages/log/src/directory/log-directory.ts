@@ -71,7 +71,7 @@ export interface LogDirectoryOptions extends DirectoryOwner {
   /** How many old segments of all logs are kept open. Default: 256. */
   readonly openSegmentsMax?: number;
   /** See `Journal`. Default: 32 MiB. */
-  readonly youngBytesMax?: number | undefined;
+  readonly journalBackedBytesMax?: number | undefined;
 }
 
 export interface LogDirectoryDeps {
@@ -90,7 +90,7 @@ export interface OpenLogOptions {
   readonly nowMs: number;
   readonly onOffline?: (reason: LogError) => void;
   /** See `PartitionLogDeps`. */
-  readonly goesOnDamaged?: (damage: LogError) => boolean;
+  readonly continuesAfterDamage?: (damage: LogError) => boolean;
 }
 
 export class LogDirectory {
@@ -176,12 +176,12 @@ export class LogDirectory {
     this.names = new DirectoryNames(disk, root);
     const journalDeps = { ...deps, root, names: this.names };
     const stored = readJournal(root, journalDeps);
-    this.#journal = new Journal(stored, journalDeps, options.youngBytesMax);
+    this.#journal = new Journal(stored, journalDeps, options.journalBackedBytesMax);
     this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger, this.#journal.tails);
     if (this.#properties.layout === JOURNAL_LAYOUT) this.#journal.files.allowAppends();
     this.partitions = [
       ...listPartitions(root, disk),
-      ...youngPartitions(this.#journal, this.names),
+      ...journalBackedPartitions(this.#journal, this.names),
     ];
     this.#durableLogs = new DurableLogs(disk, root);
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
@@ -190,7 +190,7 @@ export class LogDirectory {
       if (this.#failedLogs.isAccepted(log.name, topicId)) stored.acceptLoss(log.name);
       else if (stored.mayLack({ ...log, topicId })) this.#failedLogs.note(log.name, topicId, 'cut');
     }
-    this.lost = lostLogs(disk, root, (name) => this.#journal.youngId(name));
+    this.lost = lostLogs(disk, root, (name) => this.#journal.journalBackedId(name));
     // Include lost logs: an operator may restore them.
     const found = [...this.partitions, ...this.lost];
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
@@ -235,11 +235,11 @@ export class LogDirectory {
    */
   async openLogInSlices(options: OpenLogOptions, pace: Pace): Promise<PartitionLog> {
     const name = this.#nameOf(options);
-    const breathe = (): Promise<void> | undefined => {
+    const yieldIfDue = (): Promise<void> | undefined => {
       if (this.#closing) throw new LogError('closed', `${this.root} is closed`);
-      return pace.breathe();
+      return pace.yieldIfDue();
     };
-    const opening = runInSlices(this.#openSteps(name, options), { breathe });
+    const opening = runInSlices(this.#openSteps(name, options), { yieldIfDue });
     this.#opening.set(name, opening);
     try {
       return await opening;
@@ -263,7 +263,7 @@ export class LogDirectory {
   }
 
   *#openSteps(name: string, options: OpenLogOptions): Steps<PartitionLog> {
-    const { topic, partition, onOffline, goesOnDamaged, ...rest } = options;
+    const { topic, partition, onOffline, continuesAfterDamage, ...rest } = options;
     if (parsePartitionName(name) === undefined) {
       const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
       throw new LogError('foreign', message);
@@ -273,9 +273,10 @@ export class LogDirectory {
     const { topicId } = options;
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = isMutated('failed-write-forgotten') || !this.#failedLogs.has(name, topicId);
-    const isYoung = this.#journal.youngId(name) === topicId;
+    const isJournalBacked = this.#journal.journalBackedId(name) === topicId;
     const acceptsLoss = this.#failedLogs.isAccepted(name, topicId);
-    const isThere = this.#journal.youngId(name) !== undefined || this.#deps.disk.exists(directory);
+    const isThere =
+      this.#journal.journalBackedId(name) !== undefined || this.#deps.disk.exists(directory);
     if (!isTrusted && isThere) throw notTrusted(this.root, name);
     if (!heldRecords && !isThere) {
       this.#offsets.forget(name);
@@ -284,8 +285,8 @@ export class LogDirectory {
     this.#unclean.add(name);
     yield* this.#journalCheckpoints.replay(name);
     const account = this.#journal.accountOf({ name, topic, partition, topicId });
-    const { youngMemory, tails } = this.#journal;
-    const onYoung = (): void => this.#journalCheckpoints.youngLogBegan(name);
+    const { journalBackedMemory, tails } = this.#journal;
+    const onJournalBacked = (): void => this.#journalCheckpoints.journalBackedLogBegan(name);
     const holdsRecords = (): Promise<void> => this.#durableLogs.note(name, topicId);
     const writeFailed = (): void => this.#failedLogs.note(name, topicId, 'failed');
     const beforeTruncation = (): Step => {
@@ -303,7 +304,7 @@ export class LogDirectory {
         topic: statedTopic(directoryName, topic),
         makeLater: true,
         // A log from the journal has no indexes.
-        cleanShutdown: this.wasCleanShutdown && !isYoung && !acceptsLoss,
+        cleanShutdown: this.wasCleanShutdown && !isJournalBacked && !acceptsLoss,
         acceptsLoss,
         heldRecords,
         recoveryPoint: this.#offsets.recoveryPoints.get(name),
@@ -317,7 +318,7 @@ export class LogDirectory {
         writes: this.#writes,
         space: this.space,
         newLogSlots: this.#newLogSlots,
-        journal: { account, onYoung, youngMemory, tails },
+        journal: { account, onJournalBacked, journalBackedMemory, tails },
         syncParent: () => this.#namesSync.request(),
         holdsRecords,
         beginsAt,
@@ -325,7 +326,7 @@ export class LogDirectory {
         ...(!acceptsLoss && { beforeTruncation }),
         writeFailed,
         ...(onOffline && { onOffline }),
-        ...(goesOnDamaged && { goesOnDamaged }),
+        ...(continuesAfterDamage && { continuesAfterDamage }),
       },
     );
     this.#unclean.delete(name);
@@ -387,7 +388,7 @@ export class LogDirectory {
    */
   distrust(name: string, topicId: Uuid): void {
     const isThere =
-      this.#journal.youngId(name) === topicId || this.#deps.disk.exists(this.pathOf(name));
+      this.#journal.journalBackedId(name) === topicId || this.#deps.disk.exists(this.pathOf(name));
     if (isThere) this.#failedLogs.note(name, topicId, 'failed');
   }
 
@@ -571,9 +572,9 @@ function openError(name: string, error: unknown): unknown {
   return new LogError(error.code === 'FULL' ? 'diskFull' : 'offline', message, { cause: error });
 }
 
-const youngPartitions = (journal: Journal, names: DirectoryNames): PartitionDirectory[] =>
+const journalBackedPartitions = (journal: Journal, names: DirectoryNames): PartitionDirectory[] =>
   [...journal.found.values()]
-    .filter(({ isYoung }) => isYoung)
+    .filter(({ isJournalBacked }) => isJournalBacked)
     .map(({ name, topic, partition, topicId }) => {
       const directory = names.of({ topic, partition });
       return { name, directory, topic, partition, topicId };

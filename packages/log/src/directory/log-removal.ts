@@ -170,7 +170,9 @@ export class LogRemoval {
   #isOf(name: string, topicId: Uuid): boolean {
     const { logs, journal, disk, pathOf } = this.#parts;
     const found =
-      logs.get(name)?.topicId ?? journal.youngId(name) ?? metadataIn(disk, pathOf(name)).topicId;
+      logs.get(name)?.topicId ??
+      journal.journalBackedId(name) ??
+      metadataIn(disk, pathOf(name)).topicId;
     return found === undefined || found === topicId;
   }
 

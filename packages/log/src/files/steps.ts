@@ -21,7 +21,7 @@ export type Steps<Result> = Generator<Step, Result, void>;
 /** Decides when long work must yield to the event loop. */
 export interface Pace {
   /** Undefined: continue without a pause. Throws or rejects to abort the work. */
-  breathe(): Promise<void> | undefined;
+  yieldIfDue(): Promise<void> | undefined;
 }
 
 /** Runs all steps, blocking. */
@@ -41,7 +41,7 @@ export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Pro
     try {
       if (next.value.isShort) next.value.now();
       else await next.value.later();
-      await pace.breathe();
+      await pace.yieldIfDue();
     } catch (error) {
       failure = { error };
     }

@@ -40,7 +40,7 @@ const POSITION_AT = 23;
 const HEADER_BYTES = 27;
 const SEGMENT_BYTES = 8;
 const END = 0xa5;
-const KINDS = [undefined, 'young', 'release', 'append'] as const;
+const KINDS = [undefined, 'journalBacked', 'release', 'append'] as const;
 /** Size of an entry without its key, segment and records. */
 const ENTRY_OVERHEAD = HEADER_BYTES + 1;
 const SECTOR_BYTES = 512;
@@ -64,7 +64,7 @@ export function encodeKey({ topicId, topic, partition }: LogKey): EncodedKey {
 }
 
 export interface Entry {
-  readonly kind: 'young' | 'release' | 'append';
+  readonly kind: 'journalBacked' | 'release' | 'append';
   /** Only in an append. */
   readonly segment?: Offset | undefined;
   readonly position: number;

@@ -44,8 +44,8 @@ export class JournalAccount {
   get lastFile(): number {
     return this.#lastFile;
   }
-  get takesAppends(): boolean {
-    return this.#files.takesAppends;
+  get acceptsAppends(): boolean {
+    return this.#files.acceptsAppends;
   }
   get isLive(): boolean {
     return this.#lastFile >= this.#files.oldestNumber;
@@ -70,8 +70,8 @@ export class JournalAccount {
    */
   write(before: Uint8Array, records: Uint8Array): void {
     if (this.#files.active().number === this.#lastFile)
-      this.#add({ kind: 'young', position: before.length, records });
-    else this.#add({ kind: 'young', position: 0, records: concatBytes([before, records]) });
+      this.#add({ kind: 'journalBacked', position: before.length, records });
+    else this.#add({ kind: 'journalBacked', position: 0, records: concatBytes([before, records]) });
   }
 
   /** Copies what was appended to a segment. False: the segment itself must be synced. */
@@ -155,7 +155,7 @@ export class JournalAccount {
     this.#lastAppend =
       segment === undefined ? undefined : { segment, end: position + records.length };
     file.append((this.#key ??= encodeKey(this.log)), entry);
-    if (entry.kind === 'young') file.write();
+    if (entry.kind === 'journalBacked') file.write();
     this.idleSteps = 0;
     this.#neededFrom = Math.min(this.#neededFrom, file.number);
     this.#neededAfterFlush = Math.min(this.#neededAfterFlush, file.number);

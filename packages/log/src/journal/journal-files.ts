@@ -39,7 +39,7 @@ export class JournalFiles {
   #sealedCount = 0;
   #active: JournalFile | undefined;
   #activeNumber: number;
-  #takesAppends = false;
+  #acceptsAppends = false;
 
   constructor(found: readonly StoredFile[], deps: JournalFilesDeps) {
     this.#deps = deps;
@@ -63,14 +63,14 @@ export class JournalFiles {
     return this.#sealedBytes < bytesMax && this.#sealedCount < FILES_MAX;
   }
   /** Whether logs with files of their own may copy an append to the journal. */
-  get takesAppends(): boolean {
-    return this.#takesAppends && this.hasRoom;
+  get acceptsAppends(): boolean {
+    return this.#acceptsAppends && this.hasRoom;
   }
 
   /** Older programs cannot read what is written from now on. */
   allowAppends(): void {
     this.#seal();
-    this.#takesAppends = true;
+    this.#acceptsAppends = true;
   }
 
   /** The file for the next entry. Throws a DiskError. */
@@ -81,7 +81,7 @@ export class JournalFiles {
     const isFull = fileBytes > 0 && (active?.sizeBytes ?? 0) >= fileBytes;
     if (active !== undefined && active.failure === undefined && !isFull) return active;
     this.#seal();
-    const path = `${root}/${this.#takesAppends ? 'journal' : 'young-logs'}.${this.#activeNumber}`;
+    const path = `${root}/${this.#acceptsAppends ? 'journal' : 'young-logs'}.${this.#activeNumber}`;
     this.#active = new JournalFile(disk, path, this.#activeNumber, crc32c);
     return this.#active;
   }

@@ -34,7 +34,7 @@ export interface FoundLog extends LogKey {
   /** The live ones, in the order of the log. */
   entries: Entry[];
   /** It has no directory: its entries are all of it. */
-  isYoung: boolean;
+  isJournalBacked: boolean;
   /** Entries are missing, not because of a power cut, and the log's own files lack their records too. */
   isDamaged: boolean;
   /** Where the records end that damaged entries may have had. */
@@ -74,7 +74,7 @@ export function readJournal(root: string, deps: ReaderDeps): JournalReader {
   for (const log of reader.logs.values()) {
     const directory = (): string => `${root}/${names.of(log)}`;
     // A directory only gets its name when it has the whole young log.
-    if (log.isYoung && disk.exists(directory())) release(log);
+    if (log.isJournalBacked && disk.exists(directory())) release(log);
     log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
   }
   return reader;
@@ -131,14 +131,14 @@ export class JournalReader {
   /** Whether synced records of the log may be missing in the journal. A damaged entry may have been its only one. */
   mayLack(key: LogKey): boolean {
     const log = this.logs.get(key.name);
-    if (log?.topicId === key.topicId && log.isYoung) return log.mayLack;
+    if (log?.topicId === key.topicId && log.isJournalBacked) return log.mayLack;
     if (log?.topicId === key.topicId && log.mayLack) return true;
     return this.#mayBeHit(key);
   }
 
   acceptLoss(name: string): void {
     const log = this.logs.get(name);
-    if (log?.isYoung === false) log.isDamaged = false;
+    if (log?.isJournalBacked === false) log.isDamaged = false;
   }
 
   #mayBeHit(key: LogKey): boolean {
@@ -153,17 +153,25 @@ export class JournalReader {
       if (log?.topicId === key.topicId && !isMutated('journal-release-ignored')) release(log);
       return;
     }
-    const isYoung = kind === 'young';
-    const isWholeLog = isYoung && position === 0;
-    if (log?.topicId !== key.topicId || log.isYoung !== isYoung || isWholeLog) {
+    const isJournalBacked = kind === 'journalBacked';
+    const isWholeLog = isJournalBacked && position === 0;
+    if (log?.topicId !== key.topicId || log.isJournalBacked !== isJournalBacked || isWholeLog) {
       // If the log of a damaged first entry is known, `durable-logs` shows that it is missing.
-      const isDamaged = isYoung && !isWholeLog && this.#damaged.has(undefined);
+      const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
       const numbers = {
         neededFrom: Math.min(file, log?.neededFrom ?? file),
         lastFile: file,
         lastAppend: undefined,
       };
-      log = { ...key, ...numbers, entries: [], gaps: [], isYoung, isDamaged, mayLack: false };
+      log = {
+        ...key,
+        ...numbers,
+        entries: [],
+        gaps: [],
+        isJournalBacked,
+        isDamaged,
+        mayLack: false,
+      };
       this.logs.set(key.name, log);
     }
     log.neededFrom = Math.min(log.neededFrom, file);
@@ -177,7 +185,7 @@ export class JournalReader {
       (last?.segment !== segment || endOf(last) < position)
     )
       log.gaps.push({ segment, end: position });
-    if (isYoung && position > endOf(last)) {
+    if (isJournalBacked && position > endOf(last)) {
       // If a power cut caused the gap, the entries after it were not synced either.
       log.mayLack = true;
       log.isDamaged ||= !this.#isTorn;
@@ -210,7 +218,7 @@ export class JournalReader {
       if (log.neededFrom === Infinity) continue;
       if (key !== undefined && encodeKey(log).crc !== key) continue;
       if (isTorn) log.mayLack = true;
-      else log.isDamaged = log.isYoung;
+      else log.isDamaged = log.isJournalBacked;
     }
     if (isTorn) {
       this.#isTorn = true;
@@ -229,7 +237,7 @@ function release(log: FoundLog): void {
   log.entries = [];
   log.gaps = [];
   log.neededFrom = Infinity;
-  log.isYoung = log.isDamaged = log.mayLack = false;
+  log.isJournalBacked = log.isDamaged = log.mayLack = false;
 }
 
 /** An entry replaces everything from its place on. */

@@ -13,7 +13,7 @@ import { JournalFiles } from './journal-files.ts';
 import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
 import { completeSegments, replay } from './replay.ts';
 import { Tails } from './tails.ts';
-import { YoungMemory } from './young-file.ts';
+import { JournalBackedMemory } from './journal-backed-file.ts';
 
 /** Default of `bytesMax`, and the largest size of a file. */
 export const JOURNAL_BYTES: number = 32 * 2 ** 20;
@@ -27,7 +27,7 @@ export interface JournalDeps extends ReaderDeps {
 
 export class Journal {
   readonly files: JournalFiles;
-  readonly youngMemory: YoungMemory;
+  readonly journalBackedMemory: JournalBackedMemory;
   readonly tails: Tails;
   readonly #deps: JournalDeps;
   readonly #accounts: Map<string, JournalAccount> = new Map();
@@ -41,7 +41,7 @@ export class Journal {
       fileBytes: Math.min(bytesMax, JOURNAL_BYTES),
       neededFrom: () => this.live().reduce((min, each) => Math.min(min, each.neededFrom), Infinity),
     });
-    this.youngMemory = new YoungMemory(bytesMax, this.files);
+    this.journalBackedMemory = new JournalBackedMemory(bytesMax, this.files);
     this.tails = new Tails(Math.min(bytesMax, TAILS_BYTES_MAX));
     for (const log of stored.logs.values()) {
       const { name, topic, partition, topicId } = log;
@@ -56,9 +56,9 @@ export class Journal {
   }
 
   /** The topic id of such a log, if it has no directory. */
-  youngId(name: string): Uuid | undefined {
+  journalBackedId(name: string): Uuid | undefined {
     const log = this.#found.get(name);
-    return log?.isYoung === true ? log.topicId : undefined;
+    return log?.isJournalBacked === true ? log.topicId : undefined;
   }
 
   accountOf(key: LogKey): JournalAccount {

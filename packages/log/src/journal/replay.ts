@@ -28,7 +28,7 @@ interface Target {
 }
 
 export const replay = (log: FoundLog, target: Target): Steps<void> =>
-  log.isYoung ? makeDirectory(log, target) : completeSegments(log, target);
+  log.isJournalBacked ? makeDirectory(log, target) : completeSegments(log, target);
 
 export const recordsOf = (entries: readonly Entry[]): Uint8Array =>
   concatBytes(entries.map(({ records }) => records));

@@ -40,7 +40,7 @@ export class Tails {
     const isDue = (tail: Tail): boolean => ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
     for (const tail of [...this.#reserved.keys()].filter(isDue)) {
       tail.expire();
-      const pause = pace?.breathe();
+      const pause = pace?.yieldIfDue();
       if (pause !== undefined) await pause;
     }
   }

@@ -140,7 +140,7 @@ export class LogParts {
   async flush(): Promise<void> {
     if (this.health.state !== 'online') return;
     try {
-      if (this.files.isYoung) await this.files.make();
+      if (this.files.isJournalBacked) await this.files.make();
       this.durability.flushJournaled();
       if (this.health.state === 'online' && this.durability.hasWork) await this.commit.request();
     } catch (error) {

@@ -110,6 +110,6 @@ export class LogTruncation {
     log.epochs.truncateTo(offset);
     log.recent.truncateTo(offset);
     this.#checkpoints.reloadProducers();
-    if (!log.files.isYoung) log.durability.namesChanged();
+    if (!log.files.isJournalBacked) log.durability.namesChanged();
   }
 }

@@ -153,12 +153,12 @@ export class PartitionLog {
     return isWritten ? parts.endOffset : parts.durability.end;
   }
   /** The log is new: its sync waits for other new logs, so a slow one does not mean a slow disk. */
-  get isYoung(): boolean {
-    return !this.#parts.files.isMade || this.#parts.durability.isYoung;
+  get isJournalBacked(): boolean {
+    return !this.#parts.files.isMade || this.#parts.durability.isJournalBacked;
   }
   /** It is young: its records are only in the journal. */
   get isInJournal(): boolean {
-    return this.#parts.files.isYoung;
+    return this.#parts.files.isJournalBacked;
   }
   /**
    * For the data directory's checkpoint: after a crash, everything below is used without checks.
@@ -239,8 +239,8 @@ export class PartitionLog {
    * False if the log is new and an append of this size would block to create its files. Call `make`
    * first.
    */
-  takes(bytes: number): boolean {
-    return this.#parts.files.takes(bytes);
+  acceptsNow(bytes: number): boolean {
+    return this.#parts.files.acceptsNow(bytes);
   }
 
   /**
@@ -479,7 +479,7 @@ export class PartitionLog {
     files.close();
     try {
       await files.settled();
-      if (files.isYoung) {
+      if (files.isJournalBacked) {
         if (durability.hasWork) await commit.request();
         await commit.idle();
       } else {

@@ -11,7 +11,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { LogError, isDiskError } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { TailOwner } from '../journal/tailed-file.ts';
-import { YOUNG_LOG_BYTES } from '../journal/young-file.ts';
+import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
 import { ContiguousRecords } from './contiguous-records.ts';
@@ -69,7 +69,7 @@ export class SegmentWriter {
     }
     log.durability.appended(segment, bytes, usesJournal);
     log.recent.note(first.baseOffset, bytes.length);
-    if (log.files.isYoung && segment.sizeBytes > YOUNG_LOG_BYTES) void log.flush();
+    if (log.files.isJournalBacked && segment.sizeBytes > JOURNAL_BACKED_LOG_BYTES) void log.flush();
   }
 
   #mayJournal(): boolean {
@@ -128,7 +128,7 @@ export class SegmentWriter {
         : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
     // Not a problem in the journal: its entries are checked in order, so old data cannot be
     // mistaken for new.
-    const mayGrow = files.isYoung || !durability.isTruncationPending(segment);
+    const mayGrow = files.isJournalBacked || !durability.isTruncationPending(segment);
     if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
   }
 

@@ -14,7 +14,7 @@ import {
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
 import type { Segment } from '../segment/segment.ts';
-import { flawOfBatch, mayFollow } from '../segment/stored-batch.ts';
+import { validateStoredBatch, mayFollow } from '../segment/stored-batch.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
 const WINDOW_BYTES = 2 ** 18;
@@ -57,7 +57,7 @@ export class IntactBatches {
     if (nextOffsetAt(header, 0) > this.end.offset) return undefined;
     const bytes = await this.bytes(position, size + LOG_OVERHEAD);
     if (!mayFollow(offset, bytes, 0, size, this.#segment.gaps)) return undefined;
-    return flawOfBatch(bytes, 0, size, this.#check) === undefined
+    return validateStoredBatch(bytes, 0, size, this.#check) === undefined
       ? bytes.subarray(0, size)
       : undefined;
   }

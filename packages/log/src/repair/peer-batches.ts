@@ -21,7 +21,7 @@ import { Gaps } from '../files/gaps.ts';
 import type { Boundary, IntactBatches } from './intact-batches.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
-import { flawOfBatch } from '../segment/stored-batch.ts';
+import { validateStoredBatch } from '../segment/stored-batch.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
 const CRC_END = CRC_AT + 4;
@@ -131,7 +131,7 @@ export function* agreeingBatches(
   for (let rest = bytes; rest.length >= BATCH_OVERHEAD;) {
     const size = sizeInBytesAt(rest, 0);
     if (size < BATCH_OVERHEAD || size > rest.length) return;
-    if (flawOfBatch(rest, 0, size, check) !== undefined) return;
+    if (validateStoredBatch(rest, 0, size, check) !== undefined) return;
     if (leaderEpochAt(rest) !== check.epochAt(nextOffsetAt(rest, 0) - 1)) return;
     const batch = rest.subarray(0, size);
     rest = rest.subarray(size);

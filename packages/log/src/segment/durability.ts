@@ -72,7 +72,7 @@ export class Durability {
   }
 
   /** The log is new: its next sync waits for a slot. */
-  get isYoung(): boolean {
+  get isJournalBacked(): boolean {
     return this.#isNew;
   }
 
@@ -94,7 +94,7 @@ export class Durability {
   /** An entry in the journal is enough to make the next append durable. */
   get mayJournal(): boolean {
     const isSettled = !this.hasWork || isMutated('journal-before-release');
-    return !this.#isNew && isSettled && this.#deps.journal?.takesAppends === true;
+    return !this.#isNew && isSettled && this.#deps.journal?.acceptsAppends === true;
   }
 
   /** `bytes` are now at the end of the segment. */

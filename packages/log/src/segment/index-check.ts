@@ -9,10 +9,10 @@ import type { OffsetIndex } from './offset-index.ts';
 import type { SegmentIndexes } from './segment-indexes.ts';
 
 export class IndexCheck {
-  /** The correct indexes. Complete after all batches were noted and `flaw` was called. */
+  /** The correct indexes. Complete after all batches were noted and `problem` was called. */
   readonly rebuilt: SegmentIndexes;
   readonly #stored: SegmentIndexes | undefined;
-  #flaw: string | undefined;
+  #problem: string | undefined;
   /** Positions of the next entries to check. */
   #offsetAt = 0;
   #timeAt = 0;
@@ -27,19 +27,19 @@ export class IndexCheck {
   note(header: BatchHeader, position: number): void {
     this.rebuilt.note(header, position);
     this.#latest = Math.max(this.#latest, header.maxTimestamp);
-    if (this.#stored === undefined || this.#flaw !== undefined) return;
+    if (this.#stored === undefined || this.#problem !== undefined) return;
     const { offsets, times } = this.#stored;
     if (this.#offsetAt < offsets.entries && offsets.positionAt(this.#offsetAt) <= position) {
       const entry = offsets.entry(this.#offsetAt++);
       if (entry.position !== position || entry.offset !== header.lastOffset) {
-        this.#flaw = `offset ${entry.offset} is not at byte ${entry.position}`;
+        this.#problem = `offset ${entry.offset} is not at byte ${entry.position}`;
       }
     }
     const time = times.entry(this.#timeAt);
     if (time === undefined || time.offset > header.lastOffset) return;
     this.#timeAt++;
     if (time.offset !== header.lastOffset || time.timestamp !== header.maxTimestamp) {
-      this.#flaw = `offset ${time.offset} does not have the timestamp ${time.timestamp}`;
+      this.#problem = `offset ${time.offset} does not have the timestamp ${time.timestamp}`;
     }
   }
 
@@ -47,12 +47,12 @@ export class IndexCheck {
    * Call it after all batches were noted. Returns what is wrong with the stored indexes, if
    * anything.
    */
-  flaw(): string | undefined {
+  problem(): string | undefined {
     this.rebuilt.complete();
     // If no record has a timestamp, the time index is empty, which looks like a lost one.
     if (this.#latest === NO_TIMESTAMP && this.#stored === undefined) return undefined;
     if (this.#stored === undefined) return 'they are missing or damaged';
-    if (this.#flaw !== undefined) return this.#flaw;
+    if (this.#problem !== undefined) return this.#problem;
     const { offsets, times } = this.#stored;
     if (this.#offsetAt < offsets.entries) return 'they have entries after the last batch';
     if (isShortened(offsets, this.rebuilt.offsets)) return 'they lack the last entries';

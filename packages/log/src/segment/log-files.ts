@@ -30,7 +30,7 @@ import type { PartitionLogDeps } from './log-types.ts';
 import { deletedDirectory } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
-import { YoungFile } from '../journal/young-file.ts';
+import { JournalBackedFile } from '../journal/journal-backed-file.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -66,7 +66,7 @@ export class LogFiles {
   #isMade: boolean;
   #making: Promise<void> | undefined;
   /** Undefined in the states unmade and made. */
-  #young: YoungFile | undefined;
+  #journalBacked: JournalBackedFile | undefined;
   /** It has its own file now, but the name of the directory is not durable yet. */
   #isUnsettled = false;
   /** The directory may exist already, although not all files do. */
@@ -83,33 +83,36 @@ export class LogFiles {
   }
 
   /** Its records are only in the journal. */
-  get isYoung(): boolean {
-    return this.#young !== undefined;
+  get isJournalBacked(): boolean {
+    return this.#journalBacked !== undefined;
   }
 
   /** Whether this many bytes can be appended without creating files first. */
-  takes(bytes: number): boolean {
+  acceptsNow(bytes: number): boolean {
     if (this.#isMade) return true;
     // If there is a directory, the entries of a young log are ignored.
-    const memory = this.#isBegun ? undefined : this.#host.deps.journal?.youngMemory;
-    return memory?.takes(bytes, this.#young) ?? false;
+    const memory = this.#isBegun ? undefined : this.#host.deps.journal?.journalBackedMemory;
+    return memory?.acceptsNow(bytes, this.#journalBacked) ?? false;
   }
 
   /** Call it before each append, with its size. Throws like `makeNow`. */
   prepare(bytes: number): void {
     if (this.#isMade) return;
-    if (!this.takes(bytes)) {
+    if (!this.acceptsNow(bytes)) {
       this.makeNow();
       return;
     }
-    if (this.#young !== undefined) return;
+    if (this.#journalBacked !== undefined) return;
     const { deps, segments, directory } = this.#host;
     const { active } = segments;
     const path = `${directory}/${offsetFileName(active.baseOffset, LOG_SUFFIX)}`;
-    const { account, youngMemory, onYoung } = defined(deps.journal, 'the journal of a young log');
-    this.#young = new YoungFile(path, account, youngMemory);
-    active.beginIn(this.#young);
-    onYoung();
+    const { account, journalBackedMemory, onJournalBacked } = defined(
+      deps.journal,
+      'the journal of a young log',
+    );
+    this.#journalBacked = new JournalBackedFile(path, account, journalBackedMemory);
+    active.beginIn(this.#journalBacked);
+    onJournalBacked();
   }
 
   /** See `PartitionLog.make`. */
@@ -131,8 +134,8 @@ export class LogFiles {
     if (this.#isMade) return;
     const { directory, topicId, topic, deps, segments } = this.#host;
     try {
-      if (this.#young !== undefined) {
-        this.#moveNow(this.#young);
+      if (this.#journalBacked !== undefined) {
+        this.#moveNow(this.#journalBacked);
         return;
       }
       this.#isBegun = true;
@@ -159,7 +162,7 @@ export class LogFiles {
   #remove(steps: RemovalSteps): Promise<void> {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
-    if (this.#young !== undefined) return this.#removeYoung(steps);
+    if (this.#journalBacked !== undefined) return this.#removeJournalBacked(steps);
     // The topic id of a log that is made was compared when it was opened.
     const isOwn =
       this.#isMade ||
@@ -171,7 +174,7 @@ export class LogFiles {
     return this.#removeAll(deleted, steps);
   }
 
-  async #removeYoung({ idle, renamed }: RemovalSteps): Promise<void> {
+  async #removeJournalBacked({ idle, renamed }: RemovalSteps): Promise<void> {
     const { deps, directory } = this.#host;
     deps.disk.removeTree(directory + TEMPORARY_SUFFIX);
     await Promise.all([idle(), deps.journal?.account.release()]);
@@ -189,7 +192,7 @@ export class LogFiles {
   async #make(priority: Priority): Promise<void> {
     const { directory, topicId, topic, deps, segments } = this.#host;
     const { disk, newLogSlots } = deps;
-    const own = this.#young;
+    const own = this.#journalBacked;
     this.#isBegun = own === undefined;
     const make = async (): Promise<void> => {
       if (own !== undefined) {
@@ -214,14 +217,14 @@ export class LogFiles {
 
   // ---------------------------------------------------------------------- the files of a young log
 
-  async #move(young: YoungFile): Promise<void> {
+  async #move(journalBacked: JournalBackedFile): Promise<void> {
     const { directory, topicId, topic, deps } = this.#host;
     const { disk } = deps;
     const aside = directory + TEMPORARY_SUFFIX;
-    const segment = asideOf(young, aside);
-    const { cuts } = young;
+    const segment = asideOf(journalBacked, aside);
+    const { cuts } = journalBacked;
     disk.removeTree(aside);
-    const content = young.content();
+    const content = journalBacked.content();
     const files = new Map([
       [METADATA_FILE, encodeMetadata(topicId, topic)],
       [segment.slice(aside.length + 1), content],
@@ -232,7 +235,7 @@ export class LogFiles {
       this.#removeAside(aside);
       throw error;
     }
-    if (this.#isOver(young)) {
+    if (this.#isOver(journalBacked)) {
       disk.removeTree(aside);
       return;
     }
@@ -245,14 +248,14 @@ export class LogFiles {
       await Promise.all([metadata.datasync(), real.datasync(), disk.syncDirectory(aside)]);
       let size = content.length;
       // If the log was truncated meanwhile, give up; it will be tried again later.
-      for (let round = 0; !this.#isOver(young) && young.cuts === cuts; round++) {
-        if (young.size() === size) {
-          this.#nameIt(young, real, aside);
+      for (let round = 0; !this.#isOver(journalBacked) && journalBacked.cuts === cuts; round++) {
+        if (journalBacked.size() === size) {
+          this.#nameIt(journalBacked, real, aside);
           isNamed = true;
           return;
         }
-        real.write(young.content(size), size);
-        size = young.size();
+        real.write(journalBacked.content(size), size);
+        size = journalBacked.size();
         // A log that keeps growing would otherwise never finish.
         if (round < CATCH_UP_ROUNDS) await real.datasync();
         else real.datasyncNow();
@@ -278,12 +281,12 @@ export class LogFiles {
   }
 
   /** `makeNow` has created the files in the meantime, or the log is closed. */
-  #isOver(young: YoungFile): boolean {
-    return this.#isClosed || young.hasOwnFile;
+  #isOver(journalBacked: JournalBackedFile): boolean {
+    return this.#isClosed || journalBacked.hasOwnFile;
   }
 
   /** Like `#move`, but blocking. If a `#move` is running, this one wins. */
-  #moveNow(young: YoungFile): void {
+  #moveNow(journalBacked: JournalBackedFile): void {
     const { directory, topicId, topic, deps } = this.#host;
     const { disk } = deps;
     const aside = `${directory}.now${TEMPORARY_SUFFIX}`;
@@ -293,13 +296,13 @@ export class LogFiles {
       disk.makeDirectory(aside);
       writeTopicId(disk, aside, topicId, topic);
       syncFileNow(disk, `${aside}/${METADATA_FILE}`);
-      real = disk.open(asideOf(young, aside), 'create');
-      real.write(young.content(), 0);
+      real = disk.open(asideOf(journalBacked, aside), 'create');
+      real.write(journalBacked.content(), 0);
       real.datasyncNow();
       disk.syncDirectoryNow(aside);
-      this.#nameIt(young, real, aside);
+      this.#nameIt(journalBacked, real, aside);
     } finally {
-      if (!young.hasOwnFile) {
+      if (!journalBacked.hasOwnFile) {
         real?.close();
         this.#removeAside(aside);
       }
@@ -310,14 +313,14 @@ export class LogFiles {
    * Call it when the temporary directory durably contains the whole log. From now on it is the
    * log's directory.
    */
-  #nameIt(young: YoungFile, real: DiskFile, aside: string): void {
+  #nameIt(journalBacked: JournalBackedFile, real: DiskFile, aside: string): void {
     const { directory, deps, durability } = this.#host;
     deps.disk.rename(aside, directory);
-    this.#young = undefined;
+    this.#journalBacked = undefined;
     this.#isUnsettled = true;
     this.#isMade = true;
     durability.named();
-    young.moveTo(real);
+    journalBacked.moveTo(real);
   }
 
   /** The name of the directory is durable. Live entries in the journal would now hide a loss of it. */
@@ -327,7 +330,7 @@ export class LogFiles {
   }
 
   #made(): void {
-    if (this.#isMade || this.#young !== undefined) return;
+    if (this.#isMade || this.#journalBacked !== undefined) return;
     this.#isMade = true;
     this.#host.durability.created();
   }
@@ -342,5 +345,5 @@ export class LogFiles {
   }
 }
 
-const asideOf = ({ path }: YoungFile, aside: string): string =>
+const asideOf = ({ path }: JournalBackedFile, aside: string): string =>
   aside + path.slice(parentOf(path).length);

@@ -16,7 +16,7 @@ export interface HealthEvents {
    * Called when a read finds damage. If it returns true, the log stays online, because the owner
    * needs the intact part. Default: false.
    */
-  readonly goesOnDamaged?: ((damage: LogError) => boolean) | undefined;
+  readonly continuesAfterDamage?: ((damage: LogError) => boolean) | undefined;
   /** Written data may not be on the disk, even if later reads and syncs succeed. */
   readonly writeFailed?: (() => void) | undefined;
 }
@@ -78,7 +78,7 @@ export class LogHealth {
     if (this.#state === 'online' && isLocal(cause)) {
       const message = `the log in ${this.#directory} is damaged: ${messageOf(cause)}`;
       const damage = new LogError('corrupt', message, { cause });
-      if (this.#events.goesOnDamaged?.(damage) === true) {
+      if (this.#events.continuesAfterDamage?.(damage) === true) {
         this.#damage ??= damage;
         return damage;
       }

@@ -30,7 +30,7 @@ import { ReadFault } from './read-plan.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
 import { runInSlices } from '../files/steps.ts';
-import { flawOfBatch } from './stored-batch.ts';
+import { validateStoredBatch } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
 /** What a pass needs from its log. */
@@ -81,7 +81,7 @@ interface Place {
 }
 
 const NOTHING_READ: ScrubbedPiece = { bytes: 0, damage: undefined };
-const NO_PACE = { breathe: (): undefined => undefined };
+const NO_PACE = { yieldIfDue: (): undefined => undefined };
 
 export class LogScrub {
   readonly #host: ScrubHost;
@@ -240,8 +240,8 @@ export class LogScrub {
       if (next > upTo && place.expected === upTo) break;
       if (next > upTo) this.#fault(place, `offsets ${base} to ${next - 1} go beyond ${upTo}`);
       // Records below the log start are never read.
-      const flaw = next > start ? flawOfBatch(bytes, at, size, this.#check) : undefined;
-      if (flaw !== undefined) this.#fault(place, flaw);
+      const problem = next > start ? validateStoredBatch(bytes, at, size, this.#check) : undefined;
+      if (problem !== undefined) this.#fault(place, problem);
       if (place.indexes !== undefined)
         place.indexes.note(readBatchHeader(bytes, at), place.position);
       place.expected = next as Offset;
@@ -258,11 +258,11 @@ export class LogScrub {
   /** The segment was read to its end. */
   #leaveWhole({ segment, indexes }: Place): void {
     this.#leave();
-    const flaw = indexes?.flaw();
-    if (indexes === undefined || flaw === undefined || !segment.hasIndexFiles) return;
+    const problem = indexes?.problem();
+    if (indexes === undefined || problem === undefined || !segment.hasIndexFiles) return;
     const { directory, deps } = this.#host;
     segment.replaceIndexes(indexes.rebuilt);
-    const facts = { directory, segment: segment.baseOffset, why: flaw };
+    const facts = { directory, segment: segment.baseOffset, why: problem };
     deps.logger.warn('rebuilt the damaged indexes of a segment', facts);
   }
 

@@ -11,7 +11,7 @@ import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { Tails } from '../journal/tails.ts';
-import type { YoungMemory } from '../journal/young-file.ts';
+import type { JournalBackedMemory } from '../journal/journal-backed-file.ts';
 
 export interface RecoveryOptions {
   readonly directory: string;
@@ -91,7 +91,7 @@ export interface PartitionLogDeps {
    * Called whenever a read finds damage. If it returns true, the log stays online, and only reads
    * of damaged data fail. Default: the log goes offline.
    */
-  readonly goesOnDamaged?: (damage: LogError) => boolean;
+  readonly continuesAfterDamage?: (damage: LogError) => boolean;
   /** Called once, when the log goes offline. */
   readonly onOffline?: (reason: LogError) => void;
 }
@@ -99,10 +99,10 @@ export interface PartitionLogDeps {
 /** The journal, as one log sees it. */
 export interface LogJournal {
   readonly account: JournalAccount;
-  readonly youngMemory: YoungMemory;
+  readonly journalBackedMemory: JournalBackedMemory;
   readonly tails: Tails;
   /** The log has got its first records, and has no files. */
-  readonly onYoung: () => void;
+  readonly onJournalBacked: () => void;
 }
 
 export interface Appended {

@@ -18,7 +18,7 @@ import {
 import type { Offset } from '@relevo/base/ids';
 import type { TryAllocate } from '@relevo/base/ports';
 import type { Segment } from './segment.ts';
-import { flawOfBatch, mayFollow } from './stored-batch.ts';
+import { validateStoredBatch, mayFollow } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
 /**
@@ -122,8 +122,8 @@ export class ReadPlan {
     if (isMutated('damage-reads-as-end')) return NOTHING;
     if (next > segment.nextOffset) this.#fault(`offsets up to ${next}`, start);
     if (size > bytes.length - start) return this.#readAgain(start, size);
-    const flaw = flawOfBatch(bytes, start, size, this.#request);
-    if (flaw !== undefined) this.#fault(flaw, start);
+    const problem = validateStoredBatch(bytes, start, size, this.#request);
+    if (problem !== undefined) this.#fault(problem, start);
     return NOTHING;
   }
 
@@ -169,10 +169,10 @@ export class ReadPlan {
       const size = sizeInBytesAt(bytes, end);
       const next = nextOffsetAt(bytes, end);
       if (size > most - end || next > upTo) break;
-      const flaw = this.#flawOf(bytes, end, size, expected);
+      const problem = this.#problemOf(bytes, end, size, expected);
       // Return the batches before the damage. The next read will report it.
-      if (flaw !== undefined && (end > start || isMutated('damage-reads-as-end'))) break;
-      if (flaw !== undefined) this.#fault(flaw, end);
+      if (problem !== undefined && (end > start || isMutated('damage-reads-as-end'))) break;
+      if (problem !== undefined) this.#fault(problem, end);
       expected = next;
       end += size;
     }
@@ -180,13 +180,13 @@ export class ReadPlan {
     return bytes.subarray(start, end);
   }
 
-  #flawOf(bytes: Uint8Array, at: number, size: number, expected: number): string | undefined {
+  #problemOf(bytes: Uint8Array, at: number, size: number, expected: number): string | undefined {
     if (size < BATCH_OVERHEAD) return `invalid batch size ${size}`;
     const isNext = mayFollow(expected, bytes, at, size, this.#request.segment.gaps);
     if (!isNext && !isMutated('stored-batches-unchecked')) {
       return `found offset ${baseOffsetAt(bytes, at)}, expected ${expected}`;
     }
-    return flawOfBatch(bytes, at, size, this.#request);
+    return validateStoredBatch(bytes, at, size, this.#request);
   }
 
   #readAgain(at: number, length: number): undefined {

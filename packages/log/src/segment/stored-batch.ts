@@ -25,7 +25,7 @@ export interface BatchCheck {
  * Returns what is wrong with the batch of `size` bytes at `at`, if anything. The CRC does not cover
  * the base offset: the caller must compare it with the batch before.
  */
-export function flawOfBatch(
+export function validateStoredBatch(
   bytes: Uint8Array,
   at: number,
   size: number,

@@ -8,7 +8,7 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { ReadFault } from './read-plan.ts';
 import type { BatchPlace } from './segment-indexes.ts';
 import type { Segment } from './segment.ts';
-import { flawOfBatch, mayFollow } from './stored-batch.ts';
+import { validateStoredBatch, mayFollow } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 import type { TimeIndexEntry } from './time-index.ts';
 
@@ -143,10 +143,11 @@ async function* batchesFrom(
       const isThere =
         mayFollow(expected ?? baseOffset, bytes, at, sizeInBytes, segment.gaps) &&
         (!isFirst || lastOffset === (place.last ?? lastOffset));
-      const flaw = isThere
-        ? flawOfBatch(bytes, at, sizeInBytes, check)
+      const problem = isThere
+        ? validateStoredBatch(bytes, at, sizeInBytes, check)
         : `unexpected offsets ${baseOffset} to ${lastOffset}`;
-      if (flaw !== undefined) throw fault(segment, position + at, flaw, isFirst && !place.exact);
+      if (problem !== undefined)
+        throw fault(segment, position + at, problem, isFirst && !place.exact);
       yield { bytes, at, header };
       expected = header.nextOffset;
       at += sizeInBytes;

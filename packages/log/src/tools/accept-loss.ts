@@ -77,7 +77,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     const directory = `${root}/${directories.claim({ topic, partition })}`;
     const found = journal.logs.get(name);
     const journaled = found?.topicId === topicId ? found : undefined;
-    if (journaled?.isYoung === true) runNow(replay(journaled, target));
+    if (journaled?.isJournalBacked === true) runNow(replay(journaled, target));
     if (!disk.exists(directory)) {
       // A log that had records is never replaced with an empty one, except here.
       disk.makeDirectory(directory);
@@ -86,7 +86,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     }
     const bytes = rewrite(disk, directory, why === 'other' || why === 'cut');
     // Not earlier: the old files may be unreadable.
-    if (journaled?.isYoung === false) runNow(replay(journaled, target));
+    if (journaled?.isJournalBacked === false) runNow(replay(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
     writeFailedLogs(disk, root, failed);
     return { name, directory, bytes };

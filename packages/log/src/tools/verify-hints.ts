@@ -15,7 +15,7 @@ import { decodeRecoveryStart } from '../files/recovery-start.ts';
 import { runNow } from '../files/steps.ts';
 
 /** Yields what is wrong with each file. All of them can be rebuilt. `neededFrom`: see `AbortedFiles.read`. */
-export function* flawsOfHints(
+export function* validateHints(
   directory: string,
   neededFrom: number,
   { disk, crc32c }: { readonly disk: Disk; readonly crc32c: Crc32c },

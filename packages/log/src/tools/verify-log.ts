@@ -50,7 +50,7 @@ import { readTruncation } from '../recovery/recovery-point.ts';
 import { firstToScan } from '../recovery/recovery.ts';
 import { TimeIndex } from '../segment/time-index.ts';
 import { judgeTail } from '../recovery/torn-tail.ts';
-import { flawsOfHints } from './verify-hints.ts';
+import { validateHints } from './verify-hints.ts';
 
 const WINDOW_BYTES = 2 ** 20;
 /** Maximum number of findings listed per log. The rest is only counted. */
@@ -312,7 +312,7 @@ class Verification {
     this.#epochFile(endOffset);
     const deps = { disk: this.#disk, crc32c: this.#crc32c };
     const neededFrom = Math.max(bases[0] ?? 0, this.#gaps.compactedTo);
-    for (const [path, message] of flawsOfHints(directory, neededFrom, deps))
+    for (const [path, message] of validateHints(directory, neededFrom, deps))
       this.#note(path, message);
     return {
       directory,

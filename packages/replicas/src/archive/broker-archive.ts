@@ -21,7 +21,7 @@ import type { ArchiveEnvironment, ArchiveOptions, ArchiveParts } from './archive
 import { PointUploads } from './point-uploads.ts';
 import { PointerCommits } from './pointer-commits.ts';
 import type { PointerCommitsDeps } from './pointer-commits.ts';
-import { Refills } from './refills.ts';
+import { StoreLoads } from './store-loads.ts';
 import { RemoteReads } from './remote-reads.ts';
 import { RemoteRetention } from './remote-retention.ts';
 import type { Expiry } from './remote-retention.ts';
@@ -52,7 +52,7 @@ interface Led {
 
 export class BrokerArchive {
   readonly reads: RemoteReads;
-  readonly refills: Refills;
+  readonly storeLoads: StoreLoads;
   readonly points: PointUploads;
   readonly #deps: BrokerArchiveDeps;
   readonly #parts: ArchiveParts;
@@ -81,7 +81,7 @@ export class BrokerArchive {
       propose: (proposal) => this.#commits.propose(proposal),
     };
     this.reads = new RemoteReads(this.#parts.remote);
-    this.refills = new Refills(this.#parts);
+    this.storeLoads = new StoreLoads(this.#parts);
     this.points = new PointUploads(this.#parts, (partition) => this.#of(partition).uploader);
     const measure = (name: string, help: string, of: (partition: Partition) => number): void =>
       deps.metrics.measure(name, help, () => [
@@ -133,7 +133,7 @@ export class BrokerArchive {
   close(): void {
     this.#timer?.cancel();
     this.points.cancel();
-    this.refills.close();
+    this.storeLoads.close();
     this.#commits.close();
   }
 
@@ -265,7 +265,7 @@ export class BrokerArchive {
     const problems = [...this.#deps.table.values()].flatMap((partition) => {
       const failure = this.#find(partition)?.failure;
       const ofUpload = failure && `${partition.name} cannot be archived: ${failure.message}`;
-      return this.refills.problemOf(partition) ?? ofUpload ?? [];
+      return this.storeLoads.problemOf(partition) ?? ofUpload ?? [];
     });
     if (this.#deps.objects.location === '')
       problems.unshift('it has no archive.store: set the same on all nodes');

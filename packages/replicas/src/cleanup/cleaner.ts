@@ -184,7 +184,7 @@ export class Cleaner {
   }
 
   #pause(delayMs: number, pace: TurnPace): Promise<void> | undefined {
-    if (delayMs < PAUSE_MIN_MS) return pace.breathe();
+    if (delayMs < PAUSE_MIN_MS) return pace.yieldIfDue();
     return new Promise((resume) => {
       this.#resume = resume;
       this.#timer = this.#deps.timers.after(delayMs, resume);

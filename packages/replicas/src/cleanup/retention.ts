@@ -17,7 +17,7 @@ import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { DELAY_MAX_MS } from '@relevo/base/queue-headers';
-import type { LowestFloor } from '@relevo/broker/group-floors';
+import type { MinCommittedOffset } from '@relevo/broker/min-committed-offsets';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { localRetention } from '@relevo/controller/tiering';
@@ -27,7 +27,7 @@ import type { FreeSpace } from '@relevo/log/files/free-space';
 import { LogError } from '@relevo/log/files/log-error';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
-import type { FloorReports } from './floor-reports.ts';
+import type { MinOffsetReports } from './min-offset-reports.ts';
 import type { Lease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import { NOTHING_KEPT } from '../log-sizes.ts';
@@ -49,7 +49,7 @@ export interface RetentionDeps {
   readonly lease: Lease;
   readonly space: FreeSpace;
   readonly archive: BrokerArchive;
-  readonly floors: FloorReports;
+  readonly minOffsets: MinOffsetReports;
   readonly topicDefaults: TopicSettings;
 }
 
@@ -222,11 +222,11 @@ export class Retention {
 
   /** Extends the retention time by the longest delay at most. */
   #holdForDelays(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
-    const { image, floors, lease } = this.#deps;
+    const { image, minOffsets, lease } = this.#deps;
     const { leader: role, logStartOffset: start, log, topicId } = partition;
     const { topicsByName, topicsById } = image();
     if (!topicsByName.has(SHARE_STATE_TOPIC) || topicsById.get(topicId)?.internal) return undefined;
-    const lowest = role && lease.isValid() ? floors.lowestOfShareGroups(role) : undefined;
+    const lowest = role && lease.isValid() ? minOffsets.lowestOfShareGroups(role) : undefined;
     if (lowest?.kind === 'none') return undefined;
     const from = lowest?.kind === 'known' ? lowest.offset : start;
     const ageMaxMs = log.config.retentionMs + DELAY_MAX_MS;
@@ -234,9 +234,9 @@ export class Retention {
   }
 
   /** An old leader that does not know of its successor yet may have missed new groups. */
-  #lowest(role: LeaderRole): LowestFloor {
-    const { floors, lease } = this.#deps;
-    return lease.isValid() ? floors.lowest(role) : { kind: 'unknown' };
+  #lowest(role: LeaderRole): MinCommittedOffset {
+    const { minOffsets, lease } = this.#deps;
+    return lease.isValid() ? minOffsets.lowest(role) : { kind: 'unknown' };
   }
 
   #tellGivenUp(partition: Partition, role: LeaderRole, from: Offset): void {

@@ -7,7 +7,7 @@ import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 
 /** False: call `makeReady` before the part is appended. */
 export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
-  log.takes(part.batches.length) &&
+  log.acceptsNow(part.batches.length) &&
   part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
   part.markersRemovedBelow <= log.compaction.markersRemovedBelow;
 

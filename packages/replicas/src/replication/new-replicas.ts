@@ -14,7 +14,7 @@ import type { PartitionTable } from '../partition-table.ts';
 /** The rate of a copy is the average over about this time. */
 const RATE_WINDOW_MS = 5000;
 /** A target that leaves its leader waiting for this long is an obstacle. */
-const PATIENCE_MS = 5000;
+const SILENCE_MAX_MS = 5000;
 /** A backlog that has grown by this much is not just between two pieces. */
 const OUTRUN_BYTES = 32 * 2 ** 20;
 
@@ -126,7 +126,7 @@ function obstacleOf(
   limits: readonly Budget[],
   isSubscribed: boolean,
 ): Obstacle | undefined {
-  if (seen.atMs - seen.activeMs >= PATIENCE_MS) {
+  if (seen.atMs - seen.activeMs >= SILENCE_MAX_MS) {
     if (partition.isDamagedInPart) return 'damaged';
     return isSubscribed ? 'unconfirmed' : 'unconnected';
   }

@@ -217,9 +217,9 @@ export class ReplicationServer {
   #receive(session: ReplicationSession, message: FollowerMessage): void {
     if (this.#sessions.get(session.brokerId) !== session) return;
     session.heardMs = this.#deps.clock.monotonicMs();
-    const flaw = message.positions.map(checkPosition).find((each) => each !== undefined);
-    if (flaw !== undefined) {
-      session.cancel(flaw);
+    const problem = message.positions.map(checkPosition).find((each) => each !== undefined);
+    if (problem !== undefined) {
+      session.cancel(problem);
       return;
     }
     for (const { topicId, partition } of message.unsubscribe) {

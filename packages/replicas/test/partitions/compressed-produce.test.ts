@@ -97,7 +97,7 @@ test.each<[string, string, (client: TestClient) => Uint8Array]>([
     expect([code(answer), answer.baseOffset]).toEqual([expected, -1]);
     expect(answer.message).toContain('orders-0: the batch was refused');
     expect(world.partition(1, 'orders').logEndOffset).toBe(0);
-    expect(world.broker(1).produces.inHandBytes).toBe(0);
+    expect(world.broker(1).produces.inFlightBytes).toBe(0);
     // More records than are checked in one turn.
     const good = values(25_000);
     expect(code(await client.produce(1, 'orders', client.compressedBatch(good)))).toBe('NONE');
@@ -128,7 +128,7 @@ describe('while a batch is decompressed', () => {
       );
       expect(await client.values(1, 'orders')).toEqual(values(200));
       expect(codecs.mostRunning).toBe(2);
-      expect(world.broker(1).produces.inHandBytes).toBe(0);
+      expect(world.broker(1).produces.inFlightBytes).toBe(0);
     }));
 
   test('its refusal leaves a gap for its producer, and other batches are not affected', () =>
@@ -209,7 +209,7 @@ describe('while a batch is decompressed', () => {
         expect(code(answer)).toBe('SHUTTING_DOWN');
         expect(answer.message).toContain('nothing was written');
       }
-      expect(world.broker(1).produces.inHandBytes).toBe(0);
+      expect(world.broker(1).produces.inFlightBytes).toBe(0);
     }));
 
   test('its timeout may pass: then the next one is appended', () =>
@@ -222,6 +222,6 @@ describe('while a batch is decompressed', () => {
       expect(answer.message).toContain('nothing was written');
       expect(code(await next)).toBe('NONE');
       expect(await client.values(1, 'orders')).toEqual(['b']);
-      expect(world.broker(1).produces.inHandBytes).toBe(0);
+      expect(world.broker(1).produces.inFlightBytes).toBe(0);
     }));
 });

@@ -486,7 +486,7 @@ describe('a log whose directory is missing', () => {
   /**
    * The followers know no high watermark, so only their leader's refusal protects their records.
    */
-  const youngAndKilled = async (world: PartitionWorld): Promise<void> => {
+  const journalBackedAndKilled = async (world: PartitionWorld): Promise<void> => {
     await filled(world);
     await Promise.all(ALL.map((id) => world.kill(id, 'keep')));
     await move(world, 1, 'orders-0', 'elsewhere');
@@ -499,7 +499,7 @@ describe('a log whose directory is missing', () => {
   test('on the last in-sync leader, before any checkpoint: the followers do not truncate to an empty log', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {
-      await youngAndKilled(world);
+      await journalBackedAndKilled(world);
       world.fence(3);
       world.fence(2);
       expect(world.state('orders')).toMatchObject({ leader: 1, isr: [1] });
@@ -520,7 +520,7 @@ describe('a log whose directory is missing', () => {
   test('before any checkpoint, with others in sync: it is copied again from them', async () => {
     const world = new PartitionWorld();
     await world.run(async () => {
-      await youngAndKilled(world);
+      await journalBackedAndKilled(world);
       world.fence(1);
       expect(world.state('orders').isr).toEqual([2, 3]);
       await world.boot(...ALL);

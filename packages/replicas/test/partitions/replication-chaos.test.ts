@@ -81,7 +81,7 @@ async function disturb(world: PartitionWorld): Promise<void> {
       }
       case 2:
       case 3:
-        await mend(world);
+        await repair(world);
         break;
       case 4: {
         if (!alive) break;
@@ -112,7 +112,7 @@ async function disturb(world: PartitionWorld): Promise<void> {
 }
 
 /** Starts stopped brokers again. */
-async function mend(world: PartitionWorld): Promise<void> {
+async function repair(world: PartitionWorld): Promise<void> {
   world.proposals = 'answered';
   for (const id of ALL) {
     if (!world.process(id).alive) await world.boot(id);
@@ -136,7 +136,7 @@ describe('three brokers under faults keep all acknowledged records', () => {
         ),
       );
       await disturb(world);
-      await mend(world);
+      await repair(world);
       const before = writer.acked.length;
       await world.world.until(
         'all is well again',

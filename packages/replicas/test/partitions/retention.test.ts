@@ -1,6 +1,6 @@
 /** Retention waits for groups, if the topic says so. */
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
-import { FLOOR_EXPIRY_MS } from '@relevo/broker/group-floors';
+import { MIN_OFFSET_EXPIRY_MS } from '@relevo/broker/min-committed-offsets';
 import { SUPPORTED_FEATURES, highestLevels } from '@relevo/controller/features';
 import {
   GroupFloorsService,
@@ -56,7 +56,7 @@ async function report(
   offset: number | undefined,
 ): Promise<void> {
   const leader = world.state('orders').leader;
-  const floor = offset === undefined ? { offset: -1 } : { offset, group: 'billing' };
+  const minOffset = offset === undefined ? { offset: -1 } : { offset, group: 'billing' };
   const channel = client.ports.transport.dial(`broker-${leader}:9093`);
   await channel.call(
     GroupFloorsService.reportFloors,
@@ -68,7 +68,7 @@ async function report(
       topics: [
         topicFloors({
           topicId: world.topicId('orders'),
-          partitions: [partitionFloor({ partition: 0, ...floor })],
+          partitions: [partitionFloor({ partition: 0, ...minOffset })],
         }),
       ],
     }),
@@ -121,7 +121,7 @@ describe('with group.protects.retention', () => {
       world.fence(1);
       await leading(world, 2, 2);
       await fill(client, 2, 6);
-      await world.world.sleep(2 * FLOOR_EXPIRY_MS);
+      await world.world.sleep(2 * MIN_OFFSET_EXPIRY_MS);
       expect(starts(world, [2, 3])).toEqual([8, 8]);
     });
   });

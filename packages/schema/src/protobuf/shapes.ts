@@ -87,7 +87,7 @@ function validateValue(field: DescField, value: unknown, path: string, depth: nu
   }
 }
 
-function isScalar(type: ScalarType, value: unknown, takesDigits: boolean): boolean {
+function isScalar(type: ScalarType, value: unknown, acceptsDigits: boolean): boolean {
   if (type === ScalarType.STRING) return typeof value === 'string' && isWellFormed(value);
   if (type === ScalarType.BYTES) return isUint8Array(value);
   if (type === ScalarType.BOOL) return typeof value === 'boolean';
@@ -98,7 +98,7 @@ function isScalar(type: ScalarType, value: unknown, takesDigits: boolean): boole
     );
   const isInteger =
     typeof value === 'string'
-      ? takesDigits && /^-?\d+$/.test(value)
+      ? acceptsDigits && /^-?\d+$/.test(value)
       : typeof value === 'bigint' || Number.isSafeInteger(value);
   return isInteger && integerOf(scalarName(type), BigInt(String(value))) !== undefined;
 }

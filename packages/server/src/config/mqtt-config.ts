@@ -65,8 +65,8 @@ export const mqttRules = (config: Pick<MqttConfig, 'mqtt.topics'>): readonly Mqt
 
 export function mqttMistakes(config: MqttConfig): string[] {
   const found = mqttRules(config).flatMap((rule, at, rules) => {
-    const flaw = flawOf(rule, rules.slice(0, at));
-    return flaw === undefined ? [] : `mqtt.topics ("${config['mqtt.topics'][at]}"): ${flaw}`;
+    const problem = problemOf(rule, rules.slice(0, at));
+    return problem === undefined ? [] : `mqtt.topics ("${config['mqtt.topics'][at]}"): ${problem}`;
   });
   const names = config['listener.mqtt'].map(({ listener }) => listener);
   if (new Set(names).size !== names.length) {
@@ -75,7 +75,7 @@ export function mqttMistakes(config: MqttConfig): string[] {
   return found;
 }
 
-function flawOf(
+function problemOf(
   { filter, topic, levels = [] }: MqttRule,
   earlier: readonly MqttRule[],
 ): string | undefined {

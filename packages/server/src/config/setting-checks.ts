@@ -6,7 +6,7 @@ import type { AlterBrokerSettings } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import { flawOfText } from '@relevo/controller/parts/limits';
+import { validateText } from '@relevo/controller/parts/limits';
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topic-commands';
 import { TOPIC_SETTING_NAMES } from '@relevo/controller/topic-config';
 import { CHANGEABLE, isChangeable } from './changeable.ts';
@@ -96,8 +96,8 @@ export function checkTogether(
 
 export function checkSettingName(name: string): void {
   if (CONFIG_KEYS.includes(name)) return;
-  const flaw = flawOfText('the name of a setting', name, 1);
-  if (flaw !== undefined) throw new ApiError('INVALID_CONFIG', flaw);
+  const problem = validateText('the name of a setting', name, 1);
+  if (problem !== undefined) throw new ApiError('INVALID_CONFIG', problem);
   const guess = nearest(name, CONFIG_KEYS);
   const hints = [
     guess === undefined ? '"relevo config get --all" lists the settings' : `did you mean ${guess}?`,
@@ -127,8 +127,8 @@ function storedValue(
   image: ClusterImage,
   rules = RULES,
 ): string {
-  const flaw = flawOfText(`the value of ${key}`, given.trim(), 1);
-  if (flaw !== undefined) throw new ApiError('INVALID_CONFIG', flaw);
+  const problem = validateText(`the value of ${key}`, given.trim(), 1);
+  if (problem !== undefined) throw new ApiError('INVALID_CONFIG', problem);
   const parsed = parseSetting(key, given === KAFKA_NO_LIMIT ? `${Number.MAX_SAFE_INTEGER}` : given);
   if ('mistake' in parsed) throw new ApiError('INVALID_CONFIG', parsed.mistake);
   const harm = rules[key]?.(Number(parsed.value), image) ?? false;

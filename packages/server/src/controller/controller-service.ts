@@ -37,7 +37,7 @@ import type {
 import { highestLevels } from '@relevo/controller/features';
 import type { SupportedFeatures } from '@relevo/controller/features';
 import { DEFAULT_HAND_BACK, HandBackSchedule } from '@relevo/controller/hand-back';
-import { flawOfRegistration } from '@relevo/controller/parts/brokers';
+import { validateRegistration } from '@relevo/controller/parts/brokers';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import {
   ControllerService as methods,
@@ -97,7 +97,7 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
    * leader. Rejects with an ApiError. A patient call causes no messages and may take a
    * heartbeat interval of the quorum longer.
    */
-  readonly confirm: (isPatient?: boolean) => Promise<void>;
+  readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
   /** See `KnownVoters.members`. */
   readonly members: () => QuorumMembers;
 }
@@ -456,8 +456,8 @@ export class ControllerService {
   ): Promise<{ readonly brokerEpoch: number }> {
     checkSpeaksFor(caller, request.brokerId);
     const id = checked('broker_id', () => realBroker(request.brokerId));
-    const flaw = flawOfRegistration(request);
-    if (flaw !== undefined) throw new ApiError('INVALID_REQUEST', `broker ${id}: ${flaw}`);
+    const problem = validateRegistration(request);
+    if (problem !== undefined) throw new ApiError('INVALID_REQUEST', `broker ${id}: ${problem}`);
     await this.#ready();
     const known = this.#deps.publisher.image().brokers.get(id);
     const predecessorGone =

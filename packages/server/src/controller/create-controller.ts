@@ -76,7 +76,7 @@ export function createController(
       ...deps,
       balancer,
       propose: (data) => quorum.propose(data),
-      confirm: (isPatient) => quorum.readBarrier(isPatient),
+      confirm: (awaitsHeartbeat) => quorum.readBarrier(awaitsHeartbeat),
       members: () => deps.known.members(),
     },
     {

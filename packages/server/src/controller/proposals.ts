@@ -47,7 +47,7 @@ export interface ProposalsDeps {
    * Rejects with an ApiError. A patient call causes no messages and may take a
    * heartbeat interval of the quorum longer.
    */
-  readonly confirm: (isPatient?: boolean) => Promise<void>;
+  readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
   readonly committed: () => ClusterImage;
   /** Called after all waiting callers have been rejected. */
   readonly lost: (reason: string) => void;
@@ -150,13 +150,13 @@ export class Proposals {
    * the same event-loop turn share one round of messages; patient calls wait for the next regular
    * heartbeats of the quorum.
    */
-  async confirmed(isPatient = false): Promise<void> {
+  async confirmed(awaitsHeartbeat = false): Promise<void> {
     const generation = this.#generation;
     if (!this.active) {
       throw new ApiError('NOT_CONTROLLER', 'this node is not the active controller');
     }
     try {
-      await this.#deps.confirm(isPatient);
+      await this.#deps.confirm(awaitsHeartbeat);
     } catch (error) {
       throw error instanceof ApiError ? error : new ApiError('NOT_CONTROLLER', messageOf(error));
     }

@@ -356,8 +356,8 @@ export class SessionStreams {
     connection.unconfirmed++;
     if (isMutated('heartbeats-unconfirmed')) return counted();
     // A fenced broker waits for the reply before it serves.
-    const isPatient = this.#deps.image().brokers.get(connection.brokerId)?.fenced === false;
-    this.#deps.proposals.confirmed(isPatient).then(counted, settled);
+    const awaitsHeartbeat = this.#deps.image().brokers.get(connection.brokerId)?.fenced === false;
+    this.#deps.proposals.confirmed(awaitsHeartbeat).then(counted, settled);
   }
 
   #reply(connection: Connection): void {

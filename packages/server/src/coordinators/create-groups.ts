@@ -13,11 +13,11 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import { shareDefaultsOf } from '../config/share-group-config.ts';
 import type { BrokerLifecycle } from '../lifecycle/broker-lifecycle.ts';
-import type { Standing } from '../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { InternalTopics } from './internal-topics.ts';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
-import { FloorSender } from './floor-sender.ts';
+import { MinOffsetSender } from './min-offset-sender.ts';
 import { Groups } from './groups.ts';
 import { ImageCatalog } from './image-catalog.ts';
 
@@ -28,7 +28,7 @@ export interface CreateGroupsDeps extends Ports {
   readonly internalTopics: InternalTopics;
   readonly brokerCalls: BrokerCalls;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'> | undefined;
-  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;
 }
@@ -53,7 +53,7 @@ export function createGroups(
     {
       ...deps,
       newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes, mayDescribe }),
-      committed: (offsets) => floors.committed(offsets),
+      committed: (offsets) => minOffsets.committed(offsets),
     },
     {
       brokerId: brokerId(config['node.id']),
@@ -62,7 +62,7 @@ export function createGroups(
       segmentBytes: config['offsets.topic.segment.bytes'],
     },
   );
-  const floors = new FloorSender({
+  const minOffsets = new MinOffsetSender({
     ...deps,
     localId: brokerId(config['node.id']),
     brokerEpoch: () => deps.lifecycle?.brokerEpoch,
@@ -71,10 +71,10 @@ export function createGroups(
   const component: Component = {
     name: 'coordinators of groups',
     routes: () => groups.routes(),
-    start: () => floors.start(),
+    start: () => minOffsets.start(),
     imageChanged: (delta) => groups.imageChanged(delta),
     stop: () => {
-      floors.close();
+      minOffsets.close();
       groups.stop();
     },
   };

@@ -20,7 +20,7 @@ import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/h
 import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
-import type { Standing } from '../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { BrokerCall } from '../peers/broker-calls.ts';
 import { CALL_GROUP, GROUP_SHARDS, LIST_GROUPS } from '../peers/calls/groups.ts';
 import type { PassedOnCall, PassedOnRequest, PassedOnResponse } from '../peers/calls/groups.ts';
@@ -29,8 +29,8 @@ import { checkShareLevel } from './share-level.ts';
 import type { ShareLevelDeps } from './share-level.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
-import { offsetsOfCoordinators } from './floor-sender.ts';
-import type { CoordinatorOffsets } from './floor-sender.ts';
+import { offsetsOfCoordinators } from './min-offset-sender.ts';
+import type { CoordinatorOffsets } from './min-offset-sender.ts';
 import type { CallOfGroup, GroupHost, ListedGroups } from './group-host.ts';
 import { MarkerGuards } from './marker-guards.ts';
 import type { MarkerGuard } from './marker-guards.ts';
@@ -42,7 +42,7 @@ const APPEND_ROUND_MS = 10;
 const LIST_DEADLINE_MS = 3_000;
 
 export interface GroupsDeps extends ShareLevelDeps, CoordinatorsDeps {
-  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly newShard: () => Shard<GroupRequest, GroupResponse, GroupNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
 }
@@ -143,7 +143,7 @@ export class Groups implements GroupHost {
     // `GroupCalls` pairs each kind with its request.
     const call = { kind, request } as GroupRequest;
     if (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) {
-      await this.#deps.standing.untilCurrent().catch((error: unknown) => {
+      await this.#deps.freshness.untilCurrent().catch((error: unknown) => {
         throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', messageOf(error), { cause: error });
       });
     }

@@ -3,11 +3,11 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { METADATA_VERSION, SHARE_GROUPS_LEVEL, levelOf } from '@relevo/controller/features';
 import { checkShareGroupsLevel } from '@relevo/controller/group-commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Standing } from '../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 
 export interface ShareLevelDeps {
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'isCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent'>;
 }
 
 /**
@@ -15,11 +15,11 @@ export interface ShareLevelDeps {
  * metadata may be old throws `retryCode` instead.
  */
 export function checkShareLevel(
-  { image, standing }: ShareLevelDeps,
+  { image, freshness }: ShareLevelDeps,
   retryCode: ErrorCode = 'COORDINATOR_NOT_AVAILABLE',
 ): void {
   if (levelOf(image().features, METADATA_VERSION) >= SHARE_GROUPS_LEVEL) return;
-  if (standing.isCurrent) return checkShareGroupsLevel(image());
+  if (freshness.isCurrent) return checkShareGroupsLevel(image());
   const message =
     'this broker is starting or fenced, and does not know whether the cluster has share groups: retry shortly';
   throw new ApiError(retryCode, message);

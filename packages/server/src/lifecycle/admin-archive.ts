@@ -8,13 +8,13 @@ import type * as wire from '@relevo/rpc/gen/client/backups';
 import { ArchiveControllerService as methods } from '@relevo/rpc/gen/cluster/archive';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerClient } from './controller-client.ts';
-import type { Standing } from './standing.ts';
+import type { MetadataFreshness } from './metadata-freshness.ts';
 
 export interface ArchiveAdminDeps extends Pick<Ports, 'clock'> {
   readonly client: ControllerClient;
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 export const NO_STORE: wire.DescribeArchiveResponse = describeArchiveResponse();
@@ -80,9 +80,9 @@ export class ArchiveAdminClient {
   }
 
   async #hasLevel(): Promise<boolean> {
-    const { image, standing } = this.#deps;
+    const { image, freshness } = this.#deps;
     const level = (): number => levelOf(image().features, METADATA_VERSION);
-    if (level() < ARCHIVE_LEVEL) await standing.untilCurrent();
+    if (level() < ARCHIVE_LEVEL) await freshness.untilCurrent();
     return level() >= ARCHIVE_LEVEL;
   }
 

@@ -50,7 +50,7 @@ import { SILENT_PART } from '../controller/session-streams.ts';
 import { absenceLevel } from '@relevo/base/absence-level';
 import { TryAnotherController } from './controller-client.ts';
 import type { ControllerClient } from './controller-client.ts';
-import type { DiskProof } from './disk-proof.ts';
+import type { DiskHealthCheck } from './disk-health-check.ts';
 import type { BrokerLifecycleOptions } from './lifecycle-options.ts';
 
 /** The interval between warnings that no controller can be found. */
@@ -89,7 +89,7 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
   readonly logger: Logger;
   readonly publisher: MetadataPublisher;
   readonly client: ControllerClient;
-  readonly diskProof: DiskProof;
+  readonly diskHealthCheck: DiskHealthCheck;
   /** The cluster refuses this broker for good: stop the node and tell the operator. Called once. */
   readonly onFatal: (error: ApiError) => void;
   /** Gets the time from each heartbeat to the reply that says it has counted. */
@@ -149,7 +149,7 @@ export class BrokerLifecycle {
   #predecessorSinceMs: number | undefined;
   #wantsShutdown = false;
   #released: (() => void) | undefined;
-  #patience: TimerHandle | undefined;
+  #waitLimit: TimerHandle | undefined;
   /** Whether the image contained this broker with its current epoch at the last look. */
   #seenInImage = false;
   /** The id of the last change of users, rights or quotas that a heartbeat has reported as applied. */
@@ -219,8 +219,8 @@ export class BrokerLifecycle {
       this.#certainWaiters.push(resolve);
       if (this.#certainWaiters.length > 1) return;
       this.#heartbeatNow();
-      const patienceMs = this.#options.sessionTimeoutMs / SILENT_PART;
-      this.#deps.timers.after(patienceMs, () => this.#tellCertain());
+      const waitLimitMs = this.#options.sessionTimeoutMs / SILENT_PART;
+      this.#deps.timers.after(waitLimitMs, () => this.#tellCertain());
     });
   }
 
@@ -281,7 +281,7 @@ export class BrokerLifecycle {
     const aloneMs = Math.max(this.#leaseEndMs, beganMs + this.#options.sessionTimeoutMs);
     const waitMs = Math.min(aloneMs, beganMs + timeoutMs) - clock.monotonicMs();
     if (waitMs <= 0) giveUp(aloneMs < beganMs + timeoutMs ? 'unanswered' : 'timedOut');
-    else this.#patience = timers.after(waitMs, () => this.#giveUp(beganMs, timeoutMs, giveUp));
+    else this.#waitLimit = timers.after(waitMs, () => this.#giveUp(beganMs, timeoutMs, giveUp));
   }
 
   /** Ends the session at once. */
@@ -290,7 +290,7 @@ export class BrokerLifecycle {
     if (this.#state !== 'failed') this.#state = 'stopped';
     this.#retry?.timer.cancel();
     this.#beat?.cancel();
-    this.#patience?.cancel();
+    this.#waitLimit?.cancel();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     const session = this.#session;
     this.#session = undefined;
@@ -350,10 +350,10 @@ export class BrokerLifecycle {
       return;
     }
     const code = error instanceof RpcError ? error.code : undefined;
-    const patienceMs = PREDECESSOR_SESSIONS * this.#options.sessionTimeoutMs;
+    const waitLimitMs = PREDECESSOR_SESSIONS * this.#options.sessionTimeoutMs;
     if (code === 'DUPLICATE_BROKER_REGISTRATION') {
       this.#predecessorSinceMs ??= nowMs;
-      if (nowMs - this.#predecessorSinceMs < patienceMs) {
+      if (nowMs - this.#predecessorSinceMs < waitLimitMs) {
         this.#again(false, () => void this.#register());
         return;
       }
@@ -432,7 +432,7 @@ export class BrokerLifecycle {
   }
 
   #heartbeat(): void {
-    const { clock, timers, publisher, diskProof } = this.#deps;
+    const { clock, timers, publisher, diskHealthCheck } = this.#deps;
     const { brokerId, heartbeatIntervalMs, sessionTimeoutMs } = this.#options;
     const session = this.#session;
     const epoch = this.#brokerEpoch;
@@ -456,7 +456,7 @@ export class BrokerLifecycle {
       this.#broken(session, new RpcError('DEADLINE_EXCEEDED', 'heartbeats are not answered'));
       return;
     }
-    const diskSyncMs = diskProof.syncMs();
+    const diskSyncMs = diskHealthCheck.syncMs();
     if (diskSyncMs < 0 || diskSyncMs > sessionTimeoutMs) this.#badDiskMs = nowMs;
     this.#reportedChange = publisher.image().appliedChanges.at(-1);
     session.sequence++;

@@ -10,7 +10,7 @@ import { logIndex, term } from '@relevo/base/ids';
 import type { BrokerId, LogIndex } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
-import { definitionOf, flawOfRecord } from '@relevo/controller/records';
+import { definitionOf, validateRecord } from '@relevo/controller/records';
 import type { MetadataRecord, RecordKind, RecordOf } from '@relevo/controller/records';
 import { imageFromRecords, imageToRecords } from '@relevo/controller/snapshot';
 import {
@@ -60,8 +60,8 @@ export const decodeSnapshot = (bytes: Uint8Array): ClusterImage =>
 
 /** Refuses records that a restarting node could not read back. */
 function validToWire(record: MetadataRecord): WireRecord {
-  const flaw = flawOfRecord(record);
-  assert(flaw === undefined, 'only valid records are proposed', { kind: record.kind, flaw });
+  const problem = validateRecord(record);
+  assert(problem === undefined, 'only valid records are proposed', { kind: record.kind, problem });
   assert(isOfLog(record), 'records for snapshots are not proposed', { kind: record.kind });
   return toWire(record);
 }
@@ -70,25 +70,25 @@ function validToWire(record: MetadataRecord): WireRecord {
 const validFromWire = (wire: WireRecord): MetadataRecord => valid(fromWire(wire));
 
 function valid(record: MetadataRecord): MetadataRecord {
-  const flaw = flawOfRecord(record);
-  if (flaw !== undefined) throw new RangeError(`invalid ${record.kind} record: ${flaw}`);
+  const problem = validateRecord(record);
+  if (problem !== undefined) throw new RangeError(`invalid ${record.kind} record: ${problem}`);
   return record;
 }
 
 /** What is wrong with the data; undefined: `decodeRecords` accepts it. */
 export const validateData = (data: Uint8Array): string | undefined =>
-  flawOf(() => decodeRecords(data));
+  problemOf(() => decodeRecords(data));
 
 /**
  * What is wrong with the snapshot; undefined: `decodeSnapshot` accepts it, and it has that index.
  */
 export const validateSnapshot = (bytes: Uint8Array, index: LogIndex): string | undefined =>
-  flawOf(() => {
+  problemOf(() => {
     const image = decodeSnapshot(bytes);
     if (image.index !== index) throw new RangeError(`its index is ${image.index}, not ${index}`);
   });
 
-function flawOf(read: () => unknown): string | undefined {
+function problemOf(read: () => unknown): string | undefined {
   try {
     read();
     return undefined;

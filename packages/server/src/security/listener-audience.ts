@@ -17,7 +17,7 @@ export function routesOn(
 ): readonly Route[] {
   const clusterListeners = config['cluster.listener.names'];
   const subjects = namesIn(config['cluster.node.subjects']);
-  const flawOf = ({ origin: { tls } }: CallContext): string | undefined => {
+  const problemOf = ({ origin: { tls } }: CallContext): string | undefined => {
     if (!clusterListeners.includes(listener)) {
       return `the listener "${listener}" serves clients only. Nodes must use "${clusterListeners.join('" or "')}" (cluster.listener.names)`;
     }
@@ -26,12 +26,12 @@ export function routesOn(
   };
   return routes.map((each) => {
     const admit = (context: CallContext): CallContext => {
-      const flaw = flawOf(context);
-      if (flaw === undefined && subjects.length > 0) context.onProved?.();
-      if (flaw === undefined) return context;
+      const problem = problemOf(context);
+      if (problem === undefined && subjects.length > 0) context.onProved?.();
+      if (problem === undefined) return context;
       throw new ApiError(
         'CLUSTER_AUTHORIZATION_FAILED',
-        `${each.method.path} is for the nodes of the cluster; ${flaw}`,
+        `${each.method.path} is for the nodes of the cluster; ${problem}`,
       );
     };
     return each.method.audience === 'client' ? each : { ...each, admit };

@@ -14,7 +14,7 @@ import type { GrantedRecords, RunningShare, Waiter } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 /** How long a partition that is being loaded or read can hold up lower priorities, or an empty answer. */
-const PATIENCE_MS = 1_000;
+const LOAD_WAIT_MS = 1_000;
 const WAIT_MAX_MS = 5 * 60_000;
 
 export interface Source {
@@ -37,11 +37,11 @@ export class Acquisition implements Waiter {
   readonly #sources: Sources;
   readonly #deps: ShareDeps;
   readonly #done: (outcome: AcquireOutcome) => void;
-  #isPatient = true;
+  #waitsForLoads = true;
   #isOverdue: boolean;
   #isWaiting = true;
   readonly #timers: TimerHandle[] = [];
-  #hasPatienceTimer = false;
+  #hasLoadTimer = false;
 
   constructor(
     request: AcquireRequest,
@@ -70,9 +70,9 @@ export class Acquisition implements Waiter {
       this.#stopWaiting();
       void this.#deliver(granted);
     } else if (this.#isOverdue && !this.isDeferred) this.cancel();
-    else if (this.isDeferred && !this.#hasPatienceTimer) {
-      this.#hasPatienceTimer = true;
-      this.#after(PATIENCE_MS, () => (this.#isPatient = false));
+    else if (this.isDeferred && !this.#hasLoadTimer) {
+      this.#hasLoadTimer = true;
+      this.#after(LOAD_WAIT_MS, () => (this.#waitsForLoads = false));
     }
   }
 
@@ -109,7 +109,7 @@ export class Acquisition implements Waiter {
         maxRecords -= grant.ranges.reduce((sum, range) => sum + sizeOf(range), 0);
         if (maxRecords <= 0) return granted;
       }
-      const holdsUp = this.#isPatient && (this.#isOverdue || level !== levels.at(-1));
+      const holdsUp = this.#waitsForLoads && (this.#isOverdue || level !== levels.at(-1));
       this.isDeferred = holdsUp && level.some(({ share }) => share.isPreparing);
       if (this.isDeferred) break;
     }

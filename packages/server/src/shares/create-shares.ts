@@ -11,7 +11,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import { shareDefaultsOf } from '../config/share-group-config.ts';
 import { Coordinators } from '../coordinators/coordinators.ts';
 import type { CreateGroupsDeps } from '../coordinators/create-groups.ts';
-import { FloorSender, offsetsOfCoordinators } from '../coordinators/floor-sender.ts';
+import { MinOffsetSender, offsetsOfCoordinators } from '../coordinators/min-offset-sender.ts';
 import { ImageCatalog } from '../coordinators/image-catalog.ts';
 import { SHARE_SHARDS } from '../peers/calls/share-state.ts';
 import { BatchCache } from './batch-cache.ts';
@@ -35,13 +35,13 @@ const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 type CreateSharesDeps = CreateGroupsDeps &
   DeadLetterTopicsDeps &
   DeliveryLeaseDeps &
-  Pick<ShareDeps, 'standing' | 'producerIds' | 'readBytes'>;
+  Pick<ShareDeps, 'freshness' | 'producerIds' | 'readBytes'>;
 
 export function createShares(
   config: NodeConfig,
   nodeDeps: CreateSharesDeps,
 ): { readonly shares: ShareIo; readonly component: Component } {
-  const { coordinators, floors } = createCoordinators(config, nodeDeps);
+  const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
   const defaults = shareDefaultsOf(config);
   const deps: ShareDeps = {
     ...nodeDeps,
@@ -72,7 +72,7 @@ export function createShares(
   };
   const component: Component = {
     name: 'share partitions and their coordinators',
-    start: () => floors.start(),
+    start: () => minOffsets.start(),
     imageChanged: (delta) => {
       coordinators.imageChanged(delta);
       reminders.schedule();
@@ -81,7 +81,7 @@ export function createShares(
     stop: () => {
       reminders.stop();
       led.stop();
-      floors.close();
+      minOffsets.close();
       coordinators.stop();
     },
   };
@@ -91,7 +91,7 @@ export function createShares(
 function createCoordinators(
   config: NodeConfig,
   deps: CreateSharesDeps,
-): { coordinators: Coordinators<ShareCalls, LowestOffset>; floors: FloorSender } {
+): { coordinators: Coordinators<ShareCalls, LowestOffset>; minOffsets: MinOffsetSender } {
   const localId = brokerId(config['node.id']);
   const topics = new ImageCatalog(deps.image);
   const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
@@ -107,10 +107,10 @@ function createCoordinators(
     topicConfig: { 'delete.retention.ms': String(TOMBSTONE_RETENTION_MS) },
     names: { feature: 'share groups', key: 'share group', replicationSetting },
     newShard: () => new ShareShard({ noteBytesMax }, { topics, newUuid }),
-    notify: (start) => floors.committed([start]),
+    notify: (start) => minOffsets.committed([start]),
     sizeOf,
   });
-  const floors: FloorSender = new FloorSender({
+  const minOffsets: MinOffsetSender = new MinOffsetSender({
     ...deps,
     localId,
     isOfShareGroups: true,
@@ -120,7 +120,7 @@ function createCoordinators(
         coordinators.callShard(partition, 'lowestOffsets', { topics: [...names] }),
       ),
   });
-  return { coordinators, floors };
+  return { coordinators, minOffsets };
 }
 
 function sizeOf({ kind, request }: RequestOf<ShareCalls>): number {

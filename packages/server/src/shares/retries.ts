@@ -4,10 +4,10 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 
-/** Repeats `call` after retriable errors while `goesOn`. A leader that was replaced does not try again. */
+/** Repeats `call` after retriable errors while `shouldContinue`. A leader that was replaced does not try again. */
 export async function retrying<Result>(
   { timers, random }: Pick<Ports, 'timers' | 'random'>,
-  goesOn: (error: ApiError) => boolean,
+  shouldContinue: (error: ApiError) => boolean,
   call: () => Promise<Result>,
   policy: RetryPolicy = FAILOVER_RETRY,
 ): Promise<Result> {
@@ -16,9 +16,9 @@ export async function retrying<Result>(
       return await call();
     } catch (error) {
       const mayWork = error instanceof ApiError && error.retriable && !isFenced(error);
-      if (!mayWork || !goesOn(error)) throw error;
+      if (!mayWork || !shouldContinue(error)) throw error;
       await sleep(timers, backoffMs(policy, attempt, random));
-      if (!goesOn(error)) throw error;
+      if (!shouldContinue(error)) throw error;
     }
   }
 }

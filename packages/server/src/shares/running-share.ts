@@ -283,18 +283,19 @@ export class RunningShare {
   async #load(takeoverInMs: number): Promise<Refusal | undefined> {
     const deps = this.#deps;
     const untilMs = deps.clock.monotonicMs() + takeoverInMs + LOAD_TIMEOUT_MS;
-    const goesOn = (): boolean => this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
+    const shouldContinue = (): boolean =>
+      this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
     // The caller first says whether it is a member.
     await Promise.resolve();
     const takeover = takeoverInMs > 0 ? sleep(deps.timers, takeoverInMs) : undefined;
     const open = async (startOffset?: number): Promise<OpenedState | undefined> => {
       await takeover;
-      return this.#state === 'loading' ? this.#store.open(startOffset, goesOn) : undefined;
+      return this.#state === 'loading' ? this.#store.open(startOffset, shouldContinue) : undefined;
     };
     let state = this.#hasMembers ? undefined : await open();
     if (state === undefined && this.#hasMembers) {
       // Asked first, so that `latest` includes what is produced while the coordinator starts.
-      const offset = await retrying(deps, goesOn, () =>
+      const offset = await retrying(deps, shouldContinue, () =>
         firstOffsetOf(this.#id.group, this.#id, deps),
       );
       state = await open(offset);

@@ -25,7 +25,7 @@ const PEEK_MAX = 1_000;
 /** Each can have a large progress. */
 const HISTORIES_PER_CALL_MAX = 100;
 /** How long to wait for a leader, and to try again during a failover. */
-const PATIENCE_MS = 3_000;
+const RETRY_TIMEOUT_MS = 3_000;
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
 /** See `ShareIo` for the methods. */
@@ -89,14 +89,14 @@ export class ShareAdmin {
 
   /** Questions do not create the coordinators' topic. */
   async #hasState(): Promise<boolean> {
-    const { coordinators, standing } = this.#deps;
-    if (coordinators.topic === undefined) await standing.untilCurrent();
+    const { coordinators, freshness } = this.#deps;
+    if (coordinators.topic === undefined) await freshness.untilCurrent();
     return coordinators.topic !== undefined;
   }
 
   async #jobs(question: ShareQuery): Promise<PeekedJob[]> {
     if (!(await this.#hasState())) return [];
-    const { jobs } = await this.#patiently(() => this.#ask(this.#inspect, question));
+    const { jobs } = await this.#withRetries(() => this.#ask(this.#inspect, question));
     const found: PeekedJob[] = [];
     while (found.length < jobs.length) {
       const some = jobs.slice(found.length, found.length + HISTORIES_PER_CALL_MAX);
@@ -138,7 +138,7 @@ export class ShareAdmin {
     call: BrokerCall<ShareQuery, Response>,
     question: ShareQuery,
   ): Promise<Response> {
-    return call(leaderOf(this.#deps.image(), question), question, PATIENCE_MS);
+    return call(leaderOf(this.#deps.image(), question), question, RETRY_TIMEOUT_MS);
   }
 
   #call<Kind extends keyof ShareCalls>(
@@ -146,12 +146,12 @@ export class ShareAdmin {
     kind: Kind,
     request: ShareCalls[Kind][0],
   ): Promise<ShareCalls[Kind][1]> {
-    return this.#patiently(() => this.#deps.coordinators.call(group, kind, request));
+    return this.#withRetries(() => this.#deps.coordinators.call(group, kind, request));
   }
 
-  #patiently<Result>(call: () => Promise<Result>): Promise<Result> {
+  #withRetries<Result>(call: () => Promise<Result>): Promise<Result> {
     const { clock } = this.#deps;
-    const untilMs = clock.monotonicMs() + PATIENCE_MS;
+    const untilMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
     return retrying(this.#deps, () => clock.monotonicMs() < untilMs, call);
   }
 }

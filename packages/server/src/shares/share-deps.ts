@@ -6,7 +6,7 @@ import type { Now } from '@relevo/coordination/shard';
 import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Coordinators } from '../coordinators/coordinators.ts';
-import type { Standing } from '../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
@@ -21,7 +21,7 @@ export interface ShareDeps extends Pick<
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly producerIds: { take(): Promise<{ readonly id: number }> };
   readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;

@@ -82,11 +82,11 @@ export class StateStore {
   /** Fences earlier writers and loads the delayed jobs. Undefined: there is no state, and no `startOffset` to create it. */
   async open(
     startOffset: number | undefined,
-    goesOn: () => boolean,
+    shouldContinue: () => boolean,
   ): Promise<OpenedState | undefined> {
     const { coordinators, clock } = this.#deps;
     const { group } = this.#writer;
-    const { state } = await retrying(this.#deps, goesOn, () =>
+    const { state } = await retrying(this.#deps, shouldContinue, () =>
       coordinators.call(group, 'open', { ...this.#writer, startOffset }, CALL_DEADLINE_MS),
     );
     if (state === undefined) return undefined;
@@ -94,7 +94,7 @@ export class StateStore {
     const { delayed } = this.#jobs;
     for (let fromPage = 0; delayed.pageCount < state.pageCount;) {
       const request = { ...this.#writer, fromPage };
-      const pages = await retrying(this.#deps, goesOn, () =>
+      const pages = await retrying(this.#deps, shouldContinue, () =>
         coordinators.call(group, 'pages', request),
       );
       const last = pages.at(-1);
@@ -163,11 +163,11 @@ export class StateStore {
     this.#state = 'writing';
     if (isMutated('share-confirmed-before-stored')) this.#answer(() => true, undefined);
     this.#calledMs = clock.monotonicMs();
-    const goesOn = ({ message }: ApiError): boolean => {
+    const shouldContinue = ({ message }: ApiError): boolean => {
       this.#obstacle = message;
       return isOpen();
     };
-    await retrying(this.#deps, goesOn, () =>
+    await retrying(this.#deps, shouldContinue, () =>
       coordinators.call(group, 'write', request, CALL_DEADLINE_MS),
     );
     this.#obstacle = undefined;

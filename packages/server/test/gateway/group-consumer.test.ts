@@ -43,7 +43,7 @@ class Caller {
       brokerCalls,
       image,
       access: new Access(),
-      standing: { isCurrent: false },
+      freshness: { isCurrent: false },
       groupService: new GroupService({ access: new Access(), groups }),
       offsets: { find: () => new Promise<number>((resolve) => this.lookUps.push(resolve)) },
       relay: {

@@ -304,7 +304,7 @@ test('a call that stops at the end first sends what it has read from every leade
     const large = Array.from({ length: 300 }, () => BIG);
     await client.produce(1, 'spread', client.compressedBatch(large));
     // The empty partition is found to be at its end while the other's records wait for the client.
-    const mend = world.world.cut('broker-2', ['client']);
+    const repair = world.world.cut('broker-2', ['client']);
     const values: string[] = [];
     const end = (): void => void values.push('end');
     const from = { case: 'earliest', value: true } as const;
@@ -315,7 +315,7 @@ test('a call that stops at the end first sends what it has read from every leade
       { send: ({ records }) => !into(values).records(records), end, cancel: end },
     );
     await world.world.until('the first records have come', () => values.length > 0, 1_000);
-    mend();
+    repair();
     for (let turn = 0; turn < 20 && !values.includes('end'); turn++) {
       await world.world.sleep(1_000);
       call.onDrain?.();

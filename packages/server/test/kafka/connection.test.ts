@@ -71,12 +71,12 @@ class Door {
   readonly #produces: Produces;
 
   /** `isPipelined`: it is for producers, whose batches count as `BATCH_BYTES`. */
-  constructor({ isPipelined = false, inHandBytesMax = 1000 * MIB } = {}) {
+  constructor({ isPipelined = false, inFlightBytesMax = 1000 * MIB } = {}) {
     const clock = { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs };
     const partitions = { append: () => undefined };
     const metrics = new SimulatedMetrics();
     const open = { access: new Access(), topics: { refusal: () => undefined } };
-    this.#produces = new Produces({ ...open, clock, metrics, partitions, inHandBytesMax });
+    this.#produces = new Produces({ ...open, clock, metrics, partitions, inFlightBytesMax });
     this.#api = apiWithCallback({
       key: 12,
       request: HeartbeatRequestCodec,
@@ -184,7 +184,7 @@ test('large requests that arrive at the same time are completed one after the ot
 });
 
 test('while producers have too much in hand, new ones wait like the others', () => {
-  const door = new Door({ isPipelined: true, inHandBytesMax: 8 * BATCH_BYTES });
+  const door = new Door({ isPipelined: true, inFlightBytesMax: 8 * BATCH_BYTES });
   const batch = frameOf(BATCH_BYTES);
   const clients = Array.from({ length: 40 }, () => door.connect());
   for (const { connection } of clients) connection.onBytes(batch.subarray(0, 1000));
@@ -242,7 +242,7 @@ test('when clients leave too much unread, the one that is slow for the longest t
     door.answer();
     expect(socket.isPaused).toBe(true);
   }
-  const third = door.fetchBudget.responses.claim();
+  const third = door.fetchBudget.responses.reservation();
   third.set(12 * MIB - 100);
   expect(slow.map(({ socket }) => socket.isOpen)).toEqual([true, true]);
   slow[1]?.connection.onDrain();

@@ -337,7 +337,7 @@ test('a fetch returns what the leaders have', () => {
 test('records that find no room in the budget are fetched again when there is some', async () => {
   const cluster = new Cluster();
   const pool = cluster.fetchBudget.responses;
-  const others = pool.claim();
+  const others = pool.reservation();
   others.set(pool.bytesMax);
   cluster.leaders = [2, 2];
   const call = cluster.call<FetchResponse>(1, wanted);

@@ -108,7 +108,7 @@ export interface Broker {
 
 export interface WorldOptions {
   readonly authorizer?: Authorizer;
-  readonly inHandBytesMax?: number;
+  readonly inFlightBytesMax?: number;
   readonly throttleOf?: ThrottleOf;
   /** Default: no scrubbing. */
   readonly scrub?: PartitionManagerOptions['scrub'];
@@ -303,7 +303,7 @@ export class PartitionWorld {
           newDirectoryId: () =>
             uuidFromBytes(Uint8Array.of(...Array(15).fill(0), ++this.#directories)),
           // The tests inject faults into a log's own files, so there is no shared journal.
-          youngBytesMax: 0,
+          journalBackedBytesMax: 0,
         },
         { ...ports, codecs },
       );
@@ -361,7 +361,7 @@ export class PartitionWorld {
           },
         },
       );
-      const { inHandBytesMax, authorizer } = this.#options;
+      const { inFlightBytesMax, authorizer } = this.#options;
       const access = new Access(authorizer);
       const topics = knownTopics(() => broker.image, access);
       const deps = { ...ports, access, topics, partitions: manager };
@@ -375,7 +375,7 @@ export class PartitionWorld {
         listener: undefined,
         syncs: 0,
         manager,
-        produces: new Produces({ ...deps, inHandBytesMax }),
+        produces: new Produces({ ...deps, inFlightBytesMax }),
         fetches: new Fetches({ ...deps, fetchBudget: createFetchBudget(2 ** 30, ports) }),
         offsets: new Offsets(deps),
         topics,

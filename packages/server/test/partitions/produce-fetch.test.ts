@@ -130,7 +130,7 @@ describe('acknowledgements', () => {
       expect(own).toMatchObject({ error: 0, baseOffset: 2, syncedOn: [1] });
       const first = await Promise.race([silent, world.world.sleep(500).then(() => 'silent')]);
       expect(first).toBe('silent');
-      expect(world.broker(1).produces.inHandBytes).toBe(0);
+      expect(world.broker(1).produces.inFlightBytes).toBe(0);
     }));
 
   test('time out with an unknown outcome if the replicas do not confirm', async () => {
@@ -207,7 +207,7 @@ describe('acknowledgements', () => {
 
 test('producers are paused while there are too many unanswered bytes, and resume later', async () => {
   const limit = 1_000_000;
-  const world = new PartitionWorld(1, { inHandBytesMax: limit });
+  const world = new PartitionWorld(1, { inFlightBytesMax: limit });
   await world.run(async () => {
     await world.boot(1, 2);
     world.createTopic('orders', [[1, 2]]);
@@ -225,13 +225,13 @@ test('producers are paused while there are too many unanswered bytes, and resume
         .then((answer) => answers.push(answer));
     }
     await world.world.sleep(400);
-    const { inHandBytes } = world.broker(1).produces;
-    expect(inHandBytes).toBeGreaterThan(limit * 0.9);
-    expect(inHandBytes).toBeLessThan(limit + 40_000);
+    const { inFlightBytes } = world.broker(1).produces;
+    expect(inFlightBytes).toBeGreaterThan(limit * 0.9);
+    expect(inFlightBytes).toBeLessThan(limit + 40_000);
     world.process(2).resume();
     await world.world.until('all are answered', () => answers.length === 90, 60_000);
     expect(answers.every(({ error }) => error === 0)).toBe(true);
-    expect(world.broker(1).produces.inHandBytes).toBe(0);
+    expect(world.broker(1).produces.inFlightBytes).toBe(0);
   });
 });
 

@@ -84,14 +84,14 @@ export function durableJournal(root: DirectoryNode): JournalReader {
   const files = numberedFiles(root, journalNumber);
   const known = journals.get(root);
   // The order of the entries matters, so only the last file may have grown.
-  const goesOn = known?.read.every(
+  const isContinuation = known?.read.every(
     ({ file, rewrites, position }, at, { length }) =>
       file === files[at]?.[1] &&
       file.rewrites === rewrites &&
       (position === file.size || at === length - 1),
   );
   const journal =
-    known && goesOn === true ? known : { reader: new JournalReader(crc32c), read: [] };
+    known && isContinuation === true ? known : { reader: new JournalReader(crc32c), read: [] };
   journals.set(root, journal);
   for (const [at, [number, file]] of files.entries()) {
     const read = (journal.read[at] ??= unread(file));

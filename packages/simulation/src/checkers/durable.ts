@@ -107,13 +107,14 @@ function durablePartition(
     durableDirectory(disk, directoryOf(dataDir, name)) ??
     durableDirectory(disk, `${dataDir}/${digest}`);
   if (directory === undefined) {
-    if (journaled?.isYoung !== true) return undefined;
+    if (journaled?.isJournalBacked !== true) return undefined;
     const { topicId, entries } = journaled;
     return { topicId, ...joined([[0, NO_FILE]], entries, 0) };
   }
   const topicId = /topic_id: (\S{22})/.exec(durableText(directory, METADATA_FILE) ?? '')?.[1];
   if (topicId === undefined) return undefined;
-  const entries = journaled?.topicId === topicId && !journaled.isYoung ? journaled.entries : [];
+  const entries =
+    journaled?.topicId === topicId && !journaled.isJournalBacked ? journaled.entries : [];
   const stated = durableText(root, LOG_STARTS_FILE)?.split(`\n${topic} ${partition} `)[1];
   const logStart = /^\d+(?=\n)/.exec(stated ?? '')?.[0];
   const log = durableLog(directory, Number(logStart ?? 0), entries);

@@ -151,7 +151,7 @@ export function watchAppends(
     if (!JOURNAL.test(path)) return;
     scanEntries(bytes, crc32c, {
       entry: ({ name }, { kind, records }) => {
-        if (kind === 'young') listener(name, records);
+        if (kind === 'journalBacked') listener(name, records);
       },
       bad: () => world.fail(new Error(`${path}: a write is not a whole entry`)),
     });

@@ -27,9 +27,9 @@ interface StoredBatch {
 /** The whole batches of a partition on one disk, in order: those of its segments, then those that only the journal has. */
 export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
   const directory = directoryOf(dataDir, name);
-  const isYoung = disk.lookup(directory) === undefined;
+  const isJournalBacked = disk.lookup(directory) === undefined;
   const isOnlyCopy = ({ segment, position }: Entry): boolean => {
-    if (segment === undefined) return isYoung;
+    if (segment === undefined) return isJournalBacked;
     const file = disk.lookup(`${directory}/${offsetFileName(segment, LOG_SUFFIX)}`);
     return file?.kind === 'file' && position >= file.visible.size;
   };

@@ -134,11 +134,11 @@ async function latePointer(drill: Drill): Promise<void> {
   const stalled = stallUpload(drill, 100);
   await drill.createTopic([1, 2, 0], TIERED);
   await stalled;
-  const mend = drill.world.cut(hostOf(1), drill.cluster.hosts);
+  const repair = drill.world.cut(hostOf(1), drill.cluster.hosts);
   await drill.untilLedBy(2);
   await drill.send(3);
   await untilUploaded(drill);
-  mend();
+  repair();
   await drill.untilWhole();
   await untilUploaded(drill);
 }

@@ -41,9 +41,9 @@ async function staleFetch(drill: Drill): Promise<void> {
     topics: [fetchTopic({ topic: TOPIC, partitions })],
   });
   const { sessionId } = await kafka.call(1, FetchApi, full);
-  const mend = drill.cut(1, 0);
+  const repair = drill.cut(1, 0);
   await drill.untilLedBy(2);
-  mend();
+  repair();
   await drill.untilLedBy(1);
   await drill.send();
   const incremental = fetchRequest({ sessionId, sessionEpoch: 1 });
@@ -61,10 +61,10 @@ async function unawareLeader(drill: Drill): Promise<void> {
   const kafka = (await KafkaClients.start(drill.world)).connect('reader');
   await kafka.refresh([TOPIC]);
   drill.cluster.process(old).disk.hang(/quorum/);
-  const mend = drill.cut(old, controller);
+  const repair = drill.cut(old, controller);
   await drill.untilLedBy(next);
   await drill.send(3);
-  mend();
+  repair();
   await drill.world.sleep(2_000);
   const partitions = [fetchPartition({ partitionMaxBytes: 2 ** 20 })];
   const topics = [fetchTopic({ topic: TOPIC, topicId: kafka.topicId(TOPIC), partitions })];

@@ -72,7 +72,7 @@ async function lateRebalance(drill: Drill): Promise<void> {
   // Without a quorum, nobody replaces the coordinator.
   const cuts = drill.cluster.ids.map((id) => drill.cut(id, (id + 1) % 3));
   await drill.world.sleep(4_000);
-  for (const mend of cuts) mend();
+  for (const repair of cuts) repair();
   await drill.within('the rebalance ends', joined);
 }
 

@@ -10,20 +10,20 @@ import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
 /** A broker that is cut off from the controller goes on leading. */
-const PATIENT = { 'broker.session.timeout.ms': '20000' };
+const LONG_TIMEOUTS = { 'broker.session.timeout.ms': '20000' };
 const CANCEL: readonly number[] = [];
 
 type Move = (replicas: readonly number[], through?: number) => Promise<ErrorCode>;
 
 export const MOVE_DRILLS: Readonly<Record<string, DrillScript>> = {
-  'removed-and-added': { ...withMoves(removedAndAdded), settings: PATIENT },
-  'early-new-replica': { ...withMoves(earlyNewReplica), settings: PATIENT },
+  'removed-and-added': { ...withMoves(removedAndAdded), settings: LONG_TIMEOUTS },
+  'early-new-replica': { ...withMoves(earlyNewReplica), settings: LONG_TIMEOUTS },
   'interrupted-deletion': withMoves(interruptedDeletion),
   'late-cancel': withMoves(lateCancel),
   'late-move': withMoves(lateMove),
-  'removed-leader': { ...withMoves(removedLeader), settings: PATIENT },
-  'unaware-former-leader': { ...withMoves(unawareFormerLeader), settings: PATIENT },
-  'cancel-removes-leader': { ...withMoves(cancelRemovesLeader), settings: PATIENT },
+  'removed-leader': { ...withMoves(removedLeader), settings: LONG_TIMEOUTS },
+  'unaware-former-leader': { ...withMoves(unawareFormerLeader), settings: LONG_TIMEOUTS },
+  'cancel-removes-leader': { ...withMoves(cancelRemovesLeader), settings: LONG_TIMEOUTS },
 };
 
 /** By default it asks the controller's own broker, which no drill cuts off from it. */
@@ -51,31 +51,31 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
 async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1]);
-  let mendFollower = drill.cut(1, 2);
+  let reconnectFollower = drill.cut(1, 2);
   await move([1, 2]);
   await world.sleep(200);
-  const mendController = drill.cut(1, 0);
-  mendFollower();
+  const reconnectController = drill.cut(1, 0);
+  reconnectFollower();
   await drill.until('the new replica has caught up', () => drill.hasAll(2));
   await world.sleep(200);
-  mendFollower = drill.cut(1, 2);
+  reconnectFollower = drill.cut(1, 2);
   await move(CANCEL);
   await drill.until('it has deleted its log', () => !drill.hasAll(2));
   await move([1, 2]);
   await world.sleep(2_000);
-  mendController();
+  reconnectController();
   await world.sleep(3_000);
-  mendFollower();
+  reconnectFollower();
   await drill.untilWhole();
 }
 
 /** The new replica of an idle partition learns of the move before the leader does. */
 async function earlyNewReplica(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1]);
-  const mend = drill.cut(1, 0);
+  const repair = drill.cut(1, 0);
   await move([1, 2]);
   await drill.world.sleep(500);
-  mend();
+  repair();
   await drill.untilInSync(2);
 }
 
@@ -154,7 +154,7 @@ async function cancelRemovesLeader(drill: Drill, move: Move): Promise<void> {
 /** Broker 1 leads, and hears nothing of `remove`. It is asked for the end of its log while clients write (P7). */
 async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Promise<void> {
   const { world, cluster } = drill;
-  const mend = world.cut(hostOf(1), [hostOf(0), 'client']);
+  const repair = world.cut(hostOf(1), [hostOf(0), 'client']);
   world.network.breakConnections('client', hostOf(1));
   await remove();
   const sent = drill.send();
@@ -162,7 +162,7 @@ async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Prom
     cluster.monitor.partitions.probe(1);
     await world.sleep(100);
   }
-  mend();
+  repair();
   await sent;
   await drill.until('the move is done', () => !drill.partition.replicas.includes(1));
   await drill.untilWhole();

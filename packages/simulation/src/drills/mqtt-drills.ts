@@ -45,10 +45,10 @@ async function laggingRetained(drill: Drill): Promise<void> {
   };
   await retain('old');
   await drill.world.sleep(200);
-  const mend = drill.cut(coordinator, leader);
+  const repair = drill.cut(coordinator, leader);
   await retain('new');
   device.subscribe('state', 1);
-  await drill.world.sleep(300).then(mend);
+  await drill.world.sleep(300).then(repair);
   const { received } = defined(device.actor.stage.history.sessions[0], 'the session');
   await drill.until('the retained message arrives', () => received.length > 0);
   check(received[0]?.payload === 'new', 'D5: the lamp gets the old value');

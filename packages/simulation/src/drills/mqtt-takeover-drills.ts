@@ -65,13 +65,13 @@ async function frozenPublish(drill: Drill): Promise<void> {
 async function delayedPublish(drill: Drill): Promise<void> {
   await drill.createTopic([LEADER]);
   const links = await announce(drill, FIRST, NAMED, 'first');
-  const mend = drill.cut(FIRST, LEADER);
+  const repair = drill.cut(FIRST, LEADER);
   for (const link of links) link.publish('old');
   await drill.world.sleep(100);
   drill.cluster.process(FIRST).pause();
   await drill.world.sleep(1_700);
   await announce(drill, NEXT, NAMED, 'new');
-  mend();
+  repair();
   await drill.world.sleep(3_000);
   drill.cluster.process(FIRST).resume();
   await checkEnds(drill, NAMED, 'new');

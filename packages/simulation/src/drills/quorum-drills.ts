@@ -39,9 +39,9 @@ async function deafController(drill: Drill): Promise<void> {
 async function deafVoter(drill: Drill): Promise<void> {
   const [leader, deaf] = drill.roles();
   const { term } = drill.quorum(leader);
-  const mend = drill.cluster.cut(deaf, { out: false, into: true });
+  const repair = drill.cluster.cut(deaf, { out: false, into: true });
   await drill.world.sleep(CUT_MS);
-  mend();
+  repair();
   await drill.world.sleep(CUT_MS);
   check(drill.quorum(leader).term === term, `needless-election: node ${deaf} ended term ${term}`);
 }

@@ -77,9 +77,9 @@ async function fastElections(drill: Drill): Promise<void> {
 /** A replaced leader comes back with a record that no other replica has. It must only truncate its log. */
 async function unreplicatedTail(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  const mend = drill.cluster.cut(1, { out: true, into: true }, []);
+  const repair = drill.cluster.cut(1, { out: true, into: true }, []);
   await drill.send(2);
-  mend();
+  repair();
   const { level, event } = await drill.world.untilLogged(
     (line) => line.level === 'error' || line.event === 'truncated to follow the leader',
     30_000,
@@ -91,10 +91,10 @@ async function unreplicatedTail(drill: Drill): Promise<void> {
 /** A leader wants to drop a follower, but cannot reach the controller. */
 async function pendingShrink(drill: Drill): Promise<void> {
   await drill.createTopic([1, 0, 2]);
-  const mend = drill.cut(1, 0);
+  const repair = drill.cut(1, 0);
   // The second record comes while the proposal is pending.
   await Promise.all([drill.send(), drill.world.sleep(900).then(() => drill.send())]);
-  mend();
+  repair();
   await drill.untilWhole();
 }
 
@@ -102,19 +102,19 @@ async function pendingShrink(drill: Drill): Promise<void> {
 async function lateProposal(drill: Drill): Promise<void> {
   const { world } = drill;
   await drill.createTopic([1, 2], { 'min.insync.replicas': 1 });
-  let mendFollower = drill.cut(1, 2);
+  let reconnectFollower = drill.cut(1, 2);
   await drill.send();
-  const mendController = drill.cut(1, 0);
-  mendFollower();
+  const reconnectController = drill.cut(1, 0);
+  reconnectFollower();
   await drill.until('the follower has caught up', () => drill.hasAll(2));
   await world.sleep(200);
-  mendFollower = drill.cut(1, 2);
+  reconnectFollower = drill.cut(1, 2);
   await drill.kill(2);
   drill.wipeDisk(2);
   await drill.boot(2);
-  mendController();
+  reconnectController();
   await world.sleep(2_000);
-  mendFollower();
+  reconnectFollower();
   await drill.untilWhole();
 }
 
@@ -133,22 +133,22 @@ async function allReplicasDown(drill: Drill): Promise<void> {
 async function gaveWay(drill: Drill): Promise<void> {
   const { world, cluster } = drill;
   await drill.createTopic([1, 2]);
-  let mend = drill.cut(1, 2);
+  let repair = drill.cut(1, 2);
   const sent = drill.send();
   await world.sleep(200);
   await drill.kill(2);
   await drill.kill(1);
-  mend();
+  repair();
   await drill.boot(2);
   await drill.untilInSync(1);
   await drill.untilLedBy(2);
   cluster.boot(1);
   await drill.until('the longer log leads', () => drill.leads(1));
   // It cannot add the other replica to the in-sync set any more.
-  mend = drill.cut(1, 0);
+  repair = drill.cut(1, 0);
   await world.sleep(500);
   await drill.kill(1);
-  mend();
+  repair();
   drill.wipeDisk(1);
   await drill.boot(1);
   check(drill.partition.leader !== -1, 'liveness: the only intact replica does not lead');
@@ -218,10 +218,10 @@ async function handBack(drill: Drill): Promise<void> {
 /** The controller hears the leader, but the leader hears nobody. It must be replaced when its session ends. */
 async function deafLeader(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  const mend = drill.cluster.cut(1, { out: false, into: true });
+  const repair = drill.cluster.cut(1, { out: false, into: true });
   await drill.world.sleep(3_000);
   check(drill.partition.leader !== 1, 'liveness: a broker that hears nobody still leads');
-  mend();
+  repair();
   await drill.untilWhole();
 }
 

@@ -179,7 +179,7 @@ class History {
   /** Another program takes all space at once, the reserve too. */
   async #fillDisk(log: PartitionLog, model: Model): Promise<void> {
     await this.#world.sleep(0);
-    const hitsJournal = this.#prng.chance(0.5) && !log.isYoung;
+    const hitsJournal = this.#prng.chance(0.5) && !log.isJournalBacked;
     this.#mayBeTorn ||= hitsJournal;
     const path = hitsJournal ? /\.log$|journal/ : /\.log$/;
     this.#disk.fail({ operation: 'write', code: 'FULL', path, times: Infinity });
@@ -194,7 +194,7 @@ class History {
       await unless('diskFull', act);
     }
     await this.#checkReads(log, model);
-    const reopens = this.#prng.chance(0.3) && !log.isYoung;
+    const reopens = this.#prng.chance(0.3) && !log.isJournalBacked;
     if (reopens) {
       await this.#directory.drop(model.name);
       await unless('diskFull', () => this.#open(model));
@@ -253,10 +253,10 @@ class History {
   }
 
   #boot(): LogDirectory {
-    const youngBytesMax = this.#prng.pick([2 ** 20, 2 ** 20, 2000, 0]);
+    const journalBackedBytesMax = this.#prng.pick([2 ** 20, 2 ** 20, 2000, 0]);
     const identity = { brokerId: brokerId(1), clusterId: 'one', newDirectoryId: () => FIRST_ID };
     return LogDirectory.open(
-      { root: ROOT, youngBytesMax, ...identity },
+      { root: ROOT, journalBackedBytesMax, ...identity },
       { disk: this.#disk.port(this.#owner), crc32c, logger, clock: { monotonicMs: () => 0 } },
     );
   }

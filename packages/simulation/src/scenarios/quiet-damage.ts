@@ -23,7 +23,7 @@ const REPLICAS: readonly number[] = [0, 1, 2];
 /** A replica that is damaged repeatedly is copied again after delays that double, starting at 10 s. */
 const WHOLE_WITHIN_MS = 180_000;
 const LEAVES = 'a replica is offline';
-const GOES_ON = 'a damaged replica stays in use: no other replica can replace it';
+const STAYS_IN_USE = 'a damaged replica stays in use: no other replica can replace it';
 const NO_COPY = 'no intact copy of damaged records was found';
 const REPAIRED = 'repaired a damaged segment';
 
@@ -98,15 +98,15 @@ export const quietDamageRun: Scenario = scripted('quiet-damage', async ({ world,
     flipInBatch(cluster, victim, partitionName(TOPIC, 0), prng);
     // The flip is in records that the other replicas have. They do not get what is written now.
     if (mayWrite) await write(0, 10);
-    const goesOn = leads || isRepaired ? away.length === 2 : 2 - away.length < minIsr;
-    const [waits, ends] = isRepaired ? [NO_COPY, REPAIRED] : [GOES_ON, LEAVES];
-    await untilLogged(victim, goesOn ? waits : ends);
-    if (goesOn) await checkKeepsServing(victim, mayWrite);
+    const staysInUse = leads || isRepaired ? away.length === 2 : 2 - away.length < minIsr;
+    const [waits, ends] = isRepaired ? [NO_COPY, REPAIRED] : [STAYS_IN_USE, LEAVES];
+    await untilLogged(victim, staysInUse ? waits : ends);
+    if (staysInUse) await checkKeepsServing(victim, mayWrite);
     for (const id of prng.chance(0.5) ? away : away.toReversed()) {
       cluster.boot(id);
       if (prng.chance(0.5)) await world.sleep(prng.integer(0, 5000));
     }
-    if (goesOn) await untilLogged(victim, ends);
+    if (staysInUse) await untilLogged(victim, ends);
     await cluster.untilWhole(WHOLE_WITHIN_MS);
     check(
       fresh.length === 0,

@@ -14,7 +14,7 @@ import {
   committedOffset,
   fetchOffsetsRequest,
 } from '@relevo/rpc/gen/client/groups';
-import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/floor-sender';
+import { REPORT_INTERVAL_MS } from '@relevo/server/coordinators/min-offset-sender';
 import { check } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { WITHIN_MS } from '../cluster/simulated-cluster.ts';

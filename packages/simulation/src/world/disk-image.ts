@@ -265,9 +265,9 @@ function crashFile(file: FileNode, mode: CrashMode, prng: Prng): void {
 }
 
 function crashChange(bytes: GrowingBytes, change: FileChange, prng: Prng): void {
-  const fate = prng.pick(['kept', 'lost', 'torn']);
-  if (fate === 'kept') applyToFile(bytes, change);
-  else if (fate === 'torn') tear(bytes, change, prng);
+  const outcome = prng.pick(['kept', 'lost', 'torn']);
+  if (outcome === 'kept') applyToFile(bytes, change);
+  else if (outcome === 'torn') tear(bytes, change, prng);
 }
 
 /**

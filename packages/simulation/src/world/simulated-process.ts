@@ -139,8 +139,12 @@ export class SimulatedProcess {
             `kills and power cuts: ${this.disk.tails.size > 0 ? 'with' : 'no'} tails`,
           );
         this.disk.tails.clear();
-        const fate = options.unsynced === 'lose' ? this.disk.crash() : 'page cache kept';
-        this.#deps.note('kill', this.name, `${options.silent === true ? 'silent, ' : ''}${fate}`);
+        const outcome = options.unsynced === 'lose' ? this.disk.crash() : 'page cache kept';
+        this.#deps.note(
+          'kill',
+          this.name,
+          `${options.silent === true ? 'silent, ' : ''}${outcome}`,
+        );
       });
     });
   }

@@ -22,7 +22,7 @@ export interface StoreRequest {
 }
 
 /** What becomes of a request. Times count from the call. */
-export interface Fate {
+export interface Outcome {
   /** Undefined: the request has no effect. Only a request that fails can take effect after its answer. */
   readonly effectMs?: number;
   readonly answerMs: number;
@@ -78,7 +78,7 @@ export class SimulatedStore {
   pending = 0;
   readonly #world: World;
   readonly #prng: Prng;
-  readonly #rules = new Set<(request: StoreRequest) => Fate | undefined>();
+  readonly #rules = new Set<(request: StoreRequest) => Outcome | undefined>();
 
   constructor(world: World) {
     this.#world = world;
@@ -97,23 +97,23 @@ export class SimulatedStore {
   }
 
   /** Lets `rule` decide the fate of new requests, until the returned function is called. */
-  intercept(rule: (request: StoreRequest) => Fate | undefined): () => void {
+  intercept(rule: (request: StoreRequest) => Outcome | undefined): () => void {
     this.#rules.add(rule);
     return () => void this.#rules.delete(rule);
   }
 
   /** Fails the requests of `host`, or of all hosts, until the returned function is called. */
-  outage({ host, ...fate }: Partial<Fate> & { host?: string | undefined } = {}): () => void {
+  outage({ host, ...outcome }: Partial<Outcome> & { host?: string | undefined } = {}): () => void {
     return this.intercept((request) =>
       host === undefined || host === request.host
-        ? { answerMs: 20, error: 'UNAVAILABLE', ...fate }
+        ? { answerMs: 20, error: 'UNAVAILABLE', ...outcome }
         : undefined,
     );
   }
 
   /** Applies other faults to some requests, until the returned function is called. */
   degrade(faults: StoreFaults, isHit: (request: StoreRequest) => boolean): () => void {
-    return this.intercept((request) => (isHit(request) ? this.#drawFate(faults) : undefined));
+    return this.intercept((request) => (isHit(request) ? this.#drawOutcome(faults) : undefined));
   }
 
   /** The store as the running process of this host sees it. */
@@ -129,8 +129,8 @@ export class SimulatedStore {
         await this.#call(owner, 'put', key, () => this.objects.set(key, bytes())).finally(bytes);
       },
       get: async (key, range) => {
-        const found = await this.#call(owner, 'get', key, (fate) => ({
-          ...fate,
+        const found = await this.#call(owner, 'get', key, (outcome) => ({
+          ...outcome,
           object: this.objects.get(key),
         }));
         const bytes = read(key, found?.object, range);
@@ -165,12 +165,12 @@ export class SimulatedStore {
     owner: EventOwner,
     operation: StoreRequest['operation'],
     key: string,
-    effect: (fate: Fate) => Result,
+    effect: (outcome: Outcome) => Result,
   ): Promise<Result | undefined> {
     const { scheduler } = this.#world;
     const request = { host: owner.host, operation, key };
-    const fate = this.#fateOf(request);
-    const { effectMs, answerMs, error } = fate;
+    const outcome = this.#outcomeOf(request);
+    const { effectMs, answerMs, error } = outcome;
     assert(error !== undefined || (effectMs ?? Infinity) <= answerMs, 'success needs an effect');
     this.requests[operation]++;
     let result: Result | undefined;
@@ -181,7 +181,7 @@ export class SimulatedStore {
         if (operation === 'put' || operation === 'delete')
           this.#world.note('store', owner.host, `${operation} ${key}`);
         for (const listener of this.listeners) listener(request);
-        result = effect(fate);
+        result = effect(outcome);
       });
     }
     return new Promise((resolve, reject) => {
@@ -191,15 +191,15 @@ export class SimulatedStore {
     });
   }
 
-  #fateOf(request: StoreRequest): Fate {
+  #outcomeOf(request: StoreRequest): Outcome {
     for (const rule of this.#rules) {
-      const fate = rule(request);
-      if (fate !== undefined) return fate;
+      const outcome = rule(request);
+      if (outcome !== undefined) return outcome;
     }
-    return this.#drawFate(this.faults);
+    return this.#drawOutcome(this.faults);
   }
 
-  #drawFate(faults: StoreFaults): Fate {
+  #drawOutcome(faults: StoreFaults): Outcome {
     const { latencyMs, failureChance, lostAnswerChance, stallChance, lateMaxMs } = faults;
     const prng = this.#prng;
     const lateMs = (chance: number): number =>

@@ -219,9 +219,9 @@ export class FileSet {
     for (const { id, form, modifiedMs } of rotation.copies)
       if (form !== 'numbered' || (follow && Date.now() - modifiedMs < flushAfter)) copies.add(id);
     for (const member of log.members) {
-      const [{ position, id, fate }, heir] = [member, rotation.heirs.get(member)];
+      const [{ position, id, status }, heir] = [member, rotation.heirs.get(member)];
       const tail = this.#known.tails.get(id ?? '');
-      if (heir || fate === 'finished') await this.#known.drop(position, tail);
+      if (heir || status === 'finished') await this.#known.drop(position, tail);
       if (heir && isInPlace(member))
         logger.warn(
           'a file was truncated, and is read on in its copy; lines written between the two steps may be lost',
@@ -233,7 +233,7 @@ export class FileSet {
           'a file was truncated or overwritten, and is read from its start; what was not read before is lost',
           { path: position.path, offset: offsetOf(position) },
         );
-        if (fate === 'truncated' && rotation.missed.length > 0)
+        if (status === 'truncated' && rotation.missed.length > 0)
           await this.#known.drop(position, tail);
         else {
           const cursor = position.cursor && restarted(position.cursor);

@@ -58,14 +58,15 @@ export class KnownFiles {
     const ids = new Set([...listed.values()].map(({ id }) => id));
     const members = [...this.unclaimed.values()].map((position): Member => ({
       position,
-      fate: 'lost',
+      status: 'lost',
     }));
     for (const tail of this.tails.values()) {
       const { id, position, content } = tail;
-      let fate: Member['fate'] = ids.has(id) ? 'renamed' : 'deleted';
-      if (listed.get(position.path)?.id === id) fate = tail.isOverwritten ? 'truncated' : 'current';
-      else if (!ids.has(id) && (await tail.isAbandoned())) fate = 'finished';
-      members.push({ position, id, content, fate });
+      let status: Member['status'] = ids.has(id) ? 'renamed' : 'deleted';
+      if (listed.get(position.path)?.id === id)
+        status = tail.isOverwritten ? 'truncated' : 'current';
+      else if (!ids.has(id) && (await tail.isAbandoned())) status = 'finished';
+      members.push({ position, id, content, status });
     }
     const logs = new Map<string, Member[]>();
     for (const member of members.sort(bySequence)) {

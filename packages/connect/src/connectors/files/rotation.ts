@@ -24,7 +24,7 @@ export interface Rotated extends Listed {
 export interface Member {
   readonly position: Position;
   /** `deleted` is still being read, and `finished` was read to its end. `lost` has gone while no worker ran. */
-  readonly fate: 'current' | 'truncated' | 'renamed' | 'deleted' | 'finished' | 'lost';
+  readonly status: 'current' | 'truncated' | 'renamed' | 'deleted' | 'finished' | 'lost';
   /** A lost file has neither. */
   readonly id?: string;
   readonly content?: Content;
@@ -50,7 +50,8 @@ export interface Rotation {
 /** Undefined: it cannot be read, or it is still being compressed. */
 type Open = (file: Listed) => Promise<Content | undefined>;
 
-export const isInPlace = ({ fate }: Member): boolean => fate === 'current' || fate === 'truncated';
+export const isInPlace = ({ status }: Member): boolean =>
+  status === 'current' || status === 'truncated';
 
 export const latestMs = ({ knownUntilMs = 0, modifiedMs, createdMs }: Position): number =>
   Math.max(knownUntilMs, modifiedMs ?? createdMs);
@@ -83,13 +84,13 @@ export class RotationFinder {
   }
 
   async #heirOf(member: Member): Promise<Rotated | undefined> {
-    const { position, fate } = member;
+    const { position, status } = member;
     const { cursor, knownUntilMs, createdMs, modifiedMs = createdMs } = position;
     const offset = offsetOf(position);
     // All files of a log may begin with the same header.
     const isDistinct = offset > 0 && (cursor?.lines ?? 0) > this.#settings.skipLines + 1;
-    if (fate === 'renamed' || fate === 'deleted') return undefined;
-    if (fate === 'current' && (isDistinct || knownUntilMs === undefined)) return undefined;
+    if (status === 'renamed' || status === 'deleted') return undefined;
+    if (status === 'current' && (isDistinct || knownUntilMs === undefined)) return undefined;
     if (position.missingSinceMs !== undefined && !(isDistinct && knownUntilMs !== undefined))
       return undefined;
     let shorter: Rotated | undefined;
@@ -106,23 +107,23 @@ export class RotationFinder {
       if ((offset === 0 || isInPlace(member)) && (await this.#isCopy(file, member))) continue;
       const { size, modifiedMs: writtenMs } = await content.state();
       if (size === 0 && (offset > 0 || isInPlace(member))) continue;
-      if (fate === 'finished' && size > ((await member.content?.state())?.size ?? size)) continue;
+      if (status === 'finished' && size > ((await member.content?.state())?.size ?? size)) continue;
       if (size >= offset && (!cursor || (await content.has(cursor)))) return file;
       // Lines that are written between the copy and the truncation may have been read, but are not in the copy.
       const isEarlier = Math.max(writtenMs, content.isPacked ? 0 : file.bornMs) <= modifiedMs;
-      if (fate !== 'current' && size < offset && isEarlier && this.#belongs(file, member))
+      if (status !== 'current' && size < offset && isEarlier && this.#belongs(file, member))
         shorter = file;
     }
     return shorter;
   }
 
   async #findMissed(newest: Member): Promise<void> {
-    const { position, fate, content } = newest;
+    const { position, status, content } = newest;
     const heir = this.#heirs.get(newest);
     // Earlier versions did not store the time, and have read the copies and archives of earlier rotations.
     const ownMs = position.modifiedMs ?? (heir ?? (await content?.state()))?.modifiedMs ?? 0;
     const sinceMs = Math.max(latestMs(position), ownMs, heir?.modifiedMs ?? 0);
-    const hasRotated = heir !== undefined || fate !== 'current';
+    const hasRotated = heir !== undefined || status !== 'current';
     for (const file of this.#unexplained()) {
       if (file.modifiedMs <= (position.knownUntilMs ?? 0)) continue;
       const isMissed = hasRotated && file.modifiedMs >= sinceMs && this.#belongs(file, newest);
@@ -146,7 +147,7 @@ export class RotationFinder {
   #belongs(file: Rotated, member: Member): boolean {
     const own = [...this.#log.rotated.filter((each) => each.isFollowed), ...this.#heirs.values()];
     if (file.form !== 'numbered' || own.some(({ form }) => form === 'numbered')) return true;
-    const hasVanished = !isInPlace(member) && member.fate !== 'renamed';
+    const hasVanished = !isInPlace(member) && member.status !== 'renamed';
     return hasVanished && !member.position.missingSinceMs && COMPRESSED.test(file.path);
   }
 
@@ -163,15 +164,14 @@ export class RotationFinder {
       return isCopy;
     }
     if (end.offset === 0) return seeker === undefined && this.#hasEmptyOriginal();
-    const originals: { content?: Content | undefined; fate?: Member['fate'] }[] = members.filter(
-      (member) => member.fate !== 'finished',
-    );
+    const originals: { content?: Content | undefined; status?: Member['status'] }[] =
+      members.filter((member) => member.status !== 'finished');
     for (const other of [...this.#heirs.values(), ...this.#missed, ...(current ? [current] : [])])
       originals.push({ content: await this.#open(other) });
-    for (const { content: original, fate } of originals) {
+    for (const { content: original, status } of originals) {
       if (original === undefined || original.isPacked || !(await original.has(end))) continue;
       // A writer may have gone on with the deleted file.
-      if (fate === 'deleted' || (await original.state()).size === end.offset) return true;
+      if (status === 'deleted' || (await original.state()).size === end.offset) return true;
     }
     return false;
   }
@@ -179,7 +179,7 @@ export class RotationFinder {
   /** An empty archive is kept for the empty file that it replaces, which would otherwise take that of a later file. */
   async #hasEmptyOriginal(): Promise<boolean> {
     const originals = this.#log.members
-      .filter(({ fate }) => fate === 'renamed' || fate === 'deleted')
+      .filter(({ status }) => status === 'renamed' || status === 'deleted')
       .map(({ content }) => content);
     for (const file of this.#missed) originals.push(await this.#open(file));
     for (const content of originals)
@@ -188,7 +188,7 @@ export class RotationFinder {
   }
 
   async #refuseUnreadable(member: Member, isNewest: boolean): Promise<void> {
-    const { position, fate, content } = member;
+    const { position, status, content } = member;
     const { rotated, isResumed } = this.#log;
     const archives = rotated.filter(
       (file) =>
@@ -200,8 +200,8 @@ export class RotationFinder {
     const heir = this.#heirs.get(member);
     const isUnread = offsetOf(position) === 0 && position.knownUntilMs !== undefined;
     let unread: Rotated[] = [];
-    if (fate === 'lost' || (isResumed && (fate === 'truncated' || (isNewest && isUnread)))) {
-      const hasRest = !heir && fate === 'lost' && offsetOf(position) < (position.size ?? 0);
+    if (status === 'lost' || (isResumed && (status === 'truncated' || (isNewest && isUnread)))) {
+      const hasRest = !heir && status === 'lost' && offsetOf(position) < (position.size ?? 0);
       unread = archives.filter(
         ({ modifiedMs }) =>
           modifiedMs > latestMs(position) || (hasRest && modifiedMs === position.modifiedMs),
@@ -210,7 +210,7 @@ export class RotationFinder {
       // The first of them has the lines of the file that is still open.
       const { modifiedMs } = await content.state();
       const later = archives.filter((file) => file.modifiedMs >= modifiedMs);
-      unread = later.slice(fate === 'renamed' ? 0 : 1);
+      unread = later.slice(status === 'renamed' ? 0 : 1);
     }
     if (unread.length > 0)
       throw new FatalError(

@@ -15,7 +15,7 @@ export class ProduceStream {
   #isBlocked = false;
   #isPaused = false;
   #isHalfClosed = false;
-  #inHand = 0;
+  #inFlight = 0;
 
   constructor(stream: MessageStream<ProduceResponse>) {
     this.#stream = stream;
@@ -23,12 +23,12 @@ export class ProduceStream {
 
   /** A request has arrived. */
   took(): void {
-    this.#inHand += 1;
+    this.#inFlight += 1;
   }
 
   /** A request is done. Undefined: the client wants no response. */
   settle(response: ProduceResponse | undefined): void {
-    this.#inHand -= 1;
+    this.#inFlight -= 1;
     if (response !== undefined && !this.#stream.send(response)) {
       this.#isBlocked = true;
       this.#review();
@@ -65,6 +65,6 @@ export class ProduceStream {
   }
 
   #endIfDone(): void {
-    if (this.#isHalfClosed && this.#inHand === 0) this.#stream.end();
+    if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
   }
 }

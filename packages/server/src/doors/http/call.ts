@@ -9,7 +9,7 @@ import type { ClusterServices } from '../../services/core/cluster-services.ts';
 import type { GroupServices } from '../../services/groups/create-group-services.ts';
 import type { InspectionServices } from '../../services/inspection/create-inspection.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
-import type { Claim } from '../../services/core/memory-pool.ts';
+import type { Reservation } from '../../services/core/memory-pool.ts';
 import type { Mirrors } from '../../services/mirrors/create-mirror-services.ts';
 import type { MqttServices } from '../../services/mqtt/create-mqtt.ts';
 import type { QueueAdmin } from '../../services/queues/queue-admin.ts';
@@ -50,7 +50,7 @@ export interface Call {
   /** The client is gone, has lost its login or a right, or the broker stops. */
   readonly signal: AbortSignal;
   /** Counts the records of the answer until it is sent. */
-  readonly claim: Claim;
+  readonly reservation: Reservation;
 }
 
 export interface StreamEvent<Data> {

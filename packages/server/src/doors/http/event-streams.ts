@@ -24,7 +24,7 @@ export class EventStreams {
   async send(
     events: AsyncIterable<StreamEvent<unknown>>,
     reply: FastifyReply,
-    { caller, signal, claim }: Call,
+    { caller, signal, reservation }: Call,
   ): Promise<void> {
     const { quotas, timers, logger } = this.#deps;
     const { raw } = reply;
@@ -42,15 +42,15 @@ export class EventStreams {
         const hasRoom = raw.write(bytes);
         const waitMs = quotas.charge(caller, 'consumer_byte_rate', bytes.length);
         if (hasRoom && waitMs === 0) continue;
-        const pageBytes = claim.bytes;
+        const pageBytes = reservation.bytes;
         // The event is in memory as a value, and as bytes.
-        claim.set(pageBytes + 2 * bytes.length);
-        claim.stalled(() => raw.destroy());
+        reservation.set(pageBytes + 2 * bytes.length);
+        reservation.stalled(() => raw.destroy());
         if (!hasRoom) await once(raw, 'drain', { signal });
         // A socket can drain without a turn of the event loop.
         await sleepOrYield(timers, waitMs);
-        claim.resumed();
-        claim.set(pageBytes);
+        reservation.resumed();
+        reservation.set(pageBytes);
       }
       signal.throwIfAborted();
     } catch (thrown) {

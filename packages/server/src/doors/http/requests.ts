@@ -18,8 +18,8 @@ import { apiSecurity, httpListenerName } from '../../config/listener-security.ts
 import type { ListenerSecurity } from '../../config/listener-security.ts';
 import { canonicalHost } from '../../services/core/caller.ts';
 import type { Caller } from '../../services/core/caller.ts';
-import type { Claim } from '../../services/core/memory-pool.ts';
-import { patiently } from '../../services/core/patience.ts';
+import type { Reservation } from '../../services/core/memory-pool.ts';
+import { withRetries } from '../../services/core/failover-retries.ts';
 import type { Applicant } from '../../services/security/logins.ts';
 import type { Login } from '../../services/security/sessions.ts';
 import { Bodies } from './bodies.ts';
@@ -70,7 +70,7 @@ export class Requests {
     return (reply, origin) =>
       this.#inSession(route, reply, origin, async (admitted) => {
         const { request } = reply;
-        const { caller, signal, claim } = admitted;
+        const { caller, signal, reservation } = admitted;
         await this.#throttle(
           caller,
           request.socket,
@@ -88,7 +88,7 @@ export class Requests {
         const input = readInput(request, body) as never;
         const handle = async (): Promise<unknown> => handler(input, call);
         const result = await (route.method === 'GET'
-          ? patiently(this.#deps, handle, signal)
+          ? withRetries(this.#deps, handle, signal)
           : handle());
         if (route.isStream)
           return this.#streams.send(result as AsyncIterable<StreamEvent<unknown>>, reply, call);
@@ -99,7 +99,7 @@ export class Requests {
         if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
         // A socket would keep a text and a copy of it.
         const bytes = Buffer.from(`${text}\n`);
-        claim.set(bytes.length);
+        reservation.set(bytes.length);
         return void reply.type('application/json; charset=utf-8').send(bytes);
       });
   }
@@ -117,7 +117,7 @@ export class Requests {
         const body = await this.#bodies.read(request.raw, reply.raw, bodyBytesMax);
         admitted.signal.throwIfAborted();
         const bytes = Buffer.from(await handler(request, { body, ...admitted }));
-        admitted.claim.set(bytes.length);
+        admitted.reservation.set(bytes.length);
         void reply.type(mediaType).send(bytes);
       });
   }
@@ -152,7 +152,7 @@ export class Requests {
     const onClose = (): void => ending.abort(invalid('the client has closed the connection'));
     const unwatch = whenClosed(raw, request.socket, onClose);
     this.#open.add(ending);
-    const claim = this.#deps.fetchBudget.responses.claim();
+    const reservation = this.#deps.fetchBudget.responses.reservation();
     try {
       await work({
         caller: { principal: session?.principal ?? ANONYMOUS, ...from },
@@ -160,13 +160,13 @@ export class Requests {
         login,
         headers,
         signal: ending.signal,
-        claim,
+        reservation,
       });
     } finally {
       unwatch();
       this.#open.delete(ending);
       session?.close();
-      releaseWhenSent(claim, raw, request.socket);
+      releaseWhenSent(reservation, raw, request.socket);
     }
   }
 
@@ -191,11 +191,11 @@ export class Requests {
   }
 }
 
-function releaseWhenSent(claim: Claim, response: ServerResponse, socket: Socket): void {
-  if (socket.destroyed || response.writableFinished) return claim.release();
-  whenClosed(response, socket, () => claim.release());
-  claim.stalled(() => {
+function releaseWhenSent(reservation: Reservation, response: ServerResponse, socket: Socket): void {
+  if (socket.destroyed || response.writableFinished) return reservation.release();
+  whenClosed(response, socket, () => reservation.release());
+  reservation.stalled(() => {
     socket.destroy();
-    claim.release();
+    reservation.release();
   });
 }

@@ -11,7 +11,7 @@ export const ARRIVING_BYTES_MAX: number = 64 * 1024 * 1024;
 export const UNCOUNTED_BYTES: number = 4 * 1024;
 /** A client must send this many bytes per ms, over this time, while others wait. */
 const RATE = 128;
-const PATIENCE_MS = 2_000;
+const RATE_WINDOW_MS = 2_000;
 
 export interface Arriving {
   /** Bytes of its request that have arrived. */
@@ -80,7 +80,7 @@ export class Arrivals {
       const forMs = nowMs - taken.seenMs;
       const isExcused = !isWanted || connection.isHeld || this.#waiting.has(connection);
       if (!isExcused && !taken.hasArrived) {
-        if (forMs < PATIENCE_MS) continue;
+        if (forMs < RATE_WINDOW_MS) continue;
         if (arrivedBytes - taken.seenBytes < forMs * RATE) {
           connection.close();
           continue;

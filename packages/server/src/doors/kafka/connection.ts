@@ -35,7 +35,7 @@ import { MalformedMessage } from '@relevo/kafka/versioned';
 import { canonicalHost } from '../../services/core/caller.ts';
 import type { Caller } from '../../services/core/caller.ts';
 import type { FetchBudget } from '../../services/core/fetch-budget.ts';
-import type { Claim } from '../../services/core/memory-pool.ts';
+import type { Reservation } from '../../services/core/memory-pool.ts';
 import type { ProducerOutlet } from '../../services/core/produces.ts';
 import { LOGIN_BYTES_MAX } from '../../services/security/logins.ts';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
@@ -106,7 +106,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly #pipeline = Symbol('pipeline');
   readonly #deps: ConnectionDeps;
   readonly #reader: FrameReader;
-  readonly #unread: Claim;
+  readonly #unread: Reservation;
   /** First those that have started, then those that wait. */
   readonly #queue: Pending[] = [];
   /** Nothing has arrived yet. */
@@ -141,7 +141,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   ) {
     this.#socket = socket;
     this.#deps = deps;
-    this.#unread = deps.fetchBudget.responses.claim();
+    this.#unread = deps.fetchBudget.responses.reservation();
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
     this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
     this.#throttle = new ClientThrottle(deps, () => this.#advance());

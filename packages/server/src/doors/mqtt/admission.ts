@@ -41,7 +41,7 @@ export async function logIn(
   }
   if (password === undefined || applicant.security.login !== 'sasl')
     return logins.implicit(applicant);
-  if (!logins.takesSecrets(applicant))
+  if (!logins.acceptsSecrets(applicant))
     throw refused(
       'passwords and tokens need TLS: turn it on, or set sasl.plaintext.secrets.allowed',
     );

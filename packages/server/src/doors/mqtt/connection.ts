@@ -75,7 +75,7 @@ export class Connection implements SocketEvents, OutboundEvents {
   #conversation: Conversation | undefined;
   /** Counted by `review`, so the time in which the broker itself stood still is not held against a client. */
   #waitedMs = 0;
-  #patienceMs = CONNECT_TIMEOUT_MS;
+  #waitLimitMs = CONNECT_TIMEOUT_MS;
 
   constructor(socket: Socket, deps: ConnectionDeps) {
     this.#socket = socket;
@@ -130,7 +130,7 @@ export class Connection implements SocketEvents, OutboundEvents {
 
   /** Call it every REVIEW_EVERY_MS. False: nothing is left of the connection. */
   review(): boolean {
-    const isLate = this.#waitedMs >= this.#patienceMs;
+    const isLate = this.#waitedMs >= this.#waitLimitMs;
     this.#waitedMs += REVIEW_EVERY_MS;
     if (this.#state === 'closed' && this.#flow === 'ended') {
       if (isLate) this.#deps.budget.forget(this);
@@ -310,9 +310,9 @@ export class Connection implements SocketEvents, OutboundEvents {
     }
   }
 
-  #wait(patienceMs: number): void {
+  #wait(waitLimitMs: number): void {
     this.#waitedMs = 0;
-    this.#patienceMs = patienceMs;
+    this.#waitLimitMs = waitLimitMs;
   }
 
   #setFlow(flow: 'reading' | 'paused'): void {

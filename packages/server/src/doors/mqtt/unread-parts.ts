@@ -1,10 +1,13 @@
 /** Counts what subscribers have not read towards the `FetchBudget`. They share large payloads, so each part counts once. */
 import type { Holder } from '@relevo/base/held-bytes';
-import type { Claim, MemoryPool } from '../../services/core/memory-pool.ts';
+import type { Reservation, MemoryPool } from '../../services/core/memory-pool.ts';
 
 export class UnreadParts {
   readonly #pool: MemoryPool;
-  readonly #parts = new Map<Uint8Array, { readonly claim: Claim; readonly clients: Set<Holder> }>();
+  readonly #parts = new Map<
+    Uint8Array,
+    { readonly reservation: Reservation; readonly clients: Set<Holder> }
+  >();
   readonly #byClient = new Map<Holder, Set<Uint8Array>>();
 
   constructor(pool: MemoryPool) {
@@ -14,11 +17,14 @@ export class UnreadParts {
   add(client: Holder, parts: readonly Uint8Array[]): void {
     for (const part of parts) {
       this.#byClient.set(client, (this.#byClient.get(client) ?? new Set()).add(part));
-      const unread = this.#parts.get(part) ?? { claim: this.#pool.claim(), clients: new Set() };
+      const unread = this.#parts.get(part) ?? {
+        reservation: this.#pool.reservation(),
+        clients: new Set(),
+      };
       this.#parts.set(part, unread);
       unread.clients.add(client);
-      unread.claim.set(part.length);
-      unread.claim.stalled(() => {
+      unread.reservation.set(part.length);
+      unread.reservation.stalled(() => {
         for (const slow of unread.clients) {
           this.remove(slow);
           slow.close();
@@ -33,7 +39,7 @@ export class UnreadParts {
       const unread = this.#parts.get(part);
       unread?.clients.delete(client);
       if (unread?.clients.size !== 0) continue;
-      unread.claim.release();
+      unread.reservation.release();
       this.#parts.delete(part);
     }
     this.#byClient.delete(client);

@@ -44,10 +44,10 @@ export class Balancing {
     caller: Caller,
     request: RequestOf<'planDecommission'>,
   ): AnswerOf<'planDecommission'> {
-    const { access, standing, image, controller } = this.#deps;
+    const { access, freshness, image, controller } = this.#deps;
     access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     if (levelOf(image().features, METADATA_VERSION) < VACANT_VOTES_LEVEL) {
       throw new ApiError(
         'UNSUPPORTED_VERSION',

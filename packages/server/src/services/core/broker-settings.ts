@@ -11,7 +11,7 @@ import { checkOwnRules, checkSettingName } from '../../config/setting-checks.ts'
 import { describeSettings } from '../../config/setting-descriptions.ts';
 import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Access } from './access.ts';
 import type { Admin } from './admin.ts';
 import type { Caller } from './caller.ts';
@@ -24,7 +24,7 @@ export interface BrokerSettingsDeps {
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'for'>;
   readonly admin: Pick<Admin, 'untilImage'>;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 export class BrokerSettings {
@@ -40,7 +40,7 @@ export class BrokerSettings {
     broker: number | undefined,
     names: readonly string[] = [],
   ): Promise<readonly DescribedBrokerSetting[]> {
-    const { access, settings, image, standing } = this.#deps;
+    const { access, settings, image, freshness } = this.#deps;
     access.check(caller, 'describeSettings', 'cluster');
     const own = settings.configured['node.id'];
     if (broker !== undefined && broker !== own) {
@@ -51,7 +51,7 @@ export class BrokerSettings {
     }
     const wanted = distinct('settings', names);
     for (const name of wanted) checkSettingName(name);
-    await standing.untilCurrent().catch((error: unknown) => {
+    await freshness.untilCurrent().catch((error: unknown) => {
       // Without a controller, the node still knows what it runs with.
       if (!(error instanceof ApiError)) throw error;
     });
@@ -69,10 +69,10 @@ export class BrokerSettings {
     wanted: WholeValues | ((present: PresentSettings) => WholeValues),
     validateOnly: boolean,
   ): Promise<void> {
-    const { access, image, controller, admin, standing } = this.#deps;
+    const { access, image, controller, admin, freshness } = this.#deps;
     access.check(caller, 'alterSettings', 'cluster');
     const owner = ownerOf(broker);
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     checkBrokerSettingsLevel(image());
     const stored = [...(image().brokerSettings.get(owner) ?? [])];
     const present = stored.map(([name, value]) => ({ name, value, isDefault: false }));

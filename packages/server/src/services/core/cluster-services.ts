@@ -3,7 +3,7 @@ import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
 import type { BrokerLifecycle } from '../../lifecycle/broker-lifecycle.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
 import type { NodeDeps } from '../../node-deps.ts';
 import { Admin } from './admin.ts';
@@ -29,7 +29,7 @@ export interface ClusterServicesDeps
     Pick<NodeDeps, 'certificates' | 'tlsRefusal'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
-  readonly standing: Standing;
+  readonly freshness: MetadataFreshness;
   /** Undefined: the node is not a broker. */
   readonly lifecycle: BrokerLifecycle | undefined;
   readonly health: Pick<NodeState, 'membership' | 'offline' | 'disk'> & {
@@ -56,12 +56,12 @@ export function createClusterServices(
   config: NodeConfig,
   deps: ClusterServicesDeps,
 ): ClusterServices {
-  const { publisher, standing, health, image } = deps;
+  const { publisher, freshness, health, image } = deps;
   const controllerId = (): number | undefined => publisher.controller()?.id;
   const admin = new Admin({
     ...deps,
     config,
-    untilCurrent: () => standing.untilCurrent(),
+    untilCurrent: () => freshness.untilCurrent(),
     nodeState: () => ({
       clockMs: deps.clock.wallMs(),
       controllerId: controllerId(),

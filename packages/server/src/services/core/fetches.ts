@@ -36,7 +36,7 @@ import type {
 import type { ClientPartition } from '../../peers/calls/records.ts';
 import type { Caller } from './caller.ts';
 import type { FetchBudget } from './fetch-budget.ts';
-import type { Claim } from './memory-pool.ts';
+import type { Reservation } from './memory-pool.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
 import { StoreWaits } from './store-waits.ts';
 import type { Topics } from './topics.ts';
@@ -147,7 +147,7 @@ interface Fetch extends WaitingFetch<HeldPartition> {
   readonly reply: FetchReply;
   readonly outlet: FetchOutlet | undefined;
   /** Counts the records until the reply. From then on, the client's protocol counts them. */
-  readonly claim: Claim;
+  readonly reservation: Reservation;
   /** It has waited for memory in vain. */
   isStarved: boolean;
   keys: readonly HeldPartition[];
@@ -279,7 +279,7 @@ export class Fetches {
       deadlineMs: sinceMs + waitMs,
       reply,
       outlet,
-      claim: this.#deps.fetchBudget.responses.claim(),
+      reservation: this.#deps.fetchBudget.responses.reservation(),
       isStarved: false,
       keys: [],
       missingBytes: 0,
@@ -292,7 +292,7 @@ export class Fetches {
     this.#serve(fetch);
     return () => {
       fetch.cancelled = true;
-      fetch.claim.release();
+      fetch.reservation.release();
       this.#purgatoryOf(request).remove(fetch);
     };
   }
@@ -306,7 +306,7 @@ export class Fetches {
   readonly #serve = (fetch: Fetch): void => {
     if (fetch.cancelled || this.#closed) return;
     if (fetch.outlet?.isBlocked === true) {
-      fetch.claim.release();
+      fetch.reservation.release();
       fetch.outlet.hold(() => this.#serve(fetch));
       return;
     }
@@ -321,7 +321,7 @@ export class Fetches {
     };
     if (found.lackedBytes > 0 && found.bytes === 0 && !found.mustRespond && !fetch.cancelled) {
       release();
-      void fetch.claim.wait(found.lackedBytes).then((hasRoom) => {
+      void fetch.reservation.wait(found.lackedBytes).then((hasRoom) => {
         fetch.isStarved = !hasRoom;
         this.#serve(fetch);
       });
@@ -357,11 +357,11 @@ export class Fetches {
       try {
         fetch.reply(parts, release);
       } finally {
-        fetch.claim.release();
+        fetch.reservation.release();
       }
       return true;
     }
-    fetch.claim.release();
+    fetch.reservation.release();
     // More may have been committed during an asynchronous read.
     if (found.parts.some((part) => this.#hasMoved(request, part))) {
       this.#serve(fetch);
@@ -430,7 +430,7 @@ export class Fetches {
   }
 
   #readLog(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
-    const { request, claim, caller } = fetch;
+    const { request, reservation, caller } = fetch;
     const { bytes, abortedBytes, memory } = found;
     const mayRead = found.lackedBytes === 0 && !fetch.isStarved;
     const { upTo = 'committed', skipsEmpty, rack } = request;
@@ -442,7 +442,7 @@ export class Fetches {
     const allocate = (length: number): Uint8Array | undefined => {
       // A large batch is read twice, and the size of the first attempt varies. It must not count.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
-      if (fetch.cancelled || (needed > claim.bytes && !claim.trySet(needed))) {
+      if (fetch.cancelled || (needed > reservation.bytes && !reservation.trySet(needed))) {
         found.lackedBytes = needed;
         return undefined;
       }

@@ -30,7 +30,7 @@ export interface PoolOptions {
 }
 
 /** The memory of one reader. */
-export interface Claim {
+export interface Reservation {
   readonly bytes: number;
   /** Counts memory that is in use already, whether it fits or not. */
   set(bytes: number): void;
@@ -104,8 +104,8 @@ export class MemoryPool {
   }
 
   /** `rank`: how much the reader has taken so far. */
-  claim(rank: () => number = () => 0): Claim {
-    const account: Account & Claim = {
+  reservation(rank: () => number = () => 0): Reservation {
+    const account: Account & Reservation = {
       bytes: 0,
       waiter: undefined,
       rank,

@@ -6,7 +6,7 @@ import { checkMovesLevel } from '@relevo/controller/move-commands';
 import { addingOf, removingOf } from '@relevo/controller/moves';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Access } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkCount, distinct } from './request-limits.ts';
@@ -19,7 +19,7 @@ const REPLICAS_MAX = 200_000;
 export interface MovesDeps {
   readonly controller: ControllerAdminClient;
   readonly image: () => ClusterImage;
-  readonly standing: Standing;
+  readonly freshness: MetadataFreshness;
   readonly access: Access;
 }
 
@@ -88,9 +88,9 @@ export class Moves {
 
   /** By the names of the topics that have any. Includes every change that was answered before. */
   async reassignments(caller: Caller): Promise<ReadonlyMap<string, readonly Reassignment[]>> {
-    const { access, standing, image } = this.#deps;
+    const { access, freshness, image } = this.#deps;
     access.check(caller, 'describeCluster', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     const found = new Map<string, readonly Reassignment[]>();
     for (const { name, partitions } of image().topicsById.values()) {
       const moving = partitions.flatMap((known, partition) => {
@@ -105,7 +105,7 @@ export class Moves {
 }
 
 /** Rejects below the level: an older controller does not know the calls. */
-export async function untilMovesLevel({ image, standing }: MovesDeps): Promise<void> {
-  if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await standing.untilCurrent();
+export async function untilMovesLevel({ image, freshness }: MovesDeps): Promise<void> {
+  if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await freshness.untilCurrent();
   checkMovesLevel(image());
 }

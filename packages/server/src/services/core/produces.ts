@@ -21,10 +21,10 @@ import type { Topics } from './topics.ts';
 
 export type { AppendOutcome, AppendRefusal };
 
-/** The default of `inHandBytesMax`. */
-export const IN_HAND_BYTES_MAX: number = 64 * 1024 * 1024;
+/** The default of `inFlightBytesMax`. */
+export const IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Memory overhead of a waiting batch. */
-const IN_HAND_OVERHEAD = 256;
+const IN_FLIGHT_OVERHEAD = 256;
 export const PRODUCE_TIMEOUT_DEFAULT_MS = 30_000;
 export const PRODUCE_TIMEOUT_MAX_MS = 300_000;
 /** From 0.1 ms to 10 s, in steps of about three. */
@@ -74,7 +74,7 @@ export interface ProducesDeps {
   readonly partitions: Pick<PartitionIo, 'append'>;
   readonly checkFor?: (caller: Caller, topicId: string) => RecordCheck | undefined;
   /** Default: 64 MiB. */
-  readonly inHandBytesMax?: number | undefined;
+  readonly inFlightBytesMax?: number | undefined;
 }
 
 /** Holds producers back while more bytes are in hand than allowed. */
@@ -99,14 +99,14 @@ class Gate {
   }
 
   take(bytes: number): void {
-    this.#bytes += bytes + IN_HAND_OVERHEAD;
+    this.#bytes += bytes + IN_FLIGHT_OVERHEAD;
     if (this.#isFull || this.#bytes <= this.#bytesMax) return;
     this.#isFull = true;
     for (const outlet of this.#outlets) outlet.hold();
   }
 
   release(bytes: number): void {
-    this.#bytes -= bytes + IN_HAND_OVERHEAD;
+    this.#bytes -= bytes + IN_FLIGHT_OVERHEAD;
     if (!this.#isFull || this.#bytes > this.#bytesMax / 2) return;
     this.#isFull = false;
     for (const outlet of [...this.#outlets]) {
@@ -126,7 +126,7 @@ export class Produces {
   readonly #errors: Counter;
   readonly #seconds: Histogram;
   /** For clients: all bytes. */
-  readonly #inHand: Gate;
+  readonly #inFlight: Gate;
   /**
    * For other brokers: without what is passed on to them. If two brokers held each other back with that, neither would
    * ever answer.
@@ -137,8 +137,8 @@ export class Produces {
 
   constructor(deps: ProducesDeps) {
     this.#deps = deps;
-    const bytesMax = deps.inHandBytesMax ?? IN_HAND_BYTES_MAX;
-    this.#inHand = new Gate(bytesMax);
+    const bytesMax = deps.inFlightBytesMax ?? IN_FLIGHT_BYTES_MAX;
+    this.#inFlight = new Gate(bytesMax);
     this.#appended = new Gate(bytesMax);
     const { metrics } = deps;
     this.#requests = metrics.counter(
@@ -157,7 +157,7 @@ export class Produces {
     metrics.measure(
       'relevo_produce_in_hand_bytes',
       'Bytes of batches received and not answered yet.',
-      () => [{ value: this.#inHand.bytes }],
+      () => [{ value: this.#inFlight.bytes }],
     );
   }
 
@@ -171,15 +171,15 @@ export class Produces {
     return this.#lastArrivalMs;
   }
 
-  get inHandBytes(): number {
-    return this.#inHand.bytes;
+  get inFlightBytes(): number {
+    return this.#inFlight.bytes;
   }
 
   /**
    * Pauses `outlet` while there are too many unanswered bytes. Returns a function that detaches it.
    */
   attach(outlet: ProducerOutlet): () => void {
-    return this.#inHand.attach(outlet);
+    return this.#inFlight.attach(outlet);
   }
 
   /** The same for another broker, which passes on what its clients send. */
@@ -192,10 +192,10 @@ export class Produces {
    * it is answered.
    */
   passOn(bytes: number): () => void {
-    this.#inHand.take(bytes);
+    this.#inFlight.take(bytes);
     let isOpen = true;
     return () => {
-      if (isOpen) this.#inHand.release(bytes);
+      if (isOpen) this.#inFlight.release(bytes);
       isOpen = false;
     };
   }
@@ -221,11 +221,11 @@ export class Produces {
     const bytes = request.batch.length;
     this.#lastArrivalMs = arrivedMs;
     this.#requests.add(1);
-    this.#inHand.take(bytes);
+    this.#inFlight.take(bytes);
     this.#appended.take(bytes);
     const settled = (outcome: AppendOutcome): void => {
       this.#appended.release(bytes);
-      this.#inHand.release(bytes);
+      this.#inFlight.release(bytes);
       if (outcome.kind === 'refused') this.#errors.add(1);
       else this.#seconds.observe((this.#deps.clock.monotonicMs() - arrivedMs) / 1000);
       done(outcome);

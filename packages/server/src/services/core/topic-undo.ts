@@ -6,14 +6,14 @@ import { oldestFirst, undoPeriodMs } from '@relevo/controller/purge-policy';
 import { checkNameLength } from '@relevo/controller/topic-names';
 import { checkDeletionEnabled } from '../../config/deletion-switch.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Admin, AdminDeps } from './admin.ts';
 import type { Caller } from './caller.ts';
 
 export interface TopicUndoDeps extends Pick<AdminDeps, 'access' | 'controller' | 'image'> {
   readonly admin: Admin;
   readonly settings: NodeSettings;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 interface NamedTopic {
@@ -43,8 +43,8 @@ export class TopicUndo {
 
   /** The deleted topics that the caller may describe, oldest first. */
   async list(caller: Caller): Promise<DeletedTopic[]> {
-    const { access, image, standing } = this.#deps;
-    await standing.untilCurrent();
+    const { access, image, freshness } = this.#deps;
+    await freshness.untilCurrent();
     return oldestFirst(image())
       .filter(({ deletion }) => access.allows(caller, 'describeTopic', 'topic', deletion.name))
       .map(({ id, partitions, deletion: { name, deletedMs } }) => ({
@@ -62,13 +62,13 @@ export class TopicUndo {
     caller: Caller,
     wanted: NamedTopic & { readonly newName: string },
   ): Promise<RestoredTopic> {
-    const { access, admin, controller, image, standing } = this.#deps;
+    const { access, admin, controller, image, freshness } = this.#deps;
     const { topic: name } = wanted;
     const newName = wanted.newName === '' ? name : wanted.newName;
     checkNameLength(name);
     access.check(caller, 'restoreTopic', 'topic', name);
     admin.checkCreates(caller, newName);
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     const live = image().topicsByName.get(newName);
     // The caller did not get the first answer.
     if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
@@ -90,13 +90,13 @@ export class TopicUndo {
   }
 
   async purge(caller: Caller, wanted: NamedTopic): Promise<void> {
-    const { access, controller, settings, standing } = this.#deps;
+    const { access, controller, settings, freshness } = this.#deps;
     const { topic: name } = wanted;
     checkNameLength(name);
     if (!access.holdsOnCluster(caller, 'deleteTopic'))
       access.check(caller, 'deleteTopic', 'topic', name);
     checkDeletionEnabled(settings.current);
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     for (const { id: topicId, deletion } of this.#find(wanted)) {
       const purging = controller.for(caller).purgeTopic({ topicId, deletedMs: deletion.deletedMs });
       await access.audited(caller, 'purgeTopic', { name, topicId }, purging);

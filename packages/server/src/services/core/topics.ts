@@ -17,7 +17,7 @@ import type {
   PartitionImage,
   LiveTopic,
 } from '@relevo/controller/image';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import { addressOn } from '../../metadata/broker-address.ts';
 import { partitionImage } from '@relevo/controller/partition-image';
 import type { PartitionAddress, ReadRefusal } from '@relevo/replicas/partition-io';
@@ -82,7 +82,10 @@ export interface TopicsDeps {
   readonly image: () => ClusterImage;
   /** The id of the active controller; undefined: none is known. */
   readonly controllerId: () => number | undefined;
-  readonly standing: Pick<Standing, 'isInformed' | 'isCurrent' | 'assertInformed' | 'untilCurrent'>;
+  readonly freshness: Pick<
+    MetadataFreshness,
+    'isInformed' | 'isCurrent' | 'assertInformed' | 'untilCurrent'
+  >;
   /** Undefined: `auto.create.topics.enable` is false. */
   readonly autoTopics?: () => AutoTopics | undefined;
 }
@@ -96,7 +99,7 @@ export class Topics {
 
   /** False until this node has caught up with the cluster after its start. */
   get isInformed(): boolean {
-    return this.#deps.standing.isInformed;
+    return this.#deps.freshness.isInformed;
   }
 
   /** The cluster's level of `metadata.version`. */
@@ -105,9 +108,9 @@ export class Topics {
   }
 
   get stamp(): MetadataStamp {
-    const { clusterId, image, standing, controllerId } = this.#deps;
+    const { clusterId, image, freshness, controllerId } = this.#deps;
     // A fenced broker may only remember a controller that is gone.
-    const active = standing.isCurrent ? controllerId() : undefined;
+    const active = freshness.isCurrent ? controllerId() : undefined;
     return { clusterId, version: image().index, controllerId: active ?? -1 };
   }
 
@@ -178,14 +181,14 @@ export class Topics {
     wanted?: readonly WantedTopic[],
     { create = false }: { readonly create?: boolean } = {},
   ): Promise<Metadata> {
-    const { standing } = this.#deps;
+    const { freshness } = this.#deps;
     const autoTopics = this.#deps.autoTopics?.();
-    standing.assertInformed();
+    freshness.assertInformed();
     checkCount('topics', wanted?.length ?? 0);
     const missing = (wanted ?? []).filter(
       (one) => this.#errorOf(caller, one, this.#find(one), false) === 'LEADER_NOT_AVAILABLE',
     );
-    const isSure = missing.length === 0 || (await errorIn(standing.untilCurrent())) === undefined;
+    const isSure = missing.length === 0 || (await errorIn(freshness.untilCurrent())) === undefined;
     const failures = new Map<WantedTopic, ErrorCode | undefined>();
     if (isSure && create && autoTopics !== undefined) {
       const names = missing.filter((one) => typeof one === 'string');
@@ -200,9 +203,9 @@ export class Topics {
 
   /** Like `describe`, from what this node knows now. */
   known(caller: Caller, wanted?: readonly WantedTopic[]): Metadata {
-    const { standing } = this.#deps;
-    standing.assertInformed();
-    return this.#metadata(caller, wanted, standing.isCurrent);
+    const { freshness } = this.#deps;
+    freshness.assertInformed();
+    return this.#metadata(caller, wanted, freshness.isCurrent);
   }
 
   #metadata(

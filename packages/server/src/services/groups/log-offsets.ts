@@ -11,7 +11,7 @@ import { LeaderOffsets } from '../relay/leader-offsets.ts';
 import type { LeaderOffsetsDeps } from '../relay/leader-offsets.ts';
 
 /** How long a partition may be without a leader that answers. */
-const PATIENCE_MS = 5_000;
+const RETRY_TIMEOUT_MS = 5_000;
 
 export const EARLIEST = -2;
 export const LATEST = -1;
@@ -42,7 +42,7 @@ export class LogOffsets {
     upTo: ReadEnd = 'committed',
   ): Promise<number> {
     const { clock, timers, random } = this.#deps;
-    const endMs = clock.monotonicMs() + PATIENCE_MS;
+    const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
     for (let attempt = 0; ; attempt++) {
       const outcome = await this.#try(name, partition, timestampMs, upTo);
       if (typeof outcome === 'number') return outcome;

@@ -9,7 +9,7 @@ import { HTTP_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/featur
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { Component } from '../../component.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { MetadataPublisher } from '../../metadata/metadata-publisher.ts';
 import type { BrokerCalls, BrokerStream } from '../../peers/broker-calls.ts';
 import type { ClusterEvent, Report, Sample, Traffic } from '../../peers/calls/inspection.ts';
@@ -27,7 +27,7 @@ export interface ActivityDeps extends Known, Pick<Ports, 'clock' | 'timers' | 'm
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
   readonly publisher: Pick<MetadataPublisher, 'onController'>;
-  readonly standing: Pick<Standing, 'isInformed'>;
+  readonly freshness: Pick<MetadataFreshness, 'isInformed'>;
 }
 
 /** It records nothing unless it runs as a component. */
@@ -107,9 +107,9 @@ export class Activity implements Component {
   }
 
   #connect(): void {
-    const { image, nodeId, clock, standing } = this.#deps;
+    const { image, nodeId, clock, freshness } = this.#deps;
     const { lostMs } = this.#timeline;
-    this.#wasInformed = standing.isInformed;
+    this.#wasInformed = freshness.isInformed;
     if (this.#timer === undefined || levelOf(image().features, METADATA_VERSION) < HTTP_LEVEL)
       return;
     for (const { id, fenced } of image().brokers.values()) {

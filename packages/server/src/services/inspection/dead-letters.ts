@@ -7,7 +7,7 @@ import { RedrivePosition, matchesError } from '@relevo/client-core/work/redrive-
 import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Caller } from '../core/caller.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
 import { PAGE_BYTES } from '../stateless/pages.ts';
@@ -62,7 +62,7 @@ interface LettersRequest extends Omit<Selection, 'letters'> {
   readonly topic: string;
   readonly from: LetterCursor | undefined;
   readonly limit: number;
-  readonly claim: Claim;
+  readonly reservation: Reservation;
   readonly decode?: boolean;
 }
 
@@ -145,7 +145,7 @@ export class DeadLetters {
 
   /** Reads a page of the waiting letters of a group. */
   async read(caller: Caller, request: LettersRequest): Promise<LetterPage> {
-    const { from, limit, claim } = request;
+    const { from, limit, reservation } = request;
     const topic = await this.#deps.pages.open(caller, request.topic, from?.topicId);
     const filter = errorFilterOf(request);
     const { scans, isWaiting } = await this.#waiting(topic, request.group);
@@ -160,7 +160,7 @@ export class DeadLetters {
       const record = copyOf({ ...found, headers: letter.headers });
       letters.push({ letter: { ...letter, headers: record.headers }, record });
       bytes += sizeOf(found);
-      claim.set(bytes);
+      reservation.set(bytes);
       return letters.length < limit && bytes < PAGE_BYTES;
     });
     const stored = letters.map(({ record }) => record);

@@ -9,7 +9,7 @@ import type { Skipped } from '../../peers/calls/search.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
 import { PAGE_BYTES } from '../stateless/pages.ts';
@@ -30,7 +30,7 @@ export interface NewestRequest {
   readonly ends: ReadonlyMap<number, number>;
   readonly beforeMs: number | undefined;
   readonly limit: number;
-  readonly claim: Claim;
+  readonly reservation: Reservation;
 }
 
 export interface NewestPage extends Pick<NewestRequest, 'ends'> {
@@ -86,7 +86,7 @@ export class NewestRecords {
       const record = tail?.records.pop();
       if (tail === undefined || record === undefined) break;
       records.push(record);
-      request.claim.set((bytes += sizeOf(record)));
+      request.reservation.set((bytes += sizeOf(record)));
       await this.#fill(tail, reading);
     }
     for (const tail of tails) putBack(tail);

@@ -18,8 +18,8 @@ import { CLUSTER } from '../core/access.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import { buildBatch } from '../relay/plain-jobs.ts';
 import { portionsOf } from '../relay/portions.ts';
 import type { PlainRecord } from '../relay/records.ts';
@@ -51,7 +51,7 @@ export interface Redriven {
   readonly isComplete: boolean;
 }
 
-export interface RedrivesDeps extends PatienceDeps {
+export interface RedrivesDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly crc32c: Crc32c;
   readonly access: Access;
@@ -130,11 +130,11 @@ export class Redrives {
       timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs),
       current: undefined,
     };
-    let producer = await patiently(this.#deps, () =>
+    let producer = await withRetries(this.#deps, () =>
       transactions.initProducer(caller, init, 'any'),
     );
     const end = async (result: 'commit' | 'abort'): Promise<void> => {
-      producer = await patiently(this.#deps, () =>
+      producer = await withRetries(this.#deps, () =>
         transactions.end(caller, { ...producer, transactionalId, result, version: 2 }, 'any'),
       );
     };
@@ -200,7 +200,7 @@ export class Redrives {
 
   async #write(
     caller: Caller,
-    claim: ProducerClaim,
+    reservation: ProducerClaim,
     name: string,
     records: readonly PlainRecord[],
   ): Promise<void> {
@@ -208,8 +208,8 @@ export class Redrives {
     access.check(caller, 'produce', 'topic', name);
     const topic = await relay.producer.topic(name);
     const identity = {
-      producerId: producerId(claim.producerId),
-      producerEpoch: producerEpoch(claim.producerEpoch),
+      producerId: producerId(reservation.producerId),
+      producerEpoch: producerEpoch(reservation.producerEpoch),
       isTransactional: true,
     } as const;
     const sequences = new Map<number, number>();
@@ -217,14 +217,14 @@ export class Redrives {
       const at = { topicId: topic.id, partition: portion.partition };
       const baseSequence = sequences.get(at.partition) ?? 0;
       sequences.set(at.partition, baseSequence + portion.records.length);
-      await patiently(this.#deps, async () => {
+      await withRetries(this.#deps, async () => {
         const batch = buildBatch([portion], { ...identity, baseSequence }, crc32c);
         const answer = await leaders.append(scanner.leaderOf(at), {
           ...at,
           batch,
           acks: -1,
           timeoutMs: REQUEST_MS,
-          transactionalId: claim.transactionalId,
+          transactionalId: reservation.transactionalId,
         });
         if (answer.kind === 'refused') throw new ApiError(answer.code, answer.message);
       });
@@ -232,7 +232,7 @@ export class Redrives {
   }
 
   #backlogs(topic: LiveTopic, { group, execute }: Redrive): Promise<Backlog[]> {
-    return patiently(this.#deps, () =>
+    return withRetries(this.#deps, () =>
       backlogsOf(this.#deps, topic, group, { requireStable: execute }),
     );
   }

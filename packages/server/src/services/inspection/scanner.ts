@@ -162,17 +162,17 @@ export class Scanner {
     const { records, next, skipped } = await this.inTurn(() => this.next(scan));
     onSkipped?.(skipped);
     let at = 0;
-    let goesOn = true;
+    let shouldContinue = true;
     // `ready` has the prepared records from the index `first` on.
     let [ready, first] = [prepare ? [] : records, 0];
     const slice = (): void => {
       const endMs = clock.monotonicMs() + SLICE_MS;
       for (
         let record = ready[at - first];
-        record !== undefined && goesOn;
+        record !== undefined && shouldContinue;
         record = ready[at - first]
       ) {
-        if (record.offset < scan.end) goesOn = visit(record);
+        if (record.offset < scan.end) shouldContinue = visit(record);
         at++;
         if (clock.monotonicMs() >= endMs) break;
       }
@@ -182,9 +182,9 @@ export class Scanner {
         [ready, first] = [await this.inTurn(() => prepare(records.slice(at), SLICE_MS)), at];
       await this.inTurn(async () => guard(slice));
       scan.to = Math.min(scan.end, records[at]?.offset ?? next);
-      goesOn &&= clock.monotonicMs() < untilMs;
-    } while (goesOn && at < records.length);
-    return goesOn;
+      shouldContinue &&= clock.monotonicMs() < untilMs;
+    } while (shouldContinue && at < records.length);
+    return shouldContinue;
   }
 
   /** Counts `work` towards the time for scans. */

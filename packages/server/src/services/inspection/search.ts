@@ -18,7 +18,7 @@ import type {
 import { OLD_SEARCH, SEARCH } from '../../peers/calls/search.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { EARLIEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
@@ -73,7 +73,7 @@ export class Search {
     caller: Caller,
     topic: LiveTopic,
     request: SearchRequest,
-    claim: Claim,
+    reservation: Reservation,
   ): Promise<Omit<Found, 'records'> & { readonly records: readonly DecodedRecord[] }> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
     const parts = await Promise.all(
@@ -93,7 +93,7 @@ export class Search {
     const records = await this.#deps.recordCodec.decode(caller, matches.slice(0, request.limit), {
       topic: topic.name,
       decode,
-      claim,
+      reservation,
     });
     const reached = new Map(
       [request, ...parts].flatMap(({ covered }) =>
@@ -181,7 +181,7 @@ export class Search {
     const onSkipped = (parts: readonly Skipped[]): void => void found.skipped.push(...parts);
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
-      const goesOn = await scanner
+      const shouldContinue = await scanner
         .scan(scan, { untilMs, visit, prepare, guard, onSkipped })
         .catch(async (error: unknown) => {
           if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
@@ -196,7 +196,7 @@ export class Search {
         });
       found.scannedBytes += scan.bytes;
       found.covered.push({ ...range, to: scan.to, error: scan.error });
-      if (!goesOn) break;
+      if (!shouldContinue) break;
     }
     return found;
   }

@@ -13,7 +13,7 @@ import type { SessionCalls, StoredClient } from '@relevo/coordination/mqtt/sessi
 import type { Caller } from '../core/caller.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
-import { patiently } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
 import type { Connections, ConnectionsDeps } from './connections.ts';
 import { partitionAt } from './mapped-logs.ts';
 import type { Partition } from './mapped-logs.ts';
@@ -40,7 +40,7 @@ export class MqttClients {
         'INVALID_REQUEST',
         `the limit must be 1 to ${MQTT_PAGE_MAX}, not ${limit}`,
       );
-    const pages = await patiently(this.#deps, () =>
+    const pages = await withRetries(this.#deps, () =>
       Promise.all(this.#deps.coordinators.callEach('list', { search, after, limit })),
     );
     return {
@@ -94,9 +94,9 @@ export class MqttClients {
    * with its next heartbeat. Rejects with RESOURCE_NOT_FOUND.
    */
   async delete(caller: Caller, clientId: string): Promise<void> {
-    const { access, image, standing } = this.#deps;
+    const { access, image, freshness } = this.#deps;
     access.check(caller, 'deleteMqttSession', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     if (levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL) {
       const message = `deleting an MQTT session needs ${METADATA_VERSION} ${OWNERS_LEVEL}: upgrade all nodes first`;
       throw new ApiError('UNSUPPORTED_VERSION', message);
@@ -124,9 +124,9 @@ export class MqttClients {
 
   /** Questions do not create the coordinators' topic. */
   async #admit(caller: Caller): Promise<void> {
-    const { access, coordinators, standing } = this.#deps;
+    const { access, coordinators, freshness } = this.#deps;
     access.check(caller, 'describeMqttClients', 'cluster');
-    if (coordinators.topic === undefined) await standing.untilCurrent();
+    if (coordinators.topic === undefined) await freshness.untilCurrent();
   }
 
   async #measure(

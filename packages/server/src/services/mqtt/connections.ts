@@ -16,13 +16,13 @@ import type {
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
 import { IN_FLIGHT_MAX } from '../../config/mqtt-config.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import { MQTT_INSPECT } from '../../peers/calls/mqtt.ts';
 import { CLUSTER } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
 import type { Arrival, ConnectRequest, DeviceSession } from './device.ts';
 import { partitionAt } from './mapped-logs.ts';
 import { recordOf } from './messages.ts';
@@ -52,7 +52,7 @@ export const clientIdProblem = (clientId: string): string | undefined =>
 export interface ConnectionsDeps extends SessionDeps {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 export interface OpenRequest extends ConnectRequest {
@@ -185,7 +185,7 @@ export class Connections {
     request: OpenRequest,
     id: OfConnection,
   ): Promise<SessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
-    const { clock, nodeId: broker, image, standing } = this.#deps;
+    const { clock, nodeId: broker, image, freshness } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
     const user = caller === CLUSTER ? '' : userOf(caller.principal);
     const owner = sessionOwner(image(), user);
@@ -221,7 +221,7 @@ export class Connections {
       if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
       // A partition that this broker does not know counts as deleted.
       if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
-        await patiently(this.#deps, () => standing.untilCurrent());
+        await withRetries(this.#deps, () => freshness.untilCurrent());
       return { ...state, confirmedMs, epoch };
     }
     throw new ApiError(

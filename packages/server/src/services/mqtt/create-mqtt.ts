@@ -44,7 +44,7 @@ export interface MqttServices {
 
 type Deps = CoordinatorsDeps &
   Omit<MappedLogsDeps, 'retained'> &
-  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'standing'> &
+  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'freshness'> &
   Pick<JointWritesDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
 

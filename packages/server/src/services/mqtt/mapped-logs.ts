@@ -8,15 +8,15 @@ import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import { CLUSTER } from '../core/access.ts';
 import { AutoTopics } from '../core/auto-topics.ts';
 import type { AutoTopicsDeps } from '../core/auto-topics.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import type { Relay } from '../relay/relay.ts';
 
 const RETRY_MS = 500;
@@ -36,10 +36,10 @@ export interface Chunk {
   readonly isGap?: boolean;
 }
 
-export interface MappedLogsDeps extends PatienceDeps, AutoTopicsDeps {
+export interface MappedLogsDeps extends RetryDeps, AutoTopicsDeps {
   readonly logger: Logger;
   readonly relay: Relay;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly offsets: LogOffsets;
   readonly retained: Pick<Coordinators<RetainedCalls>, 'call'>;
 }
@@ -80,7 +80,7 @@ export class MappedLogs {
   async open(name: string): Promise<LiveTopic> {
     const known = this.opened(name) ?? this.#opening.get(name);
     if (known !== undefined) return known;
-    const opening = patiently(this.#deps, () => this.#open(name)).finally(() =>
+    const opening = withRetries(this.#deps, () => this.#open(name)).finally(() =>
       this.#opening.delete(name),
     );
     this.#opening.set(name, opening);
@@ -130,11 +130,11 @@ export class MappedLogs {
   }
 
   async #tryToCreate(name: string): Promise<boolean> {
-    const { image, standing } = this.#deps;
+    const { image, freshness } = this.#deps;
     // After a failure, it may exist all the same.
     await this.#creator
       .ensure(CLUSTER, name)
-      .catch(() => patiently(this.#deps, () => standing.untilCurrent()));
+      .catch(() => withRetries(this.#deps, () => freshness.untilCurrent()));
     return image().topicsByName.has(name);
   }
 

@@ -8,7 +8,7 @@ import { BROKER_LOST, TAKEN_OVER } from '@relevo/coordination/mqtt/session-shard
 import { willKey } from '@relevo/coordination/mqtt/will-index';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import { MQTT_EVICT, MQTT_PROBE } from '../../peers/calls/mqtt.ts';
-import { patiently } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
 import { callCoordinator, hasEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 import { CONFIRMED_MS } from './session.ts';
@@ -53,7 +53,7 @@ export class Predecessors {
   async withWill(will: Will): Promise<StoredClient[]> {
     if (!hasEpochs(this.#deps) || isMutated('mqtt-same-will-ignored')) return [];
     const request = { key: willKey(will) };
-    const found = await patiently(this.#deps, () =>
+    const found = await withRetries(this.#deps, () =>
       Promise.all(this.#deps.coordinators.callEach('withWill', request, CONFIRMED_MS)),
     );
     return found.flat().filter(({ clientId }) => clientId !== will.clientId);
@@ -76,7 +76,7 @@ export class Predecessors {
 
   /** A broker that is only slow, or cut off from this one, keeps its connections. */
   #isOpen({ broker, connection }: StoredClient): Promise<boolean> {
-    return patiently(this.#deps, async () => {
+    return withRetries(this.#deps, async () => {
       const state = await this.#answer(broker, this.#probe(brokerId(broker), connection));
       if (state === 'unsure' || (state === undefined && !this.#isFenced(broker)))
         throw new ApiError(

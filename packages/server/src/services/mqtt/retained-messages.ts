@@ -13,7 +13,7 @@ import type {
 } from '@relevo/coordination/mqtt/retained-shard';
 import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import { partitionAt, partitionsOf } from './mapped-logs.ts';
 import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
@@ -26,7 +26,7 @@ const CHANGES_BYTES = 4 * 1024 * 1024;
 
 export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly retained: Coordinators<RetainedCalls, Followed>;
   readonly logs: MappedLogs;
   readonly mapping: Mapping;
@@ -150,8 +150,8 @@ export class RetainedMessages {
   }
 
   async #unfollow(topicId: Uuid): Promise<void> {
-    const { standing, image, retained } = this.#deps;
-    await standing.untilCurrent();
+    const { freshness, image, retained } = this.#deps;
+    await freshness.untilCurrent();
     if (!image().storedTopics.has(topicId)) await retained.callShard(0, 'unfollow', { topicId });
   }
 }

@@ -14,14 +14,14 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '../../coordinators/coordinators.ts';
 import { retrying } from '../../shares/retries.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 
 /** Longer than any failover. */
-const PATIENCE_MS = 10_000;
+const RETRY_TIMEOUT_MS = 10_000;
 /** Slower than usual, because thousands of sessions may try at once. */
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
 
-export interface SessionStoreDeps extends PatienceDeps {
+export interface SessionStoreDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly coordinators: Coordinators<SessionCalls, Lane>;
 }
@@ -46,7 +46,7 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
   clientId: string,
 ): Promise<SessionCalls[Kind][1]> {
   const { clock, coordinators } = deps;
-  const endMs = clock.monotonicMs() + PATIENCE_MS;
+  const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
   return retrying(
     deps,
     () => clock.monotonicMs() < endMs,

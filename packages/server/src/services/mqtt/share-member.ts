@@ -9,7 +9,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { BrokerStream } from '../../peers/broker-calls.ts';
 import type { ShareHead, Tagged, Tags } from '../../peers/calls/mqtt.ts';
-import { patiently } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
 import type { DeliveriesOwner } from './deliveries.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
@@ -47,7 +47,7 @@ export class ShareMember {
   }
 
   untilJoined(): Promise<void> {
-    return patiently(this.#deps, async () => {
+    return withRetries(this.#deps, async () => {
       if (!this.#isJoined)
         throw new ApiError(
           'COORDINATOR_NOT_AVAILABLE',

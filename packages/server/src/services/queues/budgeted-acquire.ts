@@ -3,17 +3,17 @@
  * back, so that they use neither memory nor locks during the wait, and are acquired again when there is room.
  */
 import type { AcquireOutcome, AcquireRequest, OfCaller } from '../../peers/calls/queues.ts';
-import type { Claim, MemoryPool } from '../core/memory-pool.ts';
+import type { Reservation, MemoryPool } from '../core/memory-pool.ts';
 import { giveBack } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
-/** See `ShareIo.acquire`. The jobs are counted in `claim`, which the caller releases. */
+/** See `ShareIo.acquire`. The jobs are counted in `reservation`, which the caller releases. */
 export function acquireWithin(
   {
     source,
     pool,
-    claim,
-  }: { readonly source: ShareSource; readonly pool: MemoryPool; readonly claim: Claim },
+    reservation,
+  }: { readonly source: ShareSource; readonly pool: MemoryPool; readonly reservation: Reservation },
   request: OfCaller<AcquireRequest>,
   done: (outcome: AcquireOutcome) => void,
 ): () => void {
@@ -26,23 +26,23 @@ export function acquireWithin(
     );
   const retry = async (bytes: number, lockDurationMs: number): Promise<void> => {
     isWaiting = true;
-    const hasRoom = !isCancelled && (await claim.wait(bytes));
+    const hasRoom = !isCancelled && (await reservation.wait(bytes));
     isWaiting = false;
     if (!hasRoom || isCancelled) return done({ partitions: [], lockDurationMs });
     cancel = acquire(0, (outcome) => {
-      claim.set(bytesOf(outcome));
+      reservation.set(bytesOf(outcome));
       done(outcome);
     });
   };
   let cancel = acquire(request.maxWaitMs, (outcome) => {
     const bytes = bytesOf(outcome);
-    if (claim.trySet(bytes)) return done(outcome);
+    if (reservation.trySet(bytes)) return done(outcome);
     giveBack(source, request, outcome.partitions);
     void retry(bytes, outcome.lockDurationMs);
   });
   return () => {
     isCancelled = true;
-    if (isWaiting) claim.release();
+    if (isWaiting) reservation.release();
     cancel();
   };
 }

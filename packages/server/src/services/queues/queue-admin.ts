@@ -11,7 +11,7 @@ import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbea
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { PeekedJob, SharePartitionDescription } from '../../peers/calls/queues.ts';
 import type { ShareIo, ShareStart } from '../../shares/share-io.ts';
@@ -46,7 +46,7 @@ const UNKNOWN_TOPIC: Refusal = {
 
 export interface QueueAdminDeps extends ResetPlannerDeps {
   readonly access: Access;
-  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
   readonly queueSettings: QueueSettings;
@@ -315,12 +315,12 @@ export class QueueAdmin {
   }
 
   async #peekAt(caller: Caller, { group, topic, partition }: InQueue): Promise<PartitionAddress> {
-    const { image, standing } = this.#deps;
+    const { image, freshness } = this.#deps;
     this.#access.check(caller, 'peekJobs', 'group', group);
     this.#access.check(caller, 'peekJobs', 'topic', topic);
     // It may just have been created through another broker.
     if (image().topicsByName.get(topic)?.partitions[partition] === undefined)
-      await standing.untilCurrent();
+      await freshness.untilCurrent();
     checkShareGroupsLevel(image());
     checkGroupId(group);
     return { topicId: checkReadable(this.#deps, caller, topic, partition), partition };

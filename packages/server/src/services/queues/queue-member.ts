@@ -49,9 +49,9 @@ export class QueueMember {
 
   /** Joins and stores the settings. Returns the version of the metadata that has them; undefined: the worker has left meanwhile. */
   async join(): Promise<number | undefined> {
-    const { access, standing, image, queueSettings } = this.#deps;
+    const { access, freshness, image, queueSettings } = this.#deps;
     const { group, settings: set } = this.#subscription;
-    await this.#retrying(() => standing.untilCurrent());
+    await this.#retrying(() => freshness.untilCurrent());
     this.#admit();
     const owner = deadLetterOwner(access, this.#call.caller);
     const steps = [

@@ -8,7 +8,7 @@ import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import { shareDefaultsOf } from '../../config/share-group-config.ts';
 import type { ShareGroupConfig } from '../../config/share-group-config.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Admin } from '../core/admin.ts';
 import type { Caller } from '../core/caller.ts';
 import { SETTINGS_MAX, checkCount } from '../core/request-limits.ts';
@@ -17,7 +17,7 @@ export interface QueueSettingsDeps {
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'for'>;
   readonly admin: Pick<Admin, 'untilImage'>;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 interface QueueSettingsChange {
@@ -49,7 +49,7 @@ export class QueueSettings {
 
   async describe(group: string): Promise<readonly DescribedGroupSetting[]> {
     checkGroupId(group);
-    await this.#deps.standing.untilCurrent();
+    await this.#deps.freshness.untilCurrent();
     return this.known(group);
   }
 
@@ -64,9 +64,9 @@ export class QueueSettings {
    * `operator`: who has asked for it with an admin call. Then it fences earlier changes, also without an effect.
    */
   async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
-    const { image, controller, admin, standing } = this.#deps;
+    const { image, controller, admin, freshness } = this.#deps;
     const { group, set, unset = [], onlyIfUnset = false, owner } = wanted;
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
     const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
     checkCount('settings', set.size + reset.length, SETTINGS_MAX);

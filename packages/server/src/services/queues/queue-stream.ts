@@ -14,7 +14,7 @@ import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/wor
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { GroupHost } from '../../coordinators/group-host.ts';
 import { checkShareLevel } from '../../coordinators/share-level.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { PartitionIo, Refusal } from '@relevo/replicas/partition-io';
 import type { ShareIo } from '../../shares/share-io.ts';
 import type { Access } from '../core/access.ts';
@@ -27,7 +27,7 @@ export interface WorkerDeps extends Pick<Ports, 'clock' | 'timers' | 'random' | 
   readonly codecs: CompressionCodecs;
   readonly nodeId: number;
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'isCurrent' | 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'hasLease'>;
   readonly groups: Pick<GroupHost, 'call'>;
   readonly shares: ShareIo;
@@ -66,12 +66,12 @@ export const JOBS_BYTES_AIM: number = 1024 * 1024;
 
 /** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
 export function admitWorker(
-  { access, image, standing }: WorkerDeps,
+  { access, image, freshness }: WorkerDeps,
   caller: Caller,
   { group, topics }: Wanted,
 ): void {
   access.check(caller, 'takeJobs', 'group', group);
-  checkShareLevel({ image, standing }, 'LEADER_NOT_AVAILABLE');
+  checkShareLevel({ image, freshness }, 'LEADER_NOT_AVAILABLE');
   checkGroupId(group);
   const { length } = topics;
   if (length === 0 || length > WORKER_TOPICS_MAX || new Set(topics).size < length) {

@@ -26,7 +26,7 @@ import { QUEUES_WORK } from '../../peers/calls/queues.ts';
 import { olderWork } from '../../peers/older-work.ts';
 import { CLUSTER } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
 import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
@@ -103,7 +103,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
   /** The room for the next message, until the stream counts it. */
-  readonly #room: Claim;
+  readonly #room: Reservation;
   #lacksRoom = false;
   #lastJobBytes = Infinity;
   #member: QueueMember | undefined;
@@ -118,7 +118,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   constructor(call: QueueCall<WorkResponse>, deps: RelayDeps) {
     this.#call = call;
     this.#deps = deps;
-    this.#room = deps.fetchBudget.responses.claim();
+    this.#room = deps.fetchBudget.responses.reservation();
   }
 
   onMessage({ subscribe, credit, acknowledgements }: WorkRequest): void {

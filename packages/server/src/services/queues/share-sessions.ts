@@ -29,7 +29,7 @@ import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '../core/fetches.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { ENTRIES_MAX, checkCount } from '../core/request-limits.ts';
 import type { Topics } from '../core/topics.ts';
 import { acquireWithin } from './budgeted-acquire.ts';
@@ -143,13 +143,13 @@ export class ShareSessions {
       partitions: acknowledging,
     });
     const fetches = epoch !== CLOSE_EPOCH && request.maxRecords > 0;
-    const claim = this.#deps.fetchBudget.responses.claim();
+    const reservation = this.#deps.fetchBudget.responses.reservation();
     const [outcome, parts] = await Promise.all([
       acknowledged,
-      fetches ? this.#acquire(caller, session, request, onGone, claim) : [],
+      fetches ? this.#acquire(caller, session, request, onGone, reservation) : [],
     ]);
     // By then the connection counts the response.
-    if (claim.bytes > 0) this.#deps.timers.soon(() => claim.release());
+    if (reservation.bytes > 0) this.#deps.timers.soon(() => reservation.release());
     // A session that has ended meanwhile has released the records.
     return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };
   }
@@ -193,7 +193,7 @@ export class ShareSessions {
     session: Session,
     request: ShareFetch,
     onGone: (stop: () => void) => void,
-    claim: Claim,
+    reservation: Reservation,
   ): Promise<Parts> {
     const { source, holder } = session;
     const { maxRecords, isStrict } = request;
@@ -213,7 +213,7 @@ export class ShareSessions {
       let unsent: Parts = [];
       let isGone = false;
       const pool = this.#deps.fetchBudget.responses;
-      const cancel = acquireWithin({ source, pool, claim }, wanted, ({ partitions }) => {
+      const cancel = acquireWithin({ source, pool, reservation }, wanted, ({ partitions }) => {
         if (isGone || !this.#isOpen(session)) giveBack(source, holder, partitions);
         else unsent = partitions;
         resolve([...unsent, ...refused]);

@@ -72,17 +72,17 @@ export class SharesOfLeaders implements ShareSource {
     const cancels = new Map<string, () => void>();
     this.#acquire = calls.define(PROXY_ACQUIRE, ({ id, request }) => {
       const pool = deps.fetchBudget.responses;
-      const claim = pool.claim();
+      const reservation = pool.reservation();
       // This broker's own callers count the records themselves.
       const acquire: ShareSource['acquire'] = (...call) =>
         id.startsWith(`${deps.nodeId}:`)
           ? shares.acquire(...call)
-          : acquireWithin({ source: shares, pool, claim }, ...call);
+          : acquireWithin({ source: shares, pool, reservation }, ...call);
       return new Promise<AcquireOutcome>((resolve) =>
         cancels.set(id, acquire(request, resolve)),
       ).finally(() => {
         cancels.delete(id);
-        if (claim.bytes > 0) deps.timers.soon(() => claim.release());
+        if (reservation.bytes > 0) deps.timers.soon(() => reservation.release());
       });
     });
     this.#cancel = calls.define(PROXY_CANCEL_ACQUIRE, async (id) => cancels.get(id)?.());

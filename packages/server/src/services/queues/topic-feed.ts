@@ -137,7 +137,7 @@ export class TopicFeed {
   async #feed(partitions: readonly PartitionAddress[]): Promise<void> {
     const { shares: source, fetchBudget, timers } = this.#deps;
     const pool = fetchBudget.responses;
-    const claim = pool.claim();
+    const reservation = pool.reservation();
     const wasWaiting = this.#isDrained;
     const request = {
       ...this.#owner.holder,
@@ -149,7 +149,7 @@ export class TopicFeed {
       maxWaitMs: this.#isDrained ? WAIT_MS : 0,
     };
     const outcome = await new Promise<AcquireOutcome>((resolve) => {
-      this.#endWait = acquireWithin({ source, pool, claim }, request, resolve);
+      this.#endWait = acquireWithin({ source, pool, reservation }, request, resolve);
     });
     this.#endWait = undefined;
     try {
@@ -157,7 +157,7 @@ export class TopicFeed {
       else await this.#deliver(outcome);
     } finally {
       // By then the stream counts the message.
-      if (claim.bytes > 0) timers.soon(() => claim.release());
+      if (reservation.bytes > 0) timers.soon(() => reservation.release());
     }
   }
 

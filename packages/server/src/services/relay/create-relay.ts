@@ -1,6 +1,6 @@
 /** The relay of a broker, and what the broker does as a leader for the relays of all brokers. */
 import { ApiError } from '@relevo/base/errors';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
 import { RELAY_APPEND, RELAY_FETCH, RELAY_OFFSETS } from '../../peers/calls/records.ts';
 import type {
@@ -26,7 +26,7 @@ export interface CreateRelayDeps
     Omit<RelayDeps, 'leaders' | 'newProducer' | 'untilCurrent'>,
     Omit<RecordServices, 'internalTopics' | 'component'> {
   readonly brokerCalls: BrokerCalls;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 export function createRelay(deps: CreateRelayDeps): {
@@ -35,7 +35,7 @@ export function createRelay(deps: CreateRelayDeps): {
 } {
   const leaders = defineLeaders(deps);
   const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
-  const untilCurrent = (): Promise<void> => deps.standing.untilCurrent();
+  const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
   return { relay: new Relay({ ...deps, leaders, newProducer, untilCurrent }), leaders };
 }
 

@@ -17,7 +17,7 @@ import type { FetchedBatches, OffsetLookUp } from '../../peers/leaders.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { checkCount } from '../core/request-limits.ts';
 import { inMessages, sizeOf } from './consumed-messages.ts';
 import type { BatchDecoder } from './decoded-batches.ts';
@@ -471,14 +471,14 @@ export class PlainConsumer {
     position: Position,
     fetched: FetchedBatches,
     into: ConsumedRecord[],
-    claim: Claim,
+    reservation: Reservation,
   ): Promise<Damage | undefined> {
     const { batches, damage, afterDamage, memoryBytes } = await this.#deps.decoder.decode(
       fetched,
       position.offset ?? 0,
       this.#decodedBytes,
     );
-    claim.set(memoryBytes);
+    reservation.set(memoryBytes);
     if (memoryBytes > 0) this.#decodedBytes *= 2;
     for (const { nextOffset, leaderEpoch, records } of batches) {
       const from = position.offset ?? 0;

@@ -5,22 +5,22 @@
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Fetched } from '../../peers/leaders.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 
 export class ReadAhead {
   /** Undefined: it has not arrived yet, or was dropped. */
   answer: Fetched | undefined;
   /** The decoded records that are not sent yet. */
   messages: (readonly ConsumedRecord[])[] = [];
-  readonly fetched: Claim;
-  readonly decoded: Claim;
+  readonly fetched: Reservation;
+  readonly decoded: Reservation;
   /** The room for the next message, until the sink counts it. */
-  readonly response: Claim;
+  readonly response: Reservation;
 
   constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
-    this.fetched = fetched.claim(rank);
-    this.decoded = decoded.claim(rank);
-    this.response = responses.claim(rank);
+    this.fetched = fetched.reservation(rank);
+    this.decoded = decoded.reservation(rank);
+    this.response = responses.reservation(rank);
   }
 
   /** Until `resumed`, it is dropped if others need the memory. */

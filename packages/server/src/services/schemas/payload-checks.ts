@@ -8,7 +8,7 @@ import type { Uuid } from '@relevo/base/ids';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/topic-config';
 import type {
-  Objection,
+  PreAppendCheck,
   RecordCheck,
   RecordError,
   RecordSource,
@@ -17,8 +17,8 @@ import { InvalidRecords } from '@relevo/replicas/refusals';
 import type { RecordHeader } from '../../peers/calls/records.ts';
 import { CLUSTER } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import { loadFormats } from './parsed-schemas.ts';
 import { PartCheck } from './part-check.ts';
 import type { PartRule } from './part-check.ts';
@@ -31,7 +31,7 @@ const MESSAGE_LENGTH_MAX = 400;
 /** After this time nobody waits for the answer. */
 const CHECK_MAX_MS = 30_000;
 
-export interface PayloadChecksDeps extends Omit<SchemasDeps, 'access'>, PatienceDeps {
+export interface PayloadChecksDeps extends Omit<SchemasDeps, 'access'>, RetryDeps {
   readonly violations: Violations;
 }
 
@@ -65,7 +65,7 @@ export class PayloadChecks {
     // An invalid id finds no topic.
     const topic = this.#deps.image().topicsById.get(topicId as Uuid);
     if (caller === CLUSTER || topic === undefined || !this.isOn(topic)) return undefined;
-    return (open) => this.#check(caller, topic, open, () => this.#deps.standing.untilCurrent());
+    return (open) => this.#check(caller, topic, open, () => this.#deps.freshness.untilCurrent());
   }
 
   /** Counts the invalid records, and returns their refusal. Clients without an SDK may not retry, so it waits for a failover. */
@@ -76,7 +76,7 @@ export class PayloadChecks {
   ): Promise<ApiError | undefined> {
     if (caller === CLUSTER || !this.isOn(topic)) return undefined;
     const catchUp = (): Promise<void> =>
-      patiently(this.#deps, () => this.#deps.standing.untilCurrent());
+      withRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
     return (await this.#check(caller, topic, () => sourceOf(records), catchUp))?.();
   }
 
@@ -85,7 +85,7 @@ export class PayloadChecks {
     topic: LiveTopic,
     open: () => RecordSource,
     catchUp: () => Promise<void>,
-  ): Promise<Objection | undefined> {
+  ): Promise<PreAppendCheck | undefined> {
     const { slices, violations } = this.#deps;
     const rules = this.#rulesOf(topic);
     await loadFormats();

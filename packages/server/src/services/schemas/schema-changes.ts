@@ -18,8 +18,8 @@ import { basisOf, checkMode, planSchemaChange } from '@relevo/controller/schemas
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import type { Candidate, NewSchema } from './candidate.ts';
 import { checkSubject, versioned } from './schemas.ts';
 import type { Schemas, SchemasDeps, VersionedSchema } from './schemas.ts';
@@ -27,7 +27,7 @@ import type { Schemas, SchemasDeps, VersionedSchema } from './schemas.ts';
 /** For how long a change begins again, when others keep coming between. */
 const CONTENTION_MAX_MS = 10_000;
 
-export interface SchemaChangesDeps extends SchemasDeps, PatienceDeps, Pick<Ports, 'cryptography'> {
+export interface SchemaChangesDeps extends SchemasDeps, RetryDeps, Pick<Ports, 'cryptography'> {
   readonly schemas: Schemas;
   readonly controller: ControllerAdminClient;
 }
@@ -57,7 +57,7 @@ export class SchemaChanges {
     const { access, schemas } = this.#deps;
     const { subject } = request;
     const examine = (): Promise<Candidate> =>
-      patiently(this.#deps, () => schemas.candidate(caller, request));
+      withRetries(this.#deps, () => schemas.candidate(caller, request));
     const first = await examine();
     const known = first.registered();
     if (known !== undefined) return versioned(first.state, known);
@@ -170,7 +170,7 @@ export class SchemaChanges {
   }
 
   async #current(): Promise<SchemasState> {
-    await patiently(this.#deps, () => this.#deps.standing.untilCurrent());
+    await withRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
     return this.#deps.image();
   }
 }

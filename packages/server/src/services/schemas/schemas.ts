@@ -21,7 +21,7 @@ import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import type { SchemaId } from '@relevo/schema/framing';
 import type { Schema, SchemaSource } from '@relevo/schema/schema';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Known } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { Candidate } from './candidate.ts';
@@ -31,7 +31,7 @@ import type { ParsedSchemas } from './parsed-schemas.ts';
 import type { TimeSlices } from './time-slices.ts';
 
 export interface SchemasDeps extends Known {
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly parsed: ParsedSchemas;
   readonly slices: TimeSlices;
 }
@@ -277,7 +277,7 @@ export class Schemas {
   }
 
   async #current(): Promise<ClusterImage> {
-    await this.#deps.standing.untilCurrent();
+    await this.#deps.freshness.untilCurrent();
     return this.#deps.image();
   }
 }

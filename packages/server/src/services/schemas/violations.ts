@@ -17,7 +17,7 @@ const CLIENT_ID_LENGTH_MAX = 200;
 
 export interface ViolationsDeps
   extends
-    Pick<SchemasDeps, 'access' | 'image' | 'standing'>,
+    Pick<SchemasDeps, 'access' | 'image' | 'freshness'>,
     Pick<Ports, 'clock' | 'logger' | 'metrics'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: Connections;
@@ -77,9 +77,9 @@ export class Violations {
   }
 
   async list(caller: Caller, { topic }: { readonly topic: string }): Promise<ViolationList> {
-    const { access, image, standing, nodeId, brokerCalls } = this.#deps;
+    const { access, image, freshness, nodeId, brokerCalls } = this.#deps;
     access.check(caller, 'describeProducers', 'topic', topic);
-    if (!image().topicsByName.has(topic)) await standing.untilCurrent();
+    if (!image().topicsByName.has(topic)) await freshness.untilCurrent();
     const { id } = existingTopic(this.#deps, caller, topic);
     const others = [...image().brokers.keys()].filter((broker) => broker !== nodeId);
     const answers = await Promise.allSettled(

@@ -12,7 +12,7 @@ import {
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { NodeDeps } from '../../node-deps.ts';
 import { Access } from '../core/access.ts';
 import type { Authorizer } from '../core/access.ts';
@@ -39,7 +39,7 @@ export interface SecurityServices {
 export interface SecurityDeps
   extends NodeDeps, Pick<AuditWriterDeps, 'image' | 'brokerCalls' | 'partitions'> {
   readonly settings: NodeSettings;
-  readonly standing: Standing;
+  readonly freshness: MetadataFreshness;
   readonly topicsOfMqttFilter: (filter: string) => readonly string[];
   readonly controller: ControllerAdminClient;
 }

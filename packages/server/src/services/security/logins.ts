@@ -70,7 +70,7 @@ export class Logins {
   mechanisms(applicant: Applicant): readonly Mechanism[] {
     if (applicant.security.login !== 'sasl') return [];
     return mechanismsOf(this.#config).filter(
-      (name) => name.startsWith('SCRAM') || this.takesSecrets(applicant),
+      (name) => name.startsWith('SCRAM') || this.acceptsSecrets(applicant),
     );
   }
 
@@ -100,7 +100,7 @@ export class Logins {
     if (header === undefined || applicant.security.login !== 'sasl')
       return this.implicit(applicant);
     const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
-    if (!this.takesSecrets(applicant)) {
+    if (!this.acceptsSecrets(applicant)) {
       const { protocol, listener } = applicant.caller;
       const remedy =
         protocol === 'http'
@@ -283,7 +283,7 @@ export class Logins {
   }
 
   /** Whether this client may send a password or a token as it is. */
-  takesSecrets({ tls }: Applicant): boolean {
+  acceptsSecrets({ tls }: Applicant): boolean {
     return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
   }
 

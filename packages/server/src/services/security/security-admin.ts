@@ -8,12 +8,12 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { PlainFields } from '@relevo/controller/parts/part';
 import { parseRight } from '@relevo/controller/parts/security';
 import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
-import { flawOfRecord } from '@relevo/controller/records';
+import { validateRecord } from '@relevo/controller/records';
 import { checkSecurityLevel } from '@relevo/controller/security-commands';
 import type { AclMode } from '../../config/security-config.ts';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';
 import type { SearchedPrincipals } from '../../lifecycle/change-subjects.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Access } from '../core/access.ts';
 import { callerFor, canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
@@ -45,7 +45,7 @@ export interface SecurityAdminDeps {
   readonly passwords: Passwords;
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'alterSecurity' | 'for'>;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
 export class SecurityAdmin {
@@ -61,9 +61,9 @@ export class SecurityAdmin {
 
   /** Doors must not pass on the keys of credentials. */
   async describe<Asked extends Part>(caller: Caller, part: Asked): Promise<SecurityState[Asked]> {
-    const { access, standing, image } = this.#deps;
+    const { access, freshness, image } = this.#deps;
     access.check(caller, part === 'quotas' ? 'describeQuotas' : 'describeRights', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     return image()[part];
   }
 
@@ -78,10 +78,10 @@ export class SecurityAdmin {
     changeId = '',
     searched: SearchedPrincipals = [null],
   ): Promise<void> {
-    const { access, standing, image, controller, random } = this.#deps;
+    const { access, freshness, image, controller, random } = this.#deps;
     for (const part of parts)
       access.check(caller, part === 'quotas' ? 'alterQuotas' : 'alterRights', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     checkSecurityLevel(image());
     const records = decide(image());
     checkSecurityLevel(image(), records);
@@ -153,14 +153,14 @@ export class SecurityAdmin {
     ].map(removalOf);
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < OWNERS_LEVEL) return removals;
     const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
-    return [...removals, ...deletions.filter((one) => flawOfRecord(one) === undefined)];
+    return [...removals, ...deletions.filter((one) => validateRecord(one) === undefined)];
   }
 
   /** Sorted by queue. */
   async deadLetterRights(caller: Caller): Promise<DeadLetterRight[]> {
-    const { access, standing, image } = this.#deps;
+    const { access, freshness, image } = this.#deps;
     access.check(caller, 'describeRights', 'cluster');
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     return [...image().groupSettings.keys()].toSorted().flatMap((queue) => {
       const topic = shareSettingsOf(image(), queue).deadLetterTopic;
       if (topic === '') return [];
@@ -175,12 +175,12 @@ export class SecurityAdmin {
     caller: Caller,
     { user, roles, host, rights }: RightsQuestion,
   ): Promise<{ readonly user: string; readonly verdicts: Verdict[] }> {
-    const { access, authorizer, passwords, standing } = this.#deps;
+    const { access, authorizer, passwords, freshness } = this.#deps;
     const isOwn =
       ['', userOf(caller.principal)].includes(user) && roles.length === 0 && host === '';
     if (!isOwn) access.check(caller, 'describeRights', 'cluster');
     checkCount('rights and roles', rights.length * (1 + roles.length));
-    await standing.untilCurrent();
+    await freshness.untilCurrent();
     const name = user || userOf(caller.principal);
     const other = {
       principal: { kind: 'user', name, roles, isAdmin: passwords.isAdmin(name) },

@@ -1,7 +1,7 @@
 /** Checks what a client wants to change, and makes the metadata record for it. All of these throw an ApiError. */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { flawOfMqttRule } from '@relevo/base/mqtt-rules';
+import { validateMqttRule } from '@relevo/base/mqtt-rules';
 import { ANONYMOUS_NAME, CLUSTER_NAME } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import { ITERATIONS_MAX, ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
@@ -14,7 +14,7 @@ import type {
   RoleMember,
   SecurityRecord,
 } from '@relevo/controller/parts/security';
-import { flawOfRecord } from '@relevo/controller/records';
+import { validateRecord } from '@relevo/controller/records';
 import { z } from 'zod';
 import { canonicalHost } from '../core/caller.ts';
 import { base64 } from './passwords.ts';
@@ -97,8 +97,8 @@ export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: stri
   if (!acl.principal.includes(':')) throw invalid('the principal must be User:NAME or Role:NAME');
   const record = parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed, mirror }));
   valid(record);
-  const flaw = record.type === 'mqttTopic' ? flawOfMqttRule(record) : undefined;
-  if (flaw !== undefined) throw invalid(flaw);
+  const problem = record.type === 'mqttTopic' ? validateMqttRule(record) : undefined;
+  if (problem !== undefined) throw invalid(problem);
   return record;
 }
 
@@ -148,7 +148,7 @@ export function parsed<Value>(parse: () => Value): Value {
 }
 
 function valid(record: SecurityRecord, code: ErrorCode = 'INVALID_REQUEST'): SecurityRecord {
-  const flaw = flawOfRecord(record);
-  if (flaw !== undefined) throw new ApiError(code, flaw);
+  const problem = validateRecord(record);
+  if (problem !== undefined) throw new ApiError(code, problem);
   return record;
 }

@@ -12,7 +12,7 @@ import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { Access } from '../core/access.ts';
 import type { Passwords } from './passwords.ts';
 
@@ -40,7 +40,7 @@ export interface SessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly isBroker: boolean;
   readonly access: Access;
   readonly passwords: Passwords;
-  readonly standing: Pick<Standing, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
 }
 
 export class Sessions {
@@ -90,9 +90,9 @@ export class Sessions {
 
   /** Why users and rules may be out of date here; undefined: they can be used. */
   get staleness(): ApiError | undefined {
-    const { standing, clock } = this.#deps;
+    const { freshness, clock } = this.#deps;
     const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < this.#staleMs;
-    if (isRecent && standing.isInformed) return undefined;
+    if (isRecent && freshness.isInformed) return undefined;
     const message =
       'this node has no contact with the controllers, so it cannot check logins and rights: use another one';
     return new ApiError('LOGIN_UNAVAILABLE', message);
@@ -119,12 +119,12 @@ export class Sessions {
   }
 
   async #renew(askedMs: number): Promise<void> {
-    const { standing } = this.#deps;
+    const { freshness } = this.#deps;
     this.#isAsking = true;
     const [{ status }] = await Promise.allSettled([
-      isMutated('lease-proves-rights') && standing.isCurrent
+      isMutated('lease-proves-rights') && freshness.isCurrent
         ? Promise.resolve()
-        : standing.untilCurrent(),
+        : freshness.untilCurrent(),
     ]);
     this.#isAsking = false;
     if (status === 'fulfilled') this.#currentMs = askedMs;

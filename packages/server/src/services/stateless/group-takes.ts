@@ -15,8 +15,8 @@ import type { Committed, GroupProgress, InGroup, Taken } from '../../peers/calls
 import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '../../peers/calls/stateless.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import { uncommitted } from './group-leases.ts';
 import type { GroupLeases } from './group-leases.ts';
 import { OpenTakes } from './open-takes.ts';
@@ -29,7 +29,7 @@ const LOOK_MS = 250;
 const ROUNDS_MIN = 10;
 
 export interface GroupTake
-  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim' | 'decode'> {
+  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
   readonly start: 'earliest' | 'latest';
   readonly leaseMs: number;
 }
@@ -39,7 +39,7 @@ export interface TakenRecords {
   readonly taken: Taken;
 }
 
-export interface GroupTakesDeps extends OpenTakesDeps, PatienceDeps {
+export interface GroupTakesDeps extends OpenTakesDeps, RetryDeps {
   readonly access: Access;
   readonly pages: Pages;
   readonly leases: GroupLeases;
@@ -170,11 +170,13 @@ export class GroupTakes {
 
 /** Defines a call that goes to the coordinator of its group, also across a failover. */
 export function atCoordinator<Request extends { readonly group: string }, Response>(
-  deps: PatienceDeps & Pick<GroupTakesDeps, 'groups' | 'brokerCalls'>,
+  deps: RetryDeps & Pick<GroupTakesDeps, 'groups' | 'brokerCalls'>,
   declared: Call<Request, Response>,
   handler: (request: Request) => Promise<Response>,
 ): (request: Request) => Promise<Response> {
   const call = deps.brokerCalls.define(declared, handler);
   return (request) =>
-    patiently(deps, async () => call((await deps.groups.locate(request.group)).brokerId, request));
+    withRetries(deps, async () =>
+      call((await deps.groups.locate(request.group)).brokerId, request),
+    );
 }

@@ -43,7 +43,7 @@ const WAIT_MS = 2_000;
 const RETRY_MS = 50;
 
 export type JobTake = InGroup &
-  Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'claim' | 'decode'>;
+  Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'>;
 
 export interface JobLock extends PartitionAddress {
   readonly member: string;
@@ -155,12 +155,19 @@ export class JobTakes {
     this.#open.add(holder.member, { ...holder, topic, operation: 'takeJobs' }, lockMs);
   }
 
-  #acquire(request: OfCaller<AcquireRequest>, { signal, claim }: JobTake): Promise<AcquireOutcome> {
+  #acquire(
+    request: OfCaller<AcquireRequest>,
+    { signal, reservation }: JobTake,
+  ): Promise<AcquireOutcome> {
     const { sharesOfLeaders: source, fetchBudget } = this.#deps;
     let cancel = (): void => undefined;
     const outcome = new Promise<AcquireOutcome>(
       (done) =>
-        (cancel = acquireWithin({ source, pool: fetchBudget.responses, claim }, request, done)),
+        (cancel = acquireWithin(
+          { source, pool: fetchBudget.responses, reservation },
+          request,
+          done,
+        )),
     );
     signal.addEventListener('abort', cancel);
     return outcome.finally(() => signal.removeEventListener('abort', cancel));

@@ -25,8 +25,8 @@ import type { Coordinators } from '../../coordinators/coordinators.ts';
 import type { Access } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import type { NewProducer, ProducerIds } from '../core/producer-ids.ts';
 import type { CallNumbers } from '../relay/numbered-sends.ts';
 import { buildBatch } from '../relay/plain-jobs.ts';
@@ -80,7 +80,7 @@ interface Batch extends Portion {
   readonly numbers: CallNumbers;
 }
 
-export interface KeyedSendsDeps extends PatienceDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
+export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
   readonly access: Access;
   readonly image: () => ClusterImage;
   readonly relay: Relay;
@@ -116,7 +116,7 @@ export class KeyedSends {
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
     // A request that has claimed its key was valid then, and must be finished.
     if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
-    const own = this.#idle.pop() ?? (await patiently(this.#deps, () => producerIds.take()));
+    const own = this.#idle.pop() ?? (await withRetries(this.#deps, () => producerIds.take()));
     const wanted = withTrace(
       topic,
       { ...request, records },
@@ -140,7 +140,7 @@ export class KeyedSends {
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
     // An older coordinator does not know the call. No plan can have schemas yet.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
-    const stored = await patiently(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
+    const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
     if (stored === '') return undefined;
     const plan = JSON.parse(stored) as Plan;
     checkDigest(plan, digest);
@@ -203,7 +203,7 @@ export class KeyedSends {
     };
     // Only this class writes the values.
     return JSON.parse(
-      await patiently(this.#deps, () => this.#deps.keys.call(key, 'swap', swap)),
+      await withRetries(this.#deps, () => this.#deps.keys.call(key, 'swap', swap)),
     ) as Plan;
   }
 

@@ -12,7 +12,7 @@ import type { ReadEnd } from '../core/fetches.ts';
 import { EARLIEST, LATEST } from '../groups/log-offsets.ts';
 import type { LogOffsets } from '../groups/log-offsets.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 import { copyOf } from '../relay/decoded-batches.ts';
 import type { ConsumeRequest, NextOffset } from '../relay/records.ts';
@@ -42,7 +42,7 @@ export interface PageRequest {
   /** Ends the wait. */
   readonly signal: AbortSignal;
   /** Counts the page, in place of the one before. The caller releases it. */
-  readonly claim: Claim;
+  readonly reservation: Reservation;
   /** Also decode the records by their schemas. */
   readonly decode?: boolean;
 }
@@ -150,7 +150,7 @@ export class Pages {
   /** A partition without a leader is an error only if the others have nothing. */
   async read(caller: Caller, request: PageRequest): Promise<Page> {
     const { topic, positions, limit, upTo, waitMs } = request;
-    request.claim.release();
+    request.reservation.release();
     for (const partition of positions.keys()) checkPartition(topic, partition);
     const led = [...positions.keys()].filter(
       (partition) => topic.partitions[partition]?.leader !== NO_BROKER,
@@ -207,7 +207,7 @@ export class Pages {
   /** Without `stopAtEnd`, it waits for the first records. */
   #collect(
     caller: Caller,
-    { topic, positions: from, limit, upTo, waitMs, signal, claim }: PageRequest,
+    { topic, positions: from, limit, upTo, waitMs, signal, reservation }: PageRequest,
     what: Pick<ConsumeRequest, 'partitions' | 'stopAtEnd'>,
   ): Promise<Omit<Page, 'atEnd'>> {
     const { relay, timers } = this.#deps;
@@ -246,7 +246,7 @@ export class Pages {
           records.push(isCopied ? copyOf(record) : record);
           bytes += sizeOf(record);
         }
-        claim.set(Math.max(bytes, sharedBytes));
+        reservation.set(Math.max(bytes, sharedBytes));
         const last = records.at(-1);
         if (last !== undefined)
           advanced({ offset: last.offset + 1, leaderEpoch: last.leaderEpoch }, last.partition);

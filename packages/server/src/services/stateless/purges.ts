@@ -13,14 +13,14 @@ import type { OffsetRange } from '../../peers/calls/search.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import type { Offsets } from '../core/offsets.ts';
-import { patiently } from '../core/patience.ts';
-import type { PatienceDeps } from '../core/patience.ts';
+import { withRetries } from '../core/failover-retries.ts';
+import type { RetryDeps } from '../core/failover-retries.ts';
 import type { Relay } from '../relay/relay.ts';
 import type { Pages } from './pages.ts';
 
 const FOLLOWERS_TIMEOUT_MS = 5_000;
 
-export interface PurgesDeps extends PatienceDeps {
+export interface PurgesDeps extends RetryDeps {
   readonly nodeId: BrokerId;
   readonly access: Access;
   readonly brokerCalls: BrokerCalls;
@@ -61,7 +61,7 @@ export class Purges {
     const ranges = await pages.ranges(topic, 'earliest', partitions, 'committed');
     const outcomes = await Promise.allSettled(
       ranges.map(({ partition, end: before }) =>
-        patiently(this.#deps, () => {
+        withRetries(this.#deps, () => {
           const leader = partitionImage(image(), topic.id, partition)?.leader ?? NO_BROKER;
           const deletion = { topicId: topic.id, partition, before, leaderEpoch: -1 };
           return this.#atLeader(leader === NO_BROKER ? nodeId : leader, { caller, deletion });

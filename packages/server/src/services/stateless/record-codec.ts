@@ -16,7 +16,7 @@ import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Claim } from '../core/memory-pool.ts';
+import type { Reservation } from '../core/memory-pool.ts';
 import type { PlainRecord } from '../relay/records.ts';
 import type { Schemas } from '../schemas/schemas.ts';
 import type { TimeSlices, Work } from '../schemas/time-slices.ts';
@@ -52,7 +52,7 @@ export interface Decoding {
   /** Default: false, which leaves the records as they are. */
   readonly decode?: boolean;
   /** The JSON is added to it. */
-  readonly claim?: Claim;
+  readonly reservation?: Reservation;
   /** It limits the work, and does not count the waits for schemas. */
   readonly budgetMs?: number;
 }
@@ -68,7 +68,7 @@ interface Encoding {
   readonly topic: string;
   readonly ids: SchemaIds;
   readonly messages: ByPart<string>;
-  readonly claim: Claim;
+  readonly reservation: Reservation;
 }
 
 interface PageState {
@@ -139,7 +139,7 @@ export class RecordCodec {
     options: Encoding,
   ): Promise<PlainRecord[]> {
     this.#deps.access.check(caller, 'produce', 'topic', options.topic);
-    options.claim.release();
+    options.reservation.release();
     const encoded = [...records];
     for (const part of PARTS) {
       const id = options.ids[part];
@@ -154,7 +154,7 @@ export class RecordCodec {
   *#fill(
     page: PageState,
     records: readonly ConsumedRecord[],
-    { claim, budgetMs = PAGE_MS }: Decoding,
+    { reservation, budgetMs = PAGE_MS }: Decoding,
   ): Work<[RecordPart, SchemaId] | undefined> {
     const { clock, image, fetchBudget } = this.#deps;
     for (const record of records.slice(page.records.length)) {
@@ -181,7 +181,7 @@ export class RecordCodec {
         page.bytes > Math.min(PAGE_JSON_BYTES, fetchBudget.responses.readBytes)
       )
         break;
-      if (claim !== undefined) this.#count(claim, bytes, page.bytes);
+      if (reservation !== undefined) this.#count(reservation, bytes, page.bytes);
       page.records.push({ ...record, decoded });
       page.workMs += clock.monotonicMs() - startMs;
       if (page.workMs >= budgetMs) break;
@@ -194,7 +194,7 @@ export class RecordCodec {
     records: UnencodedRecord[],
     part: RecordPart,
     writer: Writer,
-    { messages, claim }: Encoding,
+    { messages, reservation }: Encoding,
   ): Work<void> {
     for (const [at, record] of records.entries()) {
       const [json, form] = [record[part], record.forms?.[part]];
@@ -205,13 +205,13 @@ export class RecordCodec {
           'INVALID_RECORD',
           `nothing was written: records.${at}: the ${part} ${mismatch(writer, payload)}`,
         );
-      const bytes = claim.bytes + payload.bytes.length;
+      const bytes = reservation.bytes + payload.bytes.length;
       if (bytes > ENCODED_BYTES_MAX)
         throw new ApiError(
           'MESSAGE_TOO_LARGE',
           `nothing was written: the encoded records have more than ${ENCODED_BYTES_MAX} bytes: send fewer at a time`,
         );
-      this.#count(claim, payload.bytes.length, bytes);
+      this.#count(reservation, payload.bytes.length, bytes);
       // Readers would prefer such a header to the id in the data.
       const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
       records[at] = { ...record, headers, [part]: framed(writer.id, payload) };
@@ -229,10 +229,10 @@ export class RecordCodec {
   }
 
   /** A request always gets its share of the pool, and more only if there is room. */
-  #count(claim: Claim, addedBytes: number, totalBytes: number): void {
+  #count(reservation: Reservation, addedBytes: number, totalBytes: number): void {
     if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
-      claim.set(claim.bytes + addedBytes);
-    else if (!claim.trySet(claim.bytes + addedBytes))
+      reservation.set(reservation.bytes + addedBytes);
+    else if (!reservation.trySet(reservation.bytes + addedBytes))
       throw new ApiError(
         'THROTTLED',
         'this broker has no memory to convert such large records now: try again later',

@@ -14,7 +14,7 @@ import { METADATA_VERSION, TRANSACTIONS_LEVEL, levelOf } from '@relevo/controlle
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
 import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
-import type { Standing } from '../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { KnownProducer, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
 import type {
@@ -38,7 +38,7 @@ export interface PartitionProducersDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'untilCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'producers' | 'openTransactions'>;
   readonly brokerCalls: BrokerCalls;
   readonly access: Access;
@@ -200,7 +200,7 @@ export class PartitionProducers {
   // -------------------------------------------------------------------------------------- metadata
 
   async #untilReady(): Promise<void> {
-    await this.#deps.standing.untilCurrent();
+    await this.#deps.freshness.untilCurrent();
     if (levelOf(this.#deps.image().features, METADATA_VERSION) >= TRANSACTIONS_LEVEL) return;
     const message = `this call needs metadata.version ${TRANSACTIONS_LEVEL}: it works as soon as all nodes run a version that supports it`;
     throw new ApiError('UNSUPPORTED_VERSION', message);

@@ -7,7 +7,7 @@ import type { Action, StepContext, Swarm } from './step-context.ts';
 
 export const CALL = { timeoutMs: 3_000 } as const;
 /** The operator waits this long for a node to serve, and then goes on. */
-const PATIENCE_MS = 1_000;
+const TIMEOUT_MS = 1_000;
 
 export const OPERATION_ACTIONS: Readonly<Record<Operation, Action>> = {
   create: ({ topics, plan, prng }) => topics.create(drawReplicatedTopic(prng, plan)),
@@ -62,7 +62,7 @@ async function recreate({ client, prng }: StepContext): Promise<void> {
 }
 
 export async function awaitService({ world, cluster }: StepContext, id: number): Promise<void> {
-  const endMs = world.nowMs + PATIENCE_MS;
+  const endMs = world.nowMs + TIMEOUT_MS;
   await cluster.until(() =>
     cluster.serves(id) || world.nowMs > endMs ? [] : [`node ${id} starts`],
   );

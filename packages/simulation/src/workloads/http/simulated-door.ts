@@ -23,10 +23,13 @@ import type { Placed } from './http-history.ts';
 /** The input and output of each operation. */
 interface Operations {
   send: [{ topic: string; key: string; values: readonly string[] }, Placed[]];
-  take: [Omit<GroupTake, 'signal' | 'claim'>, { records: Placed[]; taken: Taken } | undefined];
+  take: [
+    Omit<GroupTake, 'signal' | 'reservation'>,
+    { records: Placed[]; taken: Taken } | undefined,
+  ];
   commit: [Taken, void];
   takeJobs: [
-    Omit<JobTake, 'signal' | 'claim'>,
+    Omit<JobTake, 'signal' | 'reservation'>,
     { value: string; attempt: number; lock: JobLock }[],
   ];
   acknowledge: [{ group: string; lock: JobLock; decision: Decision }, void];
@@ -50,9 +53,9 @@ export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): Componen
   const served = route(method(), (request, stream, { principal, listener, address }) => {
     const caller = { principal, listener, address, clientId: '', protocol: 'http' };
     const ending = new AbortController();
-    const call = { signal: ending.signal, claim: fetchBudget.responses.claim() };
+    const call = { signal: ending.signal, reservation: fetchBudget.responses.reservation() };
     void answerOf(handlersOf(stateless, caller, call), request).then((answer) => {
-      call.claim.release();
+      call.reservation.release();
       if (!ending.signal.aborted) stream.send(answer);
     });
     return { onEnd: () => ending.abort() };
@@ -95,7 +98,7 @@ async function answerOf<Of extends Name>(
 const handlersOf = (
   { keyedSends, groupTakes, jobTakes }: StatelessServices,
   caller: Caller,
-  call: Pick<JobTake, 'signal' | 'claim'>,
+  call: Pick<JobTake, 'signal' | 'reservation'>,
 ): Handlers => ({
   send: async ({ topic, key, values }) => {
     const source = values.map((value) => utf8Encode(value));

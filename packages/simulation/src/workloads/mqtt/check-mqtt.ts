@@ -34,8 +34,8 @@ export function* lateWrites(
 
 /** What must still happen. */
 export function* outstanding({ sent, sessions, wills, log }: MqttHistory): Generator<string> {
-  for (const { payload, fate } of wills)
-    if (fate === 'due' && countOf(log.get('wills'), payload) === 0)
+  for (const { payload, outcome } of wills)
+    if (outcome === 'due' && countOf(log.get('wills'), payload) === 0)
       yield `D6: ${payload} is not sent`;
   const shared = sessions
     .filter(({ subscriptions }) => subscriptions.some(isShared))
@@ -71,10 +71,10 @@ function* checkLog({ sent, wills, log }: MqttHistory): Generator<string> {
       yield `D3: ${payload} has overtaken a message in the log`;
     latest.set(name, at);
   }
-  for (const { payload, fate } of wills) {
+  for (const { payload, outcome } of wills) {
     const count = countOf(log.get('wills'), payload);
-    if (count > (fate === 'forbidden' ? 0 : 1))
-      yield `D6: ${payload} is ${fate}, and the log has ${count} of it`;
+    if (count > (outcome === 'forbidden' ? 0 : 1))
+      yield `D6: ${payload} is ${outcome}, and the log has ${count} of it`;
   }
 }
 

@@ -75,8 +75,8 @@ export class MqttDevice {
   }
 
   leave(how: Parameters<MqttLink['close']>[0]): void {
-    if (this.isConnected && how === 'politely' && this.#will?.fate === 'due')
-      this.#will.fate = 'possible';
+    if (this.isConnected && how === 'politely' && this.#will?.outcome === 'due')
+      this.#will.outcome = 'possible';
     this.#link?.close(how);
   }
 
@@ -125,7 +125,7 @@ export class MqttDevice {
     const { wills } = stage.history;
     const isDelayed = this.#version === 5 && this.#isPersistent && prng.chance(0.3);
     const payload = `will-${wills.length}-of-${name}`;
-    this.#will = { payload, fate: isDelayed ? 'forbidden' : 'possible' };
+    this.#will = { payload, outcome: isDelayed ? 'forbidden' : 'possible' };
     wills.push(this.#will);
     const properties = { willDelayInterval: isDelayed ? DAY_SECONDS : 0 };
     return { will: { topic: 'wills', payload, qos: 1, properties } };
@@ -161,7 +161,7 @@ export class MqttDevice {
       this.#requests.clear();
       this.#unreleased.clear();
     }
-    if (this.#will?.fate === 'possible') this.#will.fate = 'due';
+    if (this.#will?.outcome === 'possible') this.#will.outcome = 'due';
     this.#link = link;
     this.#origin = { device: name, connection: this.#origin.connection + 1 };
     if (this.#will !== undefined) this.#will.origin = this.#origin;

@@ -55,7 +55,7 @@ export function splitOrigin(text: string): { payload: string; origin: Origin | u
 export interface Will {
   readonly payload: string;
   /** `possible`: the device cannot know whether its CONNECT or DISCONNECT took effect. */
-  fate: 'possible' | 'due' | 'forbidden';
+  outcome: 'possible' | 'due' | 'forbidden';
   /** Undefined: the device got no CONNACK, so its CONNECT may have arrived at any time. */
   origin?: Origin;
 }

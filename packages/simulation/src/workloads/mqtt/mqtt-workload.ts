@@ -65,7 +65,7 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
     report(lateWrites(values.values(), history.wills));
     for (const name of devices) await world.process(name).kill({ unsynced: 'keep' });
     world.tally.acknowledged += history.sent.filter(isAcknowledged).length;
-    for (const { fate } of history.wills) world.count(`checked: MQTT wills, ${fate}`);
+    for (const { outcome } of history.wills) world.count(`checked: MQTT wills, ${outcome}`);
     for (const { qos, retain } of history.sessions.flatMap(({ received }) => received))
       world.count(`checked: MQTT deliveries, ${retain ? 'retained' : `QoS ${qos}`}`);
   };

@@ -75,8 +75,8 @@ class KafkaProcessor {
       readers ??= await this.#rewind(partitions);
       const polled = await Promise.all((readers ?? []).map((reader) => reader.poll()));
       const records = polled.flat();
-      const goesOn = records.length === 0 || (await this.#process(records));
-      if (!goesOn) readers = await this.#rewind(partitions);
+      const shouldContinue = records.length === 0 || (await this.#process(records));
+      if (!shouldContinue) readers = await this.#rewind(partitions);
       await pause(this.#actor, POLL_MS);
     } while (await this.#group.heartbeat());
   }

@@ -9,9 +9,9 @@ export const deadLetterHandlers = ({
   redrives,
 }: HttpDoorDeps): Handlers<typeof DEAD_LETTER_ROUTES> => ({
   listDeadLetters: (input, { caller }) => deadLetters.summarize(caller, input),
-  readDeadLetters: async (input, { caller, claim }) => {
+  readDeadLetters: async (input, { caller, reservation }) => {
     const from = input.cursor ? LETTER_CURSOR.read(input.cursor) : undefined;
-    const { letters, next } = await deadLetters.read(caller, { ...input, from, claim });
+    const { letters, next } = await deadLetters.read(caller, { ...input, from, reservation });
     return {
       letters: letters.map(({ letter, record }) => ({
         ...shown(record, input),

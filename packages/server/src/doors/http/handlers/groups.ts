@@ -15,9 +15,9 @@ export const groupHandlers = ({
   overview,
   topicConsumers,
 }: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
-  takeRecords: async (input, { caller, signal, claim }) => {
+  takeRecords: async (input, { caller, signal, reservation }) => {
     const { records = [], taken } =
-      (await groupTakes.take(caller, { ...input, signal, claim })) ?? {};
+      (await groupTakes.take(caller, { ...input, signal, reservation })) ?? {};
     return {
       records: records.map((record) => shown(record, input)),
       token: taken && TAKE_TOKEN.write(taken),

@@ -22,8 +22,13 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
     action: JobAction,
   ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_TOKEN.read(token), action);
   return {
-    takeJobs: async (input, { caller, signal, claim }) => {
-      const jobs = await jobTakes.take(caller, { ...input, group: input.queue, signal, claim });
+    takeJobs: async (input, { caller, signal, reservation }) => {
+      const jobs = await jobTakes.take(caller, {
+        ...input,
+        group: input.queue,
+        signal,
+        reservation,
+      });
       return {
         jobs: jobs.map(({ record, lock, attempt, lockMs }) => ({
           token: JOB_TOKEN.write(lock),

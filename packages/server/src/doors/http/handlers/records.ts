@@ -52,11 +52,11 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
     const ranges = await deps.purges.empty(caller, topic, partitions);
     return { deleted: ranges.map((range) => ({ ...range, to: range.end })) };
   },
-  traceRecord: async (input, { caller, claim }) => {
+  traceRecord: async (input, { caller, reservation }) => {
     const fate = await deps.fates.of(caller, input);
     const [record = fate.record] = await deps.recordCodec.decode(caller, [fate.record], {
       ...input,
-      claim,
+      reservation,
     });
     const queues = fate.queues.map((job) => ({
       ...jobOf({ ...job, offset: input.offset }),
@@ -69,7 +69,7 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
 async function searchRecords(
   { pages, search }: HttpDoorDeps,
   input: CheckedInput<'searchRecords'>,
-  { caller, claim }: Call,
+  { caller, reservation }: Call,
 ): Promise<Output<'searchRecords'>> {
   const { key, header, text, field, ignoreCase, cel, limit, budgetMs } = input;
   const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
@@ -107,7 +107,7 @@ async function searchRecords(
       budgetMs,
       decodeAs: input.decode ? caller : undefined,
     },
-    claim,
+    reservation,
   );
   const earlier = before?.skipped.filter((part) => !isPending(part)) ?? [];
   const skipped = merged([...earlier, ...added.skipped, ...found.skipped]);
@@ -133,7 +133,7 @@ async function searchRecords(
 async function readNewest(
   { pages, newestRecords, recordCodec }: HttpDoorDeps,
   input: CheckedInput<'readNewestRecords'>,
-  { caller, claim }: Call,
+  { caller, reservation }: Call,
 ): Promise<Output<'readNewestRecords'>> {
   const cursor = input.cursor ? cursorIn(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, cursor?.topicId);
@@ -149,10 +149,10 @@ async function readNewest(
     ends: new Map(wanted.map((at) => [at, cursor?.positions.get(at)?.offset ?? BEYOND_ANY_LOG])),
     beforeMs: endTimeIn(input.until),
     limit: input.limit,
-    claim,
+    reservation,
   });
   const positions = new Map([...ends].map(([at, offset]) => [at, { offset, leaderEpoch: -1 }]));
-  const records = await recordCodec.decode(caller, stored, { ...input, claim });
+  const records = await recordCodec.decode(caller, stored, { ...input, reservation });
   const rest = stored.slice(records.length).reverse();
   for (const { partition, offset } of rest)
     positions.set(partition, { offset: offset + 1, leaderEpoch: -1 });
@@ -177,7 +177,7 @@ function checkCursorSize(partitions: readonly number[]): void {
 async function place(
   { pages }: HttpDoorDeps,
   input: Reading,
-  { caller, signal, claim }: Call,
+  { caller, signal, reservation }: Call,
   cursor: Cursor | undefined,
 ): Promise<Cursor & Omit<PageRequest, 'limit' | 'waitMs'>> {
   const topic = await pages.open(
@@ -209,7 +209,7 @@ async function place(
     positions,
     upTo,
     signal,
-    claim,
+    reservation,
     decode: input.decode,
   };
 }

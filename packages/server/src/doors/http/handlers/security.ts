@@ -68,6 +68,6 @@ function loginsFor(
   applicant: Applicant,
 ): Output<'describeSession'>['logins'] {
   if (applicant.security.login === 'certificate') return ['certificate'];
-  const mechanisms = logins.takesSecrets(applicant) ? logins.mechanisms(applicant) : [];
+  const mechanisms = logins.acceptsSecrets(applicant) ? logins.mechanisms(applicant) : [];
   return [...new Set(mechanisms.map((name) => (name === 'OAUTHBEARER' ? 'token' : 'password')))];
 }

@@ -16,7 +16,7 @@ import { bodyWarnings, contentWarnings, fieldWarnings } from '../write-warnings.
 export async function writeRecords(
   { topics, relay, keyedSends, recordCodec, schemas, timers, clock }: HttpDoorDeps,
   input: CheckedInput<'writeRecords'>,
-  { caller, headers, body, claim }: Call,
+  { caller, headers, body, reservation }: Call,
 ): Promise<Output<'writeRecords'>> {
   const { topic } = input;
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
@@ -44,7 +44,7 @@ export async function writeRecords(
     const messages = { key: input.keyMessage, value: input.valueMessage };
     return {
       schemaIds: ids,
-      records: await recordCodec.encode(caller, records, { topic, ids, messages, claim }),
+      records: await recordCodec.encode(caller, records, { topic, ids, messages, reservation }),
     };
   };
   const options = [format, input.key, input.partition, ...(input.encode ? choices : [])];

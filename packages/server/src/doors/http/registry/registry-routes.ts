@@ -3,7 +3,7 @@ import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import type { Origin } from '@relevo/base/ports';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { patiently } from '../../../services/core/patience.ts';
+import { withRetries } from '../../../services/core/failover-retries.ts';
 import type { HttpDoorDeps } from '../call.ts';
 import { HttpError, problemOf } from '../problems.ts';
 import type { Requests } from '../requests.ts';
@@ -58,7 +58,7 @@ export function addRegistryRoutes(
         const attempt = (): Promise<unknown> => handle(caller, input);
         // A repeated deletion of "latest" would take another version, and a repeated PUT could undo a later one.
         const answer = await (method === 'GET' || method === 'POST'
-          ? patiently(deps, attempt, signal)
+          ? withRetries(deps, attempt, signal)
           : attempt());
         return typeof answer === 'string' ? answer : JSON.stringify(answer);
       },

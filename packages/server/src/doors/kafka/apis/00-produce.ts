@@ -114,10 +114,10 @@ class Produced {
     const { caller, version } = this.#call;
     const { topicId, topic } = ref;
     const transactionalId = this.#request.transactionalId ?? '';
-    const flaw = this.#flawOf(records, ref);
-    if (flaw !== undefined || records === null) {
+    const problem = this.#problemOf(records, ref);
+    if (problem !== undefined || records === null) {
       const refusal = produces.refusal(caller, { topicId, topic, transactionalId });
-      done(refusal ?? { kind: 'refused', ...(flaw ?? NO_RECORDS), written: 'no' });
+      done(refusal ?? { kind: 'refused', ...(problem ?? NO_RECORDS), written: 'no' });
       return;
     }
     const verifyOnly = version < ADDS_PARTITIONS_FROM;
@@ -139,7 +139,10 @@ class Produced {
   }
 
   /** Undefined: the request may be carried out. */
-  #flawOf(records: Uint8Array | null, { topicId, topic }: Required<TopicRef>): Refusal | undefined {
+  #problemOf(
+    records: Uint8Array | null,
+    { topicId, topic }: Required<TopicRef>,
+  ): Refusal | undefined {
     if (topicId === '') {
       const message = `there is no topic "${shortened(topic)}": create it, or check the name`;
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };

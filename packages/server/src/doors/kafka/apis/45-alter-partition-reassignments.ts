@@ -16,7 +16,7 @@ export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
     handle: async ({ topics, allowReplicationFactorChange }, { caller, client }) => {
       const targets = topics.flatMap(({ name: topic, partitions }) =>
         partitions
-          .filter((asked) => flawOf(asked, client) === undefined)
+          .filter((asked) => problemOf(asked, client) === undefined)
           .map(({ partitionIndex: partition, replicas }) => ({
             topic,
             partition,
@@ -32,7 +32,7 @@ export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
       const responses = topics.map(({ name, partitions }) => ({
         name,
         partitions: partitions.map((asked) =>
-          resultOf(asked, flawOf(asked, client) ?? defined(outcomes.next().value, 'an outcome')),
+          resultOf(asked, problemOf(asked, client) ?? defined(outcomes.next().value, 'an outcome')),
         ),
       }));
       const fields = { allowReplicationFactorChange, errorMessage: null, responses };
@@ -55,7 +55,7 @@ export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
 type Outcome = Pick<MoveOutcome, 'error' | 'message'>;
 
 /** Lists that would mean something else to the controller than to the client. */
-function flawOf({ replicas }: ReassignablePartition, client: KafkaClient): Outcome | undefined {
+function problemOf({ replicas }: ReassignablePartition, client: KafkaClient): Outcome | undefined {
   const error = 'INVALID_REPLICA_ASSIGNMENT';
   if (replicas?.length === 0)
     return {

@@ -21,7 +21,7 @@ import type {
   PartitionData,
 } from '@relevo/kafka/gen/fetch-response';
 import type { FetchBudget } from '../../../services/core/fetch-budget.ts';
-import type { Claim } from '../../../services/core/memory-pool.ts';
+import type { Reservation } from '../../../services/core/memory-pool.ts';
 import type { Routing } from '../../../services/core/routing.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
@@ -68,7 +68,7 @@ class ProxiedFetch {
   readonly #topics: ReadonlyMap<BrokerId, readonly FetchTopic[]>;
   #deadlineMs: number;
   /** The last answer of each leader. */
-  readonly #found = new Map<BrokerId, Found & { readonly claim: Claim }>();
+  readonly #found = new Map<BrokerId, Found & { readonly reservation: Reservation }>();
   /** Requests without an answer, with the functions that cancel them. */
   readonly #open = new Map<BrokerId, () => void>();
   #isOver = false;
@@ -150,33 +150,33 @@ class ProxiedFetch {
     broker: BrokerId,
     request: FetchRequest,
     then: (found: Found) => void,
-    claim: Claim = this.#context.deps.fetchBudget.responses.claim(),
+    reservation: Reservation = this.#context.deps.fetchBudget.responses.reservation(),
   ): void {
     const { api, ask, deps } = this.#context;
     let isAnswered = false;
     const keep = (found: Found): void => {
       this.#open.delete(broker);
-      this.#found.get(broker)?.claim.release();
+      this.#found.get(broker)?.reservation.release();
       this.#found.get(broker)?.release();
-      this.#found.set(broker, { ...found, claim });
+      this.#found.set(broker, { ...found, reservation });
       then(found);
     };
     const askAgain = async (bytes: number, empty: FetchResponse): Promise<void> => {
-      const stop = (): void => claim.release();
+      const stop = (): void => reservation.release();
       this.#open.set(broker, stop);
-      const hasRoom = await claim.wait(bytes);
+      const hasRoom = await reservation.wait(bytes);
       if (this.#open.get(broker) !== stop) return;
-      if (hasRoom) this.#ask(broker, { ...request, maxWaitMs: 0 }, then, claim);
+      if (hasRoom) this.#ask(broker, { ...request, maxWaitMs: 0 }, then, reservation);
       else keep({ response: empty, release: () => undefined });
     };
     const cancel = ask<FetchRequest, FetchResponse>(broker, api, request, this.#call, (answer) => {
       isAnswered = true;
       const found = foundIn(answer, request);
       const bytes = bytesIn(found.response);
-      const hasHadRoom = broker === deps.routing.localId || claim.bytes > 0;
+      const hasHadRoom = broker === deps.routing.localId || reservation.bytes > 0;
       if (this.#isOver) found.release();
-      else if (hasHadRoom || claim.trySet(bytes)) {
-        claim.set(bytes);
+      else if (hasHadRoom || reservation.trySet(bytes)) {
+        reservation.set(bytes);
         keep(found);
       } else {
         found.release();
@@ -188,7 +188,7 @@ class ProxiedFetch {
     else
       this.#open.set(broker, () => {
         cancel();
-        claim.release();
+        reservation.release();
       });
   }
 
@@ -226,7 +226,7 @@ class ProxiedFetch {
       for (const { release } of found) release();
     });
     // The connection counts the response from here on.
-    for (const { claim } of found) claim.release();
+    for (const { reservation } of found) reservation.release();
   }
 
   #end(): void {
@@ -237,9 +237,9 @@ class ProxiedFetch {
   #discard(): void {
     for (const cancel of this.#open.values()) cancel();
     this.#open.clear();
-    for (const { release, claim } of this.#found.values()) {
+    for (const { release, reservation } of this.#found.values()) {
       release();
-      claim.release();
+      reservation.release();
     }
     this.#found.clear();
   }

@@ -16,7 +16,7 @@ import type {
   Subscription,
 } from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import type { Standing } from '../../../lifecycle/standing.ts';
+import type { MetadataFreshness } from '../../../lifecycle/metadata-freshness.ts';
 import type { Caller } from '../../core/caller.ts';
 import type { ReadEnd } from '../../core/fetches.ts';
 import { EARLIEST, LATEST } from '../log-offsets.ts';
@@ -53,7 +53,7 @@ export interface GroupSink {
 
 export interface GroupConsumerDeps extends GroupMemberDeps, GroupReaderDeps {
   readonly image: () => ClusterImage;
-  readonly standing: Pick<Standing, 'isCurrent'>;
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent'>;
   readonly onClosed: (consumer: GroupConsumer) => void;
 }
 
@@ -132,7 +132,7 @@ export class GroupConsumer {
 
   /** Records the partition counts once, as soon as this broker knows the topics. */
   #countPartitions(): void {
-    if (this.#countsAtStart !== undefined || !this.#deps.standing.isCurrent) return;
+    if (this.#countsAtStart !== undefined || !this.#deps.freshness.isCurrent) return;
     const all = this.#deps.image().topicsById.values();
     const { topics, topicPattern } = this.#subscription;
     const names = new Set(topics);

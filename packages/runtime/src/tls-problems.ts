@@ -12,15 +12,15 @@ const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 
 /** The reasons by the name of the failed check, the most telling first. `working` is in use now. */
-export async function flawsOf(
+export async function problemsOf(
   material: TlsMaterial,
   working: TlsMaterial,
   { files, hosts, nodeSubjects }: TlsSettings,
 ): Promise<ReadonlyMap<string, string>> {
   const { leaf, chain, authorities } = material;
-  const flaws = new Map<string, string>();
-  const add = (check: string, flaw: string): void =>
-    void flaws.set(check, `the certificate in ${files.certificate} ${flaw}`);
+  const problems = new Map<string, string>();
+  const add = (check: string, problem: string): void =>
+    void problems.set(check, `the certificate in ${files.certificate} ${problem}`);
   // A handshake reports one error, which hides the others if the working files have it too.
   const error = await handshakeError(material);
   if (error !== undefined) {
@@ -45,12 +45,12 @@ export async function flawsOf(
   // Only the working certificate tells which names the clients of MQTT or a load balancer use.
   if (missing.length === hosts.length && !keepsAHost(leaf, working.leaf))
     add('hosts', `names none of the hosts ${hostsOf(working.leaf).join(', ')}`);
-  if (nodeSubjects.length === 0) return flaws;
+  if (nodeSubjects.length === 0) return problems;
   if (!allows(leaf, CLIENT_AUTH))
     add('client', 'lacks the extended key usage clientAuth, which cluster.node.subjects needs');
   if (!nodeSubjects.includes(subjectOf(leaf)))
     add('subject', `has the subject ${subjectOf(leaf)}, which is not in cluster.node.subjects`);
-  return flaws;
+  return problems;
 }
 
 /** The node connects to itself in memory, so that OpenSSL applies the rules that it applies for peers. */

@@ -19,7 +19,7 @@ const METHOD: Method<Uint8Array, Uint8Array, 'bidi'> = {
 };
 const IGNORE = { onMessage: () => undefined, onEnd: () => undefined };
 const GRPC = { 'content-type': 'application/grpc' };
-const PATIENTLY = { timeout: 60_000 };
+const LONG_WAIT = { timeout: 60_000 };
 const transport = new GrpcTransport({ logger: SILENT_LOGGER });
 
 /** The header of a message of this size, and its first byte. */
@@ -56,11 +56,11 @@ test('large messages arrive in turns, small ones at once, and a caller that stal
   await begin(beginning(BATCH_BYTES_MAX));
   // On the same connection, so it arrives after the two.
   await begin(beginning(1));
-  await vi.waitFor(() => expect(events).toEqual([1]), PATIENTLY);
+  await vi.waitFor(() => expect(events).toEqual([1]), LONG_WAIT);
 
   channel.open(METHOD, IGNORE).send(new Uint8Array(BATCH_BYTES_MAX));
   channel.open(METHOD, IGNORE).send(new Uint8Array(2));
-  await vi.waitFor(() => expect(events).toContain(BATCH_BYTES_MAX), PATIENTLY);
+  await vi.waitFor(() => expect(events).toContain(BATCH_BYTES_MAX), LONG_WAIT);
   expect(events).toEqual([1, 2, 'ended', BATCH_BYTES_MAX]);
   expect(decodeURI((await trailers)[0]['grpc-message'])).toContain('takes too long');
 });
@@ -80,7 +80,7 @@ test('a client sees whether a message is still arriving', async () => {
   expect(watch.isMoving(stream)).toBe(false);
   for (const piece of [beginning(100), Buffer.of(0)]) {
     call.write(piece);
-    await vi.waitFor(() => expect(watch.isMoving(stream)).toBe(true), PATIENTLY);
+    await vi.waitFor(() => expect(watch.isMoving(stream)).toBe(true), LONG_WAIT);
     expect(watch.isMoving(stream)).toBe(false);
   }
 });

@@ -7,7 +7,7 @@
 /** For the messages that have a turn, together. */
 const ARRIVING_BYTES_MAX = 80 * 1024 * 1024;
 /** While others wait, a caller must send this much in this time. */
-const PATIENCE_MS = 2_000;
+const RATE_WINDOW_MS = 2_000;
 const PROGRESS_BYTES_MIN = 256 * 1024;
 /** So many reviews may pass until the handler takes a complete message. It may wait for its caller to read. */
 const IDLE_REVIEWS_MAX = 15;
@@ -26,7 +26,7 @@ interface Turn {
   idleReviews: number;
 }
 
-export class LargeArrivals {
+export class RequestMemoryPool {
   readonly #arriving = new Map<LargeMessage, Turn>();
   readonly #waiting = new Set<LargeMessage>();
   #bytes = 0;
@@ -48,7 +48,7 @@ export class LargeArrivals {
   #admit(): void {
     for (const next of this.#waiting) {
       if (this.#bytes + next.bytes > ARRIVING_BYTES_MAX) {
-        this.#reviews ??= setInterval(() => this.#review(), PATIENCE_MS).unref();
+        this.#reviews ??= setInterval(() => this.#review(), RATE_WINDOW_MS).unref();
         return;
       }
       this.#waiting.delete(next);

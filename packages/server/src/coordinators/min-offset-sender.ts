@@ -60,7 +60,7 @@ export async function offsetsOfCoordinators(
   return (await Promise.all(answers)).flat();
 }
 
-export interface FloorSenderDeps {
+export interface MinOffsetSenderDeps {
   /** It reports for the share coordinators. Default: for the coordinators of consumer groups. */
   readonly isOfShareGroups?: boolean;
   readonly clock: Clock;
@@ -76,8 +76,8 @@ export interface FloorSenderDeps {
   readonly lowestOffsets: (topics: ReadonlySet<string>) => Promise<readonly CoordinatorOffsets[]>;
 }
 
-export class FloorSender {
-  readonly #deps: FloorSenderDeps;
+export class MinOffsetSender {
+  readonly #deps: MinOffsetSenderDeps;
   readonly #protects = new WeakMap<LiveTopic, boolean>();
   #sequence = 0;
   /** As of the last report. */
@@ -87,7 +87,7 @@ export class FloorSender {
   #isHurried = false;
   #closed = false;
 
-  constructor(deps: FloorSenderDeps) {
+  constructor(deps: MinOffsetSenderDeps) {
     this.#deps = deps;
   }
 
@@ -162,10 +162,10 @@ export class FloorSender {
     this.#told = lowestOf(offsets);
     // The coordinators have left out a topic that was hidden meanwhile.
     const live = topics.filter(({ id, name }) => image().topicsById.get(id)?.name === name);
-    const byLeader = floorsByLeader(live, this.#told);
+    const byLeader = minOffsetsByLeader(live, this.#told);
     await Promise.all(
-      [...byLeader].map(async ([leader, floors]) => {
-        for (const part of inParts(floors)) {
+      [...byLeader].map(async ([leader, minOffsets]) => {
+        for (const part of inParts(minOffsets)) {
           const request = { ...common, sequence: ++this.#sequence, topics: part };
           await this.#send(leader, reportFloorsRequest(request));
         }
@@ -211,7 +211,7 @@ function lowestOf(offsets: readonly CoordinatorOffsets[]): Lowest {
 }
 
 /** Partitions that no group reads are included: their leaders must know. */
-function floorsByLeader(
+function minOffsetsByLeader(
   topics: readonly LiveTopic[],
   lowest: Lowest,
 ): ReadonlyMap<BrokerId, readonly TopicFloors[]> {
@@ -220,13 +220,13 @@ function floorsByLeader(
     const ofTopic = new Map<BrokerId, PartitionFloor[]>();
     for (const [partition, { leader }] of partitions.entries()) {
       const { offset = -1, group = '' } = lowest.get(name)?.get(partition) ?? {};
-      const floors = ofTopic.get(leader) ?? [];
-      floors.push(partitionFloor({ partition, offset, group }));
-      ofTopic.set(leader, floors);
+      const minOffsets = ofTopic.get(leader) ?? [];
+      minOffsets.push(partitionFloor({ partition, offset, group }));
+      ofTopic.set(leader, minOffsets);
     }
-    for (const [leader, floors] of ofTopic) {
+    for (const [leader, minOffsets] of ofTopic) {
       const others = byLeader.get(leader) ?? [];
-      others.push({ topicId: id, partitions: floors });
+      others.push({ topicId: id, partitions: minOffsets });
       byLeader.set(leader, others);
     }
   }

@@ -5,20 +5,20 @@ import type { Ports } from '@relevo/base/ports';
 import { retrying } from '../../shares/retries.ts';
 
 /** Longer than any failover. */
-const PATIENCE_MS = 10_000;
+const RETRY_TIMEOUT_MS = 10_000;
 
-export type PatienceDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
+export type RetryDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;
 
 /** Repeats `call` after errors that a failover causes. A missing topic or a full broker is reported at once. */
-export function patiently<Result>(
-  deps: PatienceDeps,
+export function withRetries<Result>(
+  deps: RetryDeps,
   call: () => Promise<Result>,
   signal?: AbortSignal,
 ): Promise<Result> {
-  const endMs = deps.clock.monotonicMs() + PATIENCE_MS;
-  const goesOn = ({ code }: ApiError): boolean =>
+  const endMs = deps.clock.monotonicMs() + RETRY_TIMEOUT_MS;
+  const shouldContinue = ({ code }: ApiError): boolean =>
     !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) &&
     signal?.aborted !== true &&
     deps.clock.monotonicMs() < endMs;
-  return retrying(deps, goesOn, call);
+  return retrying(deps, shouldContinue, call);
 }

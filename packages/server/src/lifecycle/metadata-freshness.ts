@@ -15,7 +15,7 @@ import type { BrokerLifecycle } from './broker-lifecycle.ts';
 /** Limit for the answer of the controller, and again for applying its changes. */
 const CATCH_UP_MS = 2000;
 
-export class Standing {
+export class MetadataFreshness {
   readonly #publisher: MetadataPublisher;
   /** Undefined: this node is not a broker. */
   readonly #lifecycle: BrokerLifecycle | undefined;

@@ -27,7 +27,7 @@ const settled = async (log: PartitionLog): Promise<void> => {
 };
 
 /** Two logs with records that are only in the journal, durably. */
-async function young(): Promise<Life> {
+async function journalBacked(): Promise<Life> {
   const life = begin(newDisk());
   const logs = [open(life, 0), open(life, 1)];
   for (const log of logs) appendValues(log, ['a', 'b']);
@@ -40,7 +40,7 @@ describe('a young log', () => {
   test.each(['kill', 'power cut', 'close'] as const)(
     'keeps its records after a %s',
     async (end) => {
-      const life = await young();
+      const life = await journalBacked();
       if (end === 'close') await life.directory.close(new Map());
       die(life);
       if (end === 'power cut') life.disk.crash();
@@ -53,7 +53,7 @@ describe('a young log', () => {
   );
 
   test('gets its own files, and then the journal is deleted', async () => {
-    const life = await young();
+    const life = await journalBacked();
     for (const partition of [0, 1]) {
       const log = life.directory.log(`orders-${partition}`);
       if (log === undefined) throw new Error('the log must be open');
@@ -71,7 +71,7 @@ describe('a young log', () => {
   });
 
   test('gets its own files before it may have gaps', async () => {
-    const life = await young();
+    const life = await journalBacked();
     const log = life.directory.log('orders-0');
     await log?.allowGapsBelow(at(20));
     expect(log?.isInJournal).toBe(false);
@@ -145,7 +145,7 @@ describe('a young log', () => {
   });
 
   test('does not come back after it was deleted, not even in a new log with its name', async () => {
-    const life = await young();
+    const life = await journalBacked();
     await life.directory.delete('orders-0', uuid('A'.repeat(22)));
     const other = open(life, 0, OTHER_ID);
     appendValues(other, ['of another topic']);
@@ -159,7 +159,7 @@ describe('a young log', () => {
   test.each(['deleted', 'lost'])(
     'does not come back when its own directory is %s while others need the journal',
     async (how) => {
-      const life = await young();
+      const life = await journalBacked();
       const log = life.directory.log('orders-0');
       if (log === undefined) throw new Error('the log must be open');
       await settled(log);
@@ -211,7 +211,7 @@ describe('a young log', () => {
 });
 
 test('incomplete files of a log are deleted immediately when the disk is full', async () => {
-  const life = await young();
+  const life = await journalBacked();
   const log = life.directory.log('orders-0');
   life.disk.fail({ operation: 'write', path: /orders-0.*tmp/, code: 'FULL', times: 2 });
   await log?.flush();
@@ -267,7 +267,7 @@ describe('missing or damaged journal data', () => {
   };
 
   test('only damages the log that it belongs to', async () => {
-    const life = await young();
+    const life = await journalBacked();
     const bytes = life.disk.contents(JOURNAL);
     die(life);
     flipped(life, Math.floor(bytes.length / 8));
@@ -279,7 +279,7 @@ describe('missing or damaged journal data', () => {
   });
 
   test('does not affect a log that begins later, even if it is unknown whose it was', async () => {
-    const life = await young();
+    const life = await journalBacked();
     die(life);
     flipped(life, life.disk.contents(JOURNAL).length - 5);
     const next = begin(life.disk);
@@ -292,7 +292,7 @@ describe('missing or damaged journal data', () => {
   });
 
   test('is damage if the whole journal is missing, even for new logs', async () => {
-    const life = await young();
+    const life = await journalBacked();
     die(life);
     life.disk.port().remove(JOURNAL);
     const next = begin(life.disk);
@@ -301,7 +301,7 @@ describe('missing or damaged journal data', () => {
   });
 
   test('is damage below the recovery point, even if it looks like a power cut', async () => {
-    const life = await young();
+    const life = await journalBacked();
     await life.directory.checkpoint(new Map([0, 1].map((n) => [`orders-${n}`, at(2)])));
     die(life);
     const file = life.disk.port().open(JOURNAL, 'existing');
@@ -313,7 +313,7 @@ describe('missing or damaged journal data', () => {
   });
 
   test('marks all logs as cut that may have lost records in a power cut', async () => {
-    const life = await young();
+    const life = await journalBacked();
     die(life);
     const size = life.disk.contents(JOURNAL).length;
     life.disk.shorten(JOURNAL, size - 30);
@@ -329,7 +329,7 @@ describe('missing or damaged journal data', () => {
 });
 
 test('after a restart on a full disk, a young log waits for space and then has its records', async () => {
-  const life = await young();
+  const life = await journalBacked();
   die(life);
   const next = begin(life.disk);
   life.disk.fail({ operation: 'write', path: /orders-0/, code: 'FULL' });

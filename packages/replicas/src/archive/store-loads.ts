@@ -33,7 +33,7 @@ import type { ArchiveEnvironment } from './archive-parts.ts';
 const AT_ONCE = 16;
 const RETRY_MS = 1000;
 
-interface Refill {
+interface StoreLoad {
   readonly leaderEpoch: number;
   isDone: boolean;
   problem?: string;
@@ -42,9 +42,9 @@ interface Refill {
 /** Returns the log. Throws if the replica is no longer about to lead, so it is called after each wait. */
 type OwnLog = () => PartitionLog;
 
-export class Refills {
+export class StoreLoads {
   readonly #deps: ArchiveEnvironment;
-  readonly #refills = new WeakMap<Partition, Refill>();
+  readonly #storeLoads = new WeakMap<Partition, StoreLoad>();
   readonly #slots = new Semaphore(AT_ONCE);
   #closed = false;
 
@@ -54,49 +54,49 @@ export class Refills {
 
   /** False: the replica may not lead yet, and has no role until `ready` is called. */
   isReady(partition: Partition, leaderEpoch: number, ready: () => void): boolean {
-    const known = this.#refills.get(partition);
+    const known = this.#storeLoads.get(partition);
     if (known?.leaderEpoch === leaderEpoch) return known.isDone;
     if (partition.pointer.seed === undefined && !lacksUploads(partition)) return true;
-    const refill = { leaderEpoch, isDone: false };
-    this.#refills.set(partition, refill);
+    const storeLoad = { leaderEpoch, isDone: false };
+    this.#storeLoads.set(partition, storeLoad);
     partition.becomeIdle();
-    void this.#run(partition, refill, ready);
+    void this.#run(partition, storeLoad, ready);
     return false;
   }
 
   problemOf(partition: Partition): string | undefined {
-    return this.#refills.get(partition)?.problem;
+    return this.#storeLoads.get(partition)?.problem;
   }
 
   close(): void {
     this.#closed = true;
   }
 
-  async #run(partition: Partition, refill: Refill, ready: () => void): Promise<void> {
+  async #run(partition: Partition, storeLoad: StoreLoad, ready: () => void): Promise<void> {
     const { image, timers, logger } = this.#deps;
     const { topicId, number, name } = partition;
     const isWanted = (): boolean =>
       !this.#closed &&
       partition.isOpen &&
       partition.failure === undefined &&
-      storedPartition(image(), topicId, number)?.leaderEpoch === refill.leaderEpoch;
+      storedPartition(image(), topicId, number)?.leaderEpoch === storeLoad.leaderEpoch;
     const log: OwnLog = () => {
       if (isWanted()) return partition.log;
       throw unavailable(`this broker is no longer to lead ${name}`);
     };
-    while (isWanted() && !refill.isDone) {
+    while (isWanted() && !storeLoad.isDone) {
       try {
         await this.#slots.run(() => this.#fill(partition, log));
         // Outside the slot, so that many logs share a sync.
         await log().sync();
         if (!isWanted()) break;
-        partition.refilled();
-        refill.isDone = true;
+        partition.logLoaded();
+        storeLoad.isDone = true;
         ready();
       } catch (error) {
         const why = failureOf(error);
         if (!isWanted()) break;
-        refill.problem = `${name} cannot be loaded: ${why}`;
+        storeLoad.problem = `${name} cannot be loaded: ${why}`;
         logger.warn('could not load a partition from the store; will retry', {
           partition: name,
           why,
@@ -104,7 +104,7 @@ export class Refills {
         await sleep(timers, RETRY_MS);
       }
     }
-    delete refill.problem;
+    delete storeLoad.problem;
   }
 
   async #fill(partition: Partition, log: OwnLog): Promise<void> {
@@ -129,12 +129,12 @@ export class Refills {
     if (start > 0 && log().logEndOffset <= start) {
       await log().make();
       log().truncateFullyAndStartAt(start, producers);
-      partition.refilled();
+      partition.logLoaded();
     }
     const gapsBelow = Math.min(Math.max(backup.gapsBelow, root.gapsBelow), endOffset);
     if (gapsBelow > start) await log().allowGapsBelow(gapsBelow as Offset);
     for await (const batches of readBackup(objects, backup, log().logEndOffset)) {
-      if (!log().takes(batches.length)) await log().make();
+      if (!log().acceptsNow(batches.length)) await log().make();
       appendFromLeader(log(), batches, clock.wallMs(), leaderEpoch as LeaderEpoch);
     }
     if (log().logEndOffset < endOffset)
@@ -177,7 +177,7 @@ export class Refills {
       startsAt: pointer.endOffset,
     });
     log().truncateFullyAndStartAt(pointer.endOffset as Offset, encodeSnapshot(producers, crc32c));
-    partition.refilled();
+    partition.logLoaded();
   }
 }
 

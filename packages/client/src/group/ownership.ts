@@ -17,7 +17,7 @@ export interface AssignedPartition extends TopicPartition {
   readonly reason: string;
 }
 
-export class Claim implements AssignedPartition {
+export class Ownership implements AssignedPartition {
   readonly topicId: string;
   readonly topic: string;
   readonly partition: number;

@@ -8,8 +8,12 @@ import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Clock, Route } from '@relevo/base/ports';
-import { GroupFloors, lowerFloor } from '@relevo/broker/group-floors';
-import type { FloorReport, GroupFloor, LowestFloor } from '@relevo/broker/group-floors';
+import { MinCommittedOffsets, lowerMinOffset } from '@relevo/broker/min-committed-offsets';
+import type {
+  MinOffsetReport,
+  GroupMinOffset,
+  MinCommittedOffset,
+} from '@relevo/broker/min-committed-offsets';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   GroupFloorsService as methods,
@@ -24,18 +28,18 @@ import type { PartitionTable } from '../partition-table.ts';
 
 type CoordinatorTopic = typeof GROUPS_TOPIC | typeof SHARE_STATE_TOPIC;
 
-export interface FloorReportsDeps {
+export interface MinOffsetReportsDeps {
   readonly clock: Clock;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
 }
 
-export class FloorReports {
-  readonly #deps: FloorReportsDeps;
+export class MinOffsetReports {
+  readonly #deps: MinOffsetReportsDeps;
   /** What is known ends with the leadership. */
-  readonly #floors = new WeakMap<LeaderRole, Record<CoordinatorTopic, GroupFloors>>();
+  readonly #minOffsets = new WeakMap<LeaderRole, Record<CoordinatorTopic, MinCommittedOffsets>>();
 
-  constructor(deps: FloorReportsDeps) {
+  constructor(deps: MinOffsetReportsDeps) {
     this.#deps = deps;
   }
 
@@ -51,30 +55,36 @@ export class FloorReports {
   }
 
   /** The lowest offset of the partition that a group still needs. */
-  lowest(role: LeaderRole): LowestFloor {
-    return lowerFloor(this.#lowestOf(role, GROUPS_TOPIC), this.#lowestOf(role, SHARE_STATE_TOPIC));
+  lowest(role: LeaderRole): MinCommittedOffset {
+    return lowerMinOffset(
+      this.#lowestOf(role, GROUPS_TOPIC),
+      this.#lowestOf(role, SHARE_STATE_TOPIC),
+    );
   }
 
   /** The same for share groups only. Without `group.protects.retention`, only those that have had delayed jobs count. */
-  lowestOfShareGroups(role: LeaderRole): LowestFloor {
+  lowestOfShareGroups(role: LeaderRole): MinCommittedOffset {
     return this.#lowestOf(role, SHARE_STATE_TOPIC);
   }
 
-  #lowestOf(role: LeaderRole, name: CoordinatorTopic): LowestFloor {
+  #lowestOf(role: LeaderRole, name: CoordinatorTopic): MinCommittedOffset {
     const { clock, image } = this.#deps;
     const topic = image().topicsByName.get(name);
     const coordinators =
       topic?.internal === true ? topic.partitions.map(({ leaderEpoch }) => leaderEpoch) : [];
-    return this.#floorsOf(role, name).lowest(coordinators, clock.monotonicMs());
+    return this.#minOffsetsOf(role, name).lowest(coordinators, clock.monotonicMs());
   }
 
-  #floorsOf(role: LeaderRole, name: CoordinatorTopic): GroupFloors {
-    let floors = this.#floors.get(role);
-    if (floors === undefined) {
-      floors = { [GROUPS_TOPIC]: new GroupFloors(), [SHARE_STATE_TOPIC]: new GroupFloors() };
-      this.#floors.set(role, floors);
+  #minOffsetsOf(role: LeaderRole, name: CoordinatorTopic): MinCommittedOffsets {
+    let minOffsets = this.#minOffsets.get(role);
+    if (minOffsets === undefined) {
+      minOffsets = {
+        [GROUPS_TOPIC]: new MinCommittedOffsets(),
+        [SHARE_STATE_TOPIC]: new MinCommittedOffsets(),
+      };
+      this.#minOffsets.set(role, minOffsets);
     }
-    return floors[name];
+    return minOffsets[name];
   }
 
   report(request: ReportFloorsRequest): void {
@@ -83,7 +93,7 @@ export class FloorReports {
     const nowMs = clock.monotonicMs();
     const from = brokerId(request.brokerId);
     const name = request.isOfShareGroups ? SHARE_STATE_TOPIC : GROUPS_TOPIC;
-    const report: Omit<FloorReport, 'floor'> = {
+    const report: Omit<MinOffsetReport, 'minOffset'> = {
       brokerEpoch: brokerEpoch(request.brokerEpoch),
       sequence: request.sequence,
       coordinators: new Map(
@@ -98,13 +108,17 @@ export class FloorReports {
         // Leaders move: the sender learns of it from its own image.
         const role = table.find(topicId, stated.partition)?.leader;
         if (role === undefined) continue;
-        this.#floorsOf(role, name).heard(from, { ...report, floor: floorOf(stated) }, nowMs);
+        this.#minOffsetsOf(role, name).heard(
+          from,
+          { ...report, minOffset: minOffsetOf(stated) },
+          nowMs,
+        );
       }
     }
   }
 }
 
-const floorOf = ({ offset, group }: PartitionFloor): GroupFloor | undefined =>
+const minOffsetOf = ({ offset, group }: PartitionFloor): GroupMinOffset | undefined =>
   offset < 0 ? undefined : { offset: offset as Offset, group };
 
 function check({ coordinators, topics }: ReportFloorsRequest): void {

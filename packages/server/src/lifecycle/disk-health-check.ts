@@ -19,14 +19,14 @@ import type { LocalHealthDeps } from '@relevo/base/local-health';
 const FRESH_MS = 500;
 const FILE_NAME = 'heartbeat';
 
-export interface DiskProofDeps extends LocalHealthDeps {
+export interface DiskHealthCheckDeps extends LocalHealthDeps {
   readonly clock: Clock;
   readonly disk: Disk;
   readonly logger: Logger;
 }
 
-export class DiskProof {
-  readonly #deps: DiskProofDeps;
+export class DiskHealthCheck {
+  readonly #deps: DiskHealthCheckDeps;
   readonly #directory: string;
   readonly #path: string;
   #file: DiskFile | undefined;
@@ -37,7 +37,7 @@ export class DiskProof {
   #failed = false;
   #closed = false;
 
-  constructor(deps: DiskProofDeps, options: { readonly directory: string }) {
+  constructor(deps: DiskHealthCheckDeps, options: { readonly directory: string }) {
     this.#deps = deps;
     this.#directory = options.directory;
     this.#path = `${options.directory}/${FILE_NAME}`;

@@ -11,13 +11,13 @@ import type { JournalFiles } from './journal-files.ts';
 /** If the first append is larger, the log gets its own files immediately. */
 const FIRST_BYTES_MAX = 64 * 2 ** 10;
 /** Above this size a log gets its own files soon. */
-export const YOUNG_LOG_BYTES: number = 16 * 2 ** 10;
+export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
 /** Maximum size of a log until its own files exist. */
 const LOG_BYTES_MAX = 2 ** 20;
 const NOTHING = new Uint8Array(0);
 
 /** Limits the size of all young logs together. */
-export class YoungMemory {
+export class JournalBackedMemory {
   usedBytes = 0;
   readonly #bytesMax: number;
   readonly #files: JournalFiles;
@@ -28,7 +28,7 @@ export class YoungMemory {
   }
 
   /** Whether a young log may grow by this many bytes. Without `file`: whether a new log may begin with them. */
-  takes(bytes: number, file: YoungFile | undefined): boolean {
+  acceptsNow(bytes: number, file: JournalBackedFile | undefined): boolean {
     if (!this.#files.hasRoom) return false;
     const used = this.usedBytes + bytes;
     if (file === undefined) return bytes <= FIRST_BYTES_MAX && used <= this.#bytesMax;
@@ -36,17 +36,17 @@ export class YoungMemory {
   }
 }
 
-export class YoungFile implements DiskFile {
+export class JournalBackedFile implements DiskFile {
   readonly path: string;
   readonly #account: JournalAccount;
-  readonly #memory: YoungMemory;
+  readonly #memory: JournalBackedMemory;
   #bytes: Uint8Array = NOTHING;
   #size = 0;
   /** Counts truncations, to detect one while the file is copied. */
   #cuts = 0;
   #real: DiskFile | undefined;
 
-  constructor(path: string, account: JournalAccount, memory: YoungMemory) {
+  constructor(path: string, account: JournalAccount, memory: JournalBackedMemory) {
     this.path = path;
     this.#account = account;
     this.#memory = memory;
