@@ -207,7 +207,8 @@ const FULL: readonly Job[] = [
   chaos('postgres', [110, 0.6], `${CONNECTORS} postgres-in,postgres-out`, ['postgresql']),
   chaos('mongodb-cassandra', [200, 0.7], `${CONNECTORS} mongodb-in,mongodb-out,cassandra-out`, ['micromamba', 'java']),
   chaos('mqtt', [90, 0.6], '--mqtt --devices 40 --records 4000 --faults 4'),
-  chaos('archive', [250, 0.9], '--archive --records 6000 --faults 10 --points 3', ['micromamba']),
+  // A restore point needs an answer from every broker within half a second.
+  chaos('archive', [250, 'all'], '--archive --records 6000 --faults 10 --points 3', ['micromamba']),
   { ...chaos('scale', [340, 1.5], `${SCALE} sdk`), whyLong: 'It replaces all three brokers twice, without and with kills.' },
   chaos('scale-java', [95, 1.5], `${SCALE} java --only calm`, ['java']),
   chaos('busy', [25, 1], '--busy --loops 8 --seconds 10'),
