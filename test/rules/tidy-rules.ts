@@ -403,6 +403,9 @@ const HIDDEN_ERRORS = new RegExp(`@ts-${'(ignore|nocheck)'}\\b`);
 
 const noWaysAroundTheCompiler: Rule = (files) =>
   eachSource(files, /./, (path, text) => [
+    ...(/^ +\.{3}\{ .* \},$/m.test(text)
+      ? [`${path}: spreads an object literal, which hides unknown fields; list them directly`]
+      : []),
     ...(HIDDEN_ERRORS.test(text) ? [`${path}: suppresses compiler errors with a comment`] : []),
     ...(/^export default\b/m.test(text) && !path.endsWith('.config.ts')
       ? [`${path}: use a named export, not a default export`]

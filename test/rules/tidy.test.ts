@@ -176,6 +176,7 @@ const BREAKS: readonly (readonly [
     () => ['packages/log/src/segment/broken.ts', "import { x } from '../recovery/recovery.ts';\n"],
   ],
   ['noWaysAroundTheCompiler', 'an ignored error', source('log', `// @ts${'-ignore'}`)],
+  ['noWaysAroundTheCompiler', 'a spread literal', source('log', 'f({\n  ...{ a, b },\n});')],
   ['noWaysAroundTheCompiler', 'a default export', source('log', `export ${'default'} 1;`)],
   [
     'testsDoNotLimitRealTime',

@@ -139,7 +139,10 @@ export interface DiskFile {
   read(position: number, length: number, into?: Uint8Array): Promise<Uint8Array>;
   /** Resolves when everything written before this call, and the file size, is on stable storage. */
   datasync(): Promise<void>;
-  /** Blocking `datasync`, for start-up and recovery only. */
+  /**
+   * Like `datasync`, but it blocks the event loop. It is for start-up, recovery, and rare steps that
+   * no other write may overtake, such as the truncation of a log.
+   */
   datasyncNow(): void;
   truncate(size: number): void;
   close(): void;
@@ -583,7 +586,6 @@ export interface Metrics {
   read?(name: string): readonly Measured[];
 }
 
-/** All ports of a node. */
 /** Large arrays that are needed for a short time. Using them again saves garbage collection. */
 export interface Memory {
   /** The content is undefined. */
@@ -595,6 +597,7 @@ export interface Memory {
   give(bytes: Uint8Array): void;
 }
 
+/** All ports of a node. */
 export interface Ports {
   readonly clock: Clock;
   readonly timers: Timers;

@@ -231,7 +231,7 @@ class Session {
       try {
         return await this.#connect(signal);
       } catch (error) {
-        // Waiting mends neither a refused login nor a refused certificate.
+        // Waiting fixes neither a refused login nor a refused certificate.
         if (!isClientError(error) || error.code !== 'NO_BROKER') throw error;
         const { code, message } = error;
         if (message.includes('TLS failed')) throw error;

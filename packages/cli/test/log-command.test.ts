@@ -71,7 +71,7 @@ const jsonLines = (text: string): Record<string, unknown>[] =>
     .split('\n')
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 
-/** Data of a killed broker whose records are still in the journal of young logs. */
+/** Data of a killed broker whose records are still in the journal. */
 async function writeJournalBackedLogs(): Promise<string> {
   const data = join(root, 'young');
   const directory = LogDirectory.open(
@@ -117,7 +117,7 @@ test('a log whose topic differs from another only in case is verified, dumped an
   });
 });
 
-describe('logs in the journal of young logs', () => {
+describe('logs in the journal', () => {
   test('are verified and dumped like others, together or by name', async () => {
     const data = await writeJournalBackedLogs();
     expect(existsSync(join(data, 'orders-0'))).toBe(false);

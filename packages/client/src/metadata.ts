@@ -470,7 +470,7 @@ export class Metadata {
   }
 }
 
-/** In the error of a handshake that waiting cannot mend. */
+/** In the error of a handshake that waiting cannot fix. */
 const TLS_REFUSED = 'TLS failed';
 /** These errors come before any protocol is spoken. */
 const NOT_CONNECTED = new RegExp(`ECONNREFUSED|ENOTFOUND|${TLS_REFUSED}`);

@@ -208,10 +208,10 @@ describe('connect', () => {
       first?.pause();
       await second?.kill();
       await third?.kill();
-      const patient = connect();
+      const waiting = connect();
       await world.sleep(5_000);
       first?.resume();
-      await (await patient).close();
+      await (await waiting).close();
       await first?.kill();
       const waiting = connect({ waitForBrokers: true });
       await world.sleep(5_000);

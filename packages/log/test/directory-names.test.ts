@@ -107,7 +107,7 @@ describe.each([true, false])('on a disk that ignores case: %s', (ignoresCase) =>
   });
 });
 
-test('a young log gets its directory only when the metadata allows the final name, or it is opened', async () => {
+test('a journal-backed log gets its directory only when the metadata allows the final name, or it is opened', async () => {
   const disk = newDisk();
   await write(start(disk, 2 ** 20), 'orders', 'Orders');
   const directory = start(disk);

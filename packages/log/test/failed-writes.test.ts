@@ -328,7 +328,7 @@ describe('a log that was truncated by recovery', () => {
     return disk;
   };
 
-  test('is marked as cut across restarts, until mended is called', async () => {
+  test('is marked as cut across restarts, until the mark is cleared', async () => {
     const disk = await cut();
     for (let attempt = 0; attempt < 3; attempt++) {
       const broker = start(disk);

@@ -36,7 +36,7 @@ async function journalBacked(): Promise<Life> {
   return life;
 }
 
-describe('a young log', () => {
+describe('a journal-backed log', () => {
   test.each(['kill', 'power cut', 'close'] as const)(
     'keeps its records after a %s',
     async (end) => {
@@ -328,7 +328,7 @@ describe('missing or damaged journal data', () => {
   });
 });
 
-test('after a restart on a full disk, a young log waits for space and then has its records', async () => {
+test('after a restart on a full disk, a journal-backed log waits for space and then has its records', async () => {
   const life = await journalBacked();
   die(life);
   const next = begin(life.disk);

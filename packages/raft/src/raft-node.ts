@@ -323,7 +323,7 @@ export class RaftNode {
   /**
    * Asks which index the state machine must have applied for a linearizable read that starts now
    * (thesis, 6.4). The answer comes in a Ready's `readStates`, or in `droppedReads` if leadership
-   * is lost. `context` identifies the request and must be unique. A patient read causes no messages
+   * is lost. `context` identifies the request and must be unique. With `awaitsHeartbeat` the read is lazy, and causes no messages
    * of its own: it waits for the next heartbeats.
    */
   readIndex(context: number, nowMs: number, awaitsHeartbeat = false): ReadResult {

@@ -2,7 +2,7 @@
  * Reads that wait until the leader has confirmed that it still leads (thesis, 6.4; there are no
  * leases). All reads that arrive between two Readies share a round. Its number, unique in the term,
  * is sent with heartbeats and returned in the replies. A round is confirmed when a majority has
- * answered it or a later one, because these answers are newer than the reads. A patient read does
+ * answered it or a later one, because these answers are newer than the reads. A lazy read does
  * not start a round: it joins the next one, at the latest that of the next regular heartbeats.
  */
 import { assert } from '@relevo/base/assert';
@@ -35,7 +35,7 @@ export class ReadRequests {
     return this.#waiting.length > 0;
   }
 
-  /** A read waits that is not patient. */
+  /** A read waits that is not lazy. */
   get hasUrgent(): boolean {
     return this.#hasUrgent;
   }

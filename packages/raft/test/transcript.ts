@@ -22,7 +22,7 @@
  *                          (overtake: delivers the last one first; repeat: delivers the first one twice)
  *     cut A>B … | cut A-B … | isolate N | heal
  *     hold N | persist N [COUNT] | release N   disk hangs | finishes single writes | disk works again
- *     propose N TEXT … | fill N BYTES COUNT | read N [patient] | transfer N [TO]
+ *     propose N TEXT … | fill N BYTES COUNT | read N [lazy] | transfer N [TO]
  *     change N add-learner|promote|demote|remove ID
  *     snapshot N           takes a snapshot of the state machine and compacts the log
  *     unreachable N PEER [refused]
@@ -143,7 +143,7 @@ export class Interpreter {
     propose: ([id, ...texts]) => this.#propose(Number(id), texts),
     fill: ([id, bytes, count]) =>
       this.#propose(Number(id), Array(Number(count)).fill('x'.repeat(Number(bytes)))),
-    read: ([id, how]) => this.#read(Number(id), how === 'patient'),
+    read: ([id, how]) => this.#read(Number(id), how === 'lazy'),
     transfer: ([id, to]) => this.#transfer(Number(id), to),
     change: ([id, kind, member]) => this.#change(Number(id), kind ?? '', Number(member)),
     snapshot: ([id]) => this.#say(`snapshot at ${this.#it.snapshot(Number(id))}`),

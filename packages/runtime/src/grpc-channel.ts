@@ -141,7 +141,7 @@ export class GrpcClientChannel implements Channel {
         this.#discardIfFailed();
       },
       connected: () => this.#stopConnectTimer(),
-      // A certificate is judged once per connection, so mending it or the peer's CAs helps only on a new one.
+      // A certificate is judged once per connection, so correcting it or the peer's CAs helps only on a new one.
       unauthorized: () => {
         if (audience !== 'client' && this.#options.tls !== undefined) this.#discard();
       },

@@ -1,7 +1,7 @@
 /**
  * Follows the TLS files of a node. They are polled, because watching misses the swapped links of
- * Kubernetes' secrets. New contents count when two polls agree, and are used unless they have a flaw
- * that the working ones do not have. At the start nothing better is at hand, so a flaw is only logged.
+ * Kubernetes' secrets. New contents count when two polls agree, and are used unless they have a problem
+ * that the working ones do not have. At the start nothing better is at hand, so a problem is only logged.
  */
 import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';

@@ -89,7 +89,7 @@ test.concurrent.each([
   ['ENOENT', { key: undefined }],
   ['not signed by a CA', { ca: other.cert }],
   ['fails in a handshake', { ca: middle.cert }],
-])('the working files stay until the new ones are mended: %s', async (reason, change) => {
+])('the working files stay until the new ones are repaired: %s', async (reason, change) => {
   const { write, uses } = follow();
   write(change);
   await uses(first, 'CN=root', reason);

@@ -53,7 +53,7 @@ test.each([
   ['in its segment', log(A, B)],
   ['in a second segment', { ...log(A), [segment(1)]: B }],
   ['in the journal', journaled(copyOfB)],
-  ['in a young log', { 'journal.1': journal(journalBacked) }],
+  ['in a journal-backed log', { 'journal.1': journal(journalBacked) }],
   ['torn, but whole in the journal', { ...journaled(copyOfB), ...log(A, torn(B)) }],
   [
     'torn in its offset, which the CRC does not cover, but whole in the journal',
@@ -79,7 +79,7 @@ test.each([
   ['in an entry after a hole', { ...journaled(copyOfB), ...log() }],
   ['in an entry whose place is taken', { ...journaled(copyOfB), ...log(A, OTHER_B) }],
   ['in an entry of a missing segment', journaled({ ...copyOfB, segment: 1, position: 0 })],
-  ['in a young log that has a directory', journaled(journalBacked)],
+  ['in a journal-backed log that has a directory', journaled(journalBacked)],
   ['in a torn segment', log(A, torn(B))],
   ['with a torn offset', log(A, Uint8Array.from(B).fill(0, 0, 8))],
   ['after a torn batch', log(torn(A), B)],

@@ -82,7 +82,7 @@ test('bytes and the time left are right, also after the controller has changed',
     await check();
   }));
 
-test('a stalled move names its cause, and goes on when that is mended', () =>
+test('a stalled move names its cause, and goes on when that is repaired', () =>
   moving(async ({ world, cluster, admin, stalled, metric }) => {
     const repaired = async (cause: string, repair: () => unknown): Promise<void> => {
       expect(await stalled(cause)).toMatchObject({ remainingMs: -1 });

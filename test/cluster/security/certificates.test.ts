@@ -41,7 +41,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.destroy());
 
-test('refused nodes are accepted when their certificate, or the CA file of the others, is mended', async () => {
+test('refused nodes are accepted when their certificate, or the CA file of the others, is repaired', async () => {
   await until('the refusals', () =>
     [2, 3].every((id) =>
       cluster.broker(id).logText().includes('is not one of cluster.node.subjects'),

@@ -21,7 +21,7 @@ let withPasswords, withCertificates;
 
 async function start(settings, login) {
   // A job that comes again within the test was released, and has not timed out.
-  const patient = {
+  const longTimeouts = {
     ...LONG_TIMEOUTS,
     'group.consumer.disconnect.grace.ms': 30_000,
     'offsets.topic.num.partitions': 1,
@@ -29,7 +29,7 @@ async function start(settings, login) {
   const cluster = await TestCluster.create({
     brokers: 1,
     onePort: true,
-    settings: { ...files.settings, ...ONE_BROKER, ...patient, ...settings },
+    settings: { ...files.settings, ...ONE_BROKER, ...longTimeouts, ...settings },
   });
   clusters.push(cluster);
   cluster.broker(1).start();

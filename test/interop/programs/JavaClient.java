@@ -36,7 +36,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /** Kafka's own clients. Argument: the brokers. */
 class JavaClient {
-  private static final Duration PATIENCE = Duration.ofSeconds(60);
+  private static final Duration POLL_TIMEOUT = Duration.ofSeconds(60);
 
   record Request(
       String action, String topic, List<Data> records, String compression, boolean idempotent,
@@ -224,7 +224,7 @@ class JavaClient {
   private long consumeInTransaction(Request request) {
     try (var consumer = consumer(Map.of("group.id", request.group))) {
       consumer.subscribe(List.of(request.topic));
-      var records = consumer.poll(PATIENCE);
+      var records = consumer.poll(POLL_TIMEOUT);
       begin(request.id).sendOffsetsToTransaction(records.nextOffsets(), consumer.groupMetadata());
       end(request);
       return records.iterator().next().offset();
@@ -245,7 +245,7 @@ class JavaClient {
       consumer.seek(place, offset);
       var records = new ArrayList<Data>();
       while (records.size() < count) {
-        for (var record : consumer.poll(PATIENCE)) {
+        for (var record : consumer.poll(POLL_TIMEOUT)) {
           if (records.size() < count) records.add(data(record));
         }
       }

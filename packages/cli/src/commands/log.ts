@@ -158,7 +158,7 @@ function nextStartText({ brokenAt, records }: Pick<LogReport, 'brokenAt' | 'reco
 // ---------------------------------------------------------------------------------------- finding
 
 interface FoundLog {
-  /** A young log has a directory only as seen through `disk`. */
+  /** A journal-backed log has a directory only as seen through `disk`. */
   readonly path: string;
   readonly disk: Disk;
   readonly lacksEntries: boolean;

@@ -227,7 +227,7 @@ export class Assignments<Key, Value> {
     this.#ownerships.clear();
   }
 
-  // -------------------------------------------------------------------------------------------- claim
+  // ---------------------------------------------------------------------------------------- ownership
 
   async #claimPartitions(partitions: readonly GroupPartition[], reason: string): Promise<void> {
     if (this.#isEnding) return;

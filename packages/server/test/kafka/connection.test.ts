@@ -183,7 +183,7 @@ test('large requests that arrive at the same time are completed one after the ot
   expect(door.running).toHaveLength(3);
 });
 
-test('while producers have too much in hand, new ones wait like the others', () => {
+test('while producers have too much in flight, new ones wait like the others', () => {
   const door = new Door({ isPipelined: true, inFlightBytesMax: 8 * BATCH_BYTES });
   const batch = frameOf(BATCH_BYTES);
   const clients = Array.from({ length: 40 }, () => door.connect());

@@ -215,17 +215,20 @@ describe('nothing is read', () => {
     await door.until('all are answered', () => client.responses.length === count);
   });
 
-  on('of a producer, while all producers together have too much in hand', async (door, client) => {
-    client.send(client.produce('a'));
-    (await door.started('a')).answer();
-    door.connection.hold();
-    client.send(client.heartbeat('b'));
-    await door.settle();
-    expect(door.names).toEqual(['a']);
-    door.connection.release();
-    (await door.started('b')).answer();
-    await door.until('both are answered', () => client.responses.length === 2);
-  });
+  on(
+    'of a producer, while all producers together have too much in flight',
+    async (door, client) => {
+      client.send(client.produce('a'));
+      (await door.started('a')).answer();
+      door.connection.hold();
+      client.send(client.heartbeat('b'));
+      await door.settle();
+      expect(door.names).toEqual(['a']);
+      door.connection.release();
+      (await door.started('b')).answer();
+      await door.until('both are answered', () => client.responses.length === 2);
+    },
+  );
 
   on('while a client does not read its responses', async (door, client) => {
     client.socket.pause();

@@ -137,7 +137,7 @@ export class Drill {
     return this.cluster.process(id).kill({ unsynced: this.prng.pick(['keep', 'lose']) });
   }
 
-  /** Cuts the links between two brokers. Returns a function that mends them. */
+  /** Cuts the links between two brokers. Returns a function that restores them. */
   cut(one: number, other: number): () => void {
     return this.world.cut(hostOf(one), [hostOf(other)]);
   }

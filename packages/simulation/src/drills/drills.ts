@@ -1,6 +1,6 @@
 /**
  * Drills are short scripts. Each builds one situation in which another system has failed, and which random faults
- * rarely reach. The seed draws latencies, timeouts and the fate of unsynced data. `--profile` chooses the drill;
+ * rarely reach. The seed draws latencies, timeouts and the outcome of unsynced data. `--profile` chooses the drill;
  * without it, the seed does.
  */
 import { assert, defined } from '@relevo/base/assert';

@@ -429,7 +429,7 @@ class InjuriesRun {
     const { localLogStartOffset: start, logEndOffset: end } = log;
     this.#note(`opened: ${start} to ${end}`);
     const must = this.#injured === undefined ? this.#synced : this.#checkpointed;
-    // A power cut may remove all of a young log that was never synced.
+    // A power cut may remove all of a journal-backed log that was never synced.
     if (this.#writeFailed && Math.max(end, this.#synced) > 0) {
       throw new Error('a log was opened as intact although a sync of it had failed');
     }

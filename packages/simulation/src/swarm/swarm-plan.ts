@@ -170,7 +170,7 @@ export interface SwarmPlan extends Layout {
   readonly damagedMax?: number;
   /** At the end, the directories of damaged nodes are checked too, and all nodes must stop cleanly. */
   readonly isInspected?: boolean;
-  /** The steps begin when the logs are no longer young, so that their segments have tails. Default: false. */
+  /** The steps begin when the logs are no longer journal-backed, so that their segments have tails. Default: false. */
   readonly isSettled?: boolean;
   /** The nodes start on recorded data directories: which ones, modulo their number. Needs `RECORDED_LAYOUT`. */
   readonly recording?: number;

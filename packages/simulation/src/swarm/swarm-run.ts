@@ -21,7 +21,7 @@ import { describeLayout } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
 import { STARTERS } from './workloads.ts';
 
-/** A young log gets its own files within this time. */
+/** A journal-backed log gets its own files within this time. */
 const YOUNG_MS = 2_200;
 
 export interface SwarmOptions extends RunOptions {

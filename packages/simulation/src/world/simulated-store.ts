@@ -96,7 +96,7 @@ export class SimulatedStore {
     this.objects.set(key, flipped(bytes, position));
   }
 
-  /** Lets `rule` decide the fate of new requests, until the returned function is called. */
+  /** Lets `rule` decide the outcome of new requests, until the returned function is called. */
   intercept(rule: (request: StoreRequest) => Outcome | undefined): () => void {
     this.#rules.add(rule);
     return () => void this.#rules.delete(rule);

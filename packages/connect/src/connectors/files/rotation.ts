@@ -130,7 +130,7 @@ export class RotationFinder {
       if (!isMissed && COMPRESSED.test(file.path)) continue;
       if (await this.#isCopy(file)) this.#copies.add(file);
       else if (isMissed && (await this.#open(file))) this.#missed.push(file);
-      // The file was truncated after its fate was determined, so the next listing decides.
+      // The file was truncated after its status was determined, so the next listing decides.
       else if (!hasRotated && position.cursor && !(await content?.has(position.cursor)))
         this.#copies.add(file);
     }

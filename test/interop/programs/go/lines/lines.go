@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const patience = 60 * time.Second
+const commandTimeout = 60 * time.Second
 
 // Servers are the brokers: the argument of a program.
 var Servers = strings.Split(os.Args[1], ",")
@@ -52,7 +52,7 @@ func Serve(act func(context.Context, Request) (any, error)) {
 		if err := json.Unmarshal(line, &asked); err != nil {
 			panic(err)
 		}
-		ctx, stop := context.WithTimeout(context.Background(), patience)
+		ctx, stop := context.WithTimeout(context.Background(), commandTimeout)
 		if result, err := act(ctx, asked); err != nil {
 			answer["error"] = err.Error()
 		} else {
