@@ -66,7 +66,8 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
     return {
       topics: described.map(({ topic, config }) => ({
         topic: viewTopic(topic),
-        // Settings without an effect matter only to those who have set them. But programs rely on `compression.type`.
+        // A setting that has no effect (it has a `note`) is listed only if the user has set it.
+        // `compression.type` is always listed, because programs rely on it.
         config: config.filter(
           ({ name, note, isDefault }) => note === '' || !isDefault || name === 'compression.type',
         ),

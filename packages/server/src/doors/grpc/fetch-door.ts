@@ -36,7 +36,7 @@ import { receivable } from './receive-limits.ts';
 export const FETCHES_PER_STREAM_MAX = 16;
 
 const DELETE_TIMEOUT_MS = 30_000;
-/** In `ListOffsetsPartition.timestampMs`. */
+/** Special values of `ListOffsetsPartition.timestampMs`, for the log's start and end. */
 const EARLIEST = -2;
 const LATEST = -1;
 
@@ -114,7 +114,7 @@ export class FetchDoor {
           endIfDone();
         };
         const cancel = this.#deps.fetches.fetch(caller, { upTo, ...request }, answer, outlet);
-        // The request may have been answered within that call.
+        // `fetch` may have answered the request synchronously, leaving nothing to cancel.
         if (underWay.has(request)) cancels.set(request, cancel);
         if (underWay.size >= FETCHES_PER_STREAM_MAX) stream.pause();
       },
@@ -172,7 +172,7 @@ export class FetchDoor {
     return deletedRecords({ ...this.#refused(caller, target, outcome), logStartOffset: -1 });
   }
 
-  /** With the leader, so that the client can go there. */
+  /** The error fields for a partition. They name its leader, so the client can retry there. */
   #refused(
     caller: Caller,
     { topicId, partition }: PartitionAddress,

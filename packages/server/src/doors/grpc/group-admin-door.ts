@@ -74,7 +74,7 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
   ),
 ];
 
-/** Serves a reset, for groups or for queues. */
+/** Serves a request to reset the offsets of a consumer group or a queue (share group). */
 export async function resetWith(
   admin: Pick<GroupAdmin, 'reset'>,
   caller: Caller,
@@ -143,7 +143,10 @@ const partitionMessage = ({
     }),
   });
 
-/** A clock that was set forward can make a duration longer than its field allows. */
+/**
+ * Rounds a duration and caps it to fit a uint32 field. A clock that was set forward can make a
+ * duration longer than that.
+ */
 const uint32Ms = (ms: number): number => Math.min(Math.round(ms), 2 ** 32 - 1);
 
 const rebalanceMessage = ({ tookMs, waits, ...rebalance }: RebalanceDescription): GroupRebalance =>

@@ -1,4 +1,4 @@
-/** `GroupAdmin.Consume`: plain records, shared with the other members of a group. */
+/** `GroupAdmin.Consume`: streams decoded records to a client as a member of a consumer group. */
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';

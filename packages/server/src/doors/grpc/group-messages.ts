@@ -79,7 +79,10 @@ export const commitOf = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOff
   offsets: offsets.map(offsetOf),
 });
 
-/** Field by field: this runs for each offset, and a spread takes ten times as long. */
+/**
+ * Converts an offset of a commit request for the coordinator. It copies field by field, because
+ * this runs for each offset, and a spread takes ten times as long.
+ */
 const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
   topic: offset.topic,
   topicId: offset.topicId,
@@ -102,7 +105,10 @@ export const fetchOf = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets
   topics: topics.length === 0 ? undefined : topics,
 });
 
-/** Throws UNSTABLE_OFFSET_COMMIT if an open transaction may change one of the offsets. */
+/**
+ * Builds the response to `FetchOffsets`. Throws UNSTABLE_OFFSET_COMMIT if an open transaction may
+ * change one of the offsets.
+ */
 export function fetchAnswer(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
   const unstable = offsets.find(({ isUnstable }) => isUnstable);
   if (unstable !== undefined) {

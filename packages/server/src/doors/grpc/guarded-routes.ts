@@ -22,13 +22,16 @@ import { grpcCaller } from './grpc-caller.ts';
 import { LoginDoor } from './login-door.ts';
 import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
 
-/** A call that would have to wait longer for its quota is refused. */
+/** The longest wait for a byte quota. A call that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
 
 export type GuardDeps = SecurityServices &
   Pick<Ports, 'clock' | 'timers' | 'cryptography' | 'random'>;
 
-/** The routes of one listener. Those of the cluster have a guard of their own. */
+/**
+ * Wraps the client routes of one listener in authentication and quota checks, and adds the login
+ * route. Routes between nodes are left as they are, because they have their own guard.
+ */
 export function guardedRoutes(
   routes: readonly Route[],
   security: ListenerSecurity,
@@ -46,7 +49,7 @@ class Guard {
   readonly #door: LoginDoor;
   readonly #deps: GuardDeps;
   readonly #logins = new WeakMap<CallContext, Login>();
-  /** Connections that were counted for the quota. */
+  /** Connections that were already charged to the `connection_creation_rate` quota. */
   readonly #counted = new WeakSet<Origin>();
 
   constructor(door: LoginDoor, deps: GuardDeps) {
@@ -70,7 +73,7 @@ class Guard {
           kind: 'unary',
           admit,
           handler: (request, context) => {
-            // The request may come long after the headers.
+            // Check the login again: the request may come long after the headers that admitted it.
             this.#deps.sessions.check(this.#loginOf(context));
             const quota = BYTE_QUOTAS.get(path);
             if (quota !== undefined)
@@ -127,7 +130,8 @@ class Guard {
   ): StreamEvents<unknown> {
     const login = this.#loginOf(admitted);
     const session = this.#deps.sessions.open(login, (reason) => {
-      // A worker comes back with its next token, and keeps its jobs.
+      // An expired token ends the stream with UNAVAILABLE instead of a revocation, so that a queue
+      // worker reconnects with its next token and keeps its jobs.
       const hasExpired =
         login.expiresMs !== undefined && reason.code === 'SASL_AUTHENTICATION_FAILED';
       stream.cancel(

@@ -2,7 +2,10 @@ import { ApiError } from '@relevo/base/errors';
 import { Isolation } from '@relevo/rpc/gen/client/fetch';
 import type { ReadEnd } from '../../services/core/fetches.ts';
 
-/** How far a request may read. Throws INVALID_REQUEST for an unknown isolation. */
+/**
+ * Maps an isolation level to how far a request may read: the last stable offset (`stable`) or the
+ * high watermark (`committed`). Throws INVALID_REQUEST for an unknown level.
+ */
 export function readEndOf(isolation: number, byDefault: ReadEnd): ReadEnd {
   if (isolation === Isolation.ISOLATION_UNSPECIFIED) return byDefault;
   if (isolation === Isolation.READ_COMMITTED) return 'stable';

@@ -22,7 +22,10 @@ import type { Login, Session, Sessions } from '../../services/security/sessions.
 import { grpcCaller } from './grpc-caller.ts';
 
 const TICKET = 'Ticket ';
-/** Above this many running exchanges the oldest is ended, so that strangers cannot use up `max.calls`. */
+/**
+ * Limit for concurrent SASL exchanges. Above it the oldest is ended, so that unauthenticated
+ * clients cannot use up `max.calls`.
+ */
 const EXCHANGES_MAX = 1000;
 
 export interface LoginDoorDeps extends SaslDeps {
@@ -33,9 +36,12 @@ export interface LoginDoorDeps extends SaslDeps {
 export class LoginDoor {
   readonly #security: ListenerSecurity;
   readonly #deps: LoginDoorDeps;
-  /** A ticket may cross a connection without TLS, so it is good on no other. */
+  /**
+   * Completed logins, by the ticket that the client sends as its `authorization` header. A ticket
+   * may travel without TLS, so it is valid only on the connection that obtained it.
+   */
   readonly #tickets = new Map<string, { readonly origin: Origin; readonly login: Login }>();
-  /** Each ends a running exchange. */
+  /** For each SASL exchange in progress, the function that aborts it. The oldest is first. */
   readonly #exchanges = new Set<() => void>();
 
   constructor(security: ListenerSecurity, deps: LoginDoorDeps) {
@@ -50,7 +56,7 @@ export class LoginDoor {
     };
   }
 
-  /** Throws or rejects with the refusal. */
+  /** Authenticates a call by its ticket, header or certificate. Throws or rejects on failure. */
   loginOf(context: CallContext): Login | Promise<Login> {
     const { authorization, origin } = context;
     if (authorization?.startsWith(TICKET) !== true)
@@ -89,7 +95,7 @@ export class LoginDoor {
     const take = async ({ mechanism, token }: AuthenticateRequest): Promise<void> => {
       if (expected === 'nothing')
         throw new ApiError('ILLEGAL_SASL_STATE', 'the login expects no message now');
-      // The route's limit does not see what gRPC has compressed.
+      // Check the size again: the route's `requestBytesMax` sees only the compressed size.
       if (token.length > LOGIN_BYTES_MAX)
         throw loginRefusal(`a message of a login has at most ${LOGIN_BYTES_MAX} bytes`);
       const step =

@@ -51,7 +51,10 @@ export const metadataRoutes = ({ topics, watches, admin, names }: MetadataDoorDe
   route(methods.getNode, (_, context) => Promise.resolve(admin.describeNode(grpcCaller(context)))),
 ];
 
-/** All watchers get the same list for a change, so it is converted once. */
+/**
+ * Caches the message for a topic's changed partitions, by the list of their numbers. All watchers
+ * get the same list object for a change, so it is converted only once.
+ */
 const changes = new WeakMap<readonly number[], TopicMetadata>();
 
 function viewChanged(topic: Topic, numbers: readonly number[]): TopicMetadata {

@@ -1,10 +1,8 @@
 /**
- * One producer's stream. It is paused while
- *
- *     the broker has too many unanswered bytes      `hold` … `release`
- *     or the producer does not read its responses   they would pile up here
- *
- * It ends when the client has half-closed it and every request is answered.
+ * Flow control for one producer's stream. The stream is paused while the broker has too many
+ * unanswered bytes (from `hold` to `release`), or while the producer does not read its responses,
+ * which would pile up here. It ends when the client has half-closed it and every request is
+ * answered.
  */
 import type { MessageStream } from '@relevo/base/ports';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
@@ -21,12 +19,12 @@ export class ProduceStream {
     this.#stream = stream;
   }
 
-  /** A request has arrived. */
+  /** Counts a request that has arrived as in flight, until `settle`. */
   took(): void {
     this.#inFlight += 1;
   }
 
-  /** A request is done. Undefined: the client wants no response. */
+  /** Completes a request and sends its response. Pass undefined if none is wanted (acks=0). */
   settle(response: ProduceResponse | undefined): void {
     this.#inFlight -= 1;
     if (response !== undefined && !this.#stream.send(response)) {

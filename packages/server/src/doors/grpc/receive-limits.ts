@@ -10,18 +10,21 @@ import type { FetchRequest, FetchResponse, FetchedPartition } from '@relevo/rpc/
 import { FETCH_BYTES_MAX } from '../../services/core/fetches.ts';
 import { receiveAdvice } from '../../services/core/request-limits.ts';
 
-/** The limit of the first SDK, which knew no isolation. */
+/** The receive limit of the first SDK release, whose fetches carry no isolation level. */
 const FIRST_SDK_BYTES_MAX = EARLIER_BATCH_BYTES_MAX + 64 * 1024;
-/** The tag and the length of `batches`, and the longer length of their partition. */
+/**
+ * Encoding overhead of the `batches` field: its protobuf tag and length, and the growth of the
+ * enclosing partition's length prefix.
+ */
 const BATCHES_FIELD_BYTES = 16;
 const NO_BYTES = new Uint8Array(0);
 
-/** The response, with an error in place of a batch that the caller cannot receive. */
+/** Returns the response, with MESSAGE_TOO_LARGE in place of a batch above the receive limit. */
 export function receivable(request: FetchRequest, response: FetchResponse): FetchResponse {
   const isFirstSdk = request.isolation === Isolation.ISOLATION_UNSPECIFIED;
   const bytesMax =
     request.receiveBytesMax || (isFirstSdk ? FIRST_SDK_BYTES_MAX : EARLIER_RPC_MESSAGE_BYTES_MAX);
-  // Only a single batch can exceed the limits of a fetch, and then there is no other.
+  // A response exceeds the fetch's byte limits only if it holds a single, oversized batch.
   const askedBytes = Math.min(request.maxBytes || FETCH_BYTES_MAX, FETCH_BYTES_MAX);
   const large = response.partitions.find(
     ({ batches }) => batches.length > Math.max(askedBytes, bytesMax / 2),

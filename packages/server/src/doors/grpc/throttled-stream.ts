@@ -1,6 +1,7 @@
 /**
- * Holds a stream to its caller's quota, with the back-pressure that every handler already knows. A producer's
- * stream is not read for a while, and a consumer's is full. Responses tell the time, where they have the field.
+ * Enforces a byte quota on a stream through ordinary back-pressure. Over the quota, a producer's
+ * stream is paused, and a consumer's stream reports that it is full. Responses that have a
+ * `throttleTimeMs` field carry the delay.
  */
 import type { MessageStream, RpcError, TimerHandle, Timers } from '@relevo/base/ports';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
@@ -13,7 +14,7 @@ import type { Quotas } from '../../services/security/quotas.ts';
 
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
 
-/** The methods that carry records, by path. */
+/** The quota that applies to each gRPC method that carries records, by method path. */
 export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
   [ProduceService.stream.path, 'producer_byte_rate'],
   [ProduceService.send.path, 'producer_byte_rate'],
@@ -27,7 +28,7 @@ export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
 export interface ThrottleOptions {
   readonly caller: Caller;
   readonly quota: ByteQuota;
-  /** The handler's `onDrain`. */
+  /** Called when the stream's handler may send again. It stands for the handler's `onDrain`. */
   readonly onRoom: () => void;
 }
 
@@ -53,7 +54,10 @@ export class ThrottledStream implements MessageStream<unknown> {
     this.#isProducer = options.quota === 'producer_byte_rate';
   }
 
-  /** Returns the message for the handler. */
+  /**
+   * Applies the quota to an incoming message: charges a producer's bytes, or caps the size of a
+   * fetch. Returns the message to pass to the handler.
+   */
   received(message: unknown): unknown {
     const rate = this.#rate;
     if (rate === undefined) return message;
@@ -112,7 +116,10 @@ export class ThrottledStream implements MessageStream<unknown> {
     return !this.#isFull && (this.#isProducer || this.#wait === undefined);
   }
 
-  /** A worker that only waits for its quota is still heard: it acknowledges jobs and renews their locks. */
+  /**
+   * Pauses or resumes reading from the stream. A queue worker that only waits for its quota is
+   * still read from, so that it can acknowledge jobs and renew their locks.
+   */
   #review(): void {
     const isPaused =
       this.#wait === undefined

@@ -8,7 +8,7 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 
 /** Limit of remembered names, so that made-up names cannot fill the memory or the log. */
 const NAMES_MAX = 64;
-/** These names mean a different host for each client. */
+/** Matches loopback addresses, which mean a different host for each client. */
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+$/i;
 
 export class UnadvertisedNames {
@@ -21,7 +21,7 @@ export class UnadvertisedNames {
     this.#advertised = advertised;
   }
 
-  /** Must be called when a client asks for the metadata. */
+  /** Logs the name that a client dialed, if not advertised. Call it for each metadata request. */
   reached({ authority, listener }: CallContext): void {
     const advertised = this.#advertised.find((own) => own.listener === listener)?.address;
     if (advertised === undefined || authority === '' || authority === advertised) return;
@@ -39,8 +39,8 @@ export class UnadvertisedNames {
   }
 
   /**
-   * Always the complete value, because advertised.grpc needs all listeners. The listener that
-   * brokers use among themselves keeps its address.
+   * Advises how to configure the node for clients that dial `name`. It gives the complete value of
+   * advertised.grpc, which must list all listeners. The inter-broker listener keeps its address.
    */
   #whatToSet(listener: string, name: string): string {
     const further = [...this.#advertised, { listener: 'NAME', address: name }];

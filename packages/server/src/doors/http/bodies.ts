@@ -12,7 +12,10 @@ import { whenClosed } from './when-closed.ts';
 
 export class Bodies {
   readonly #codecs: CompressionCodecs;
-  /** One body expands at a time: its size is not known before, and fsyncs need the thread pool. */
+  /**
+   * Lets only one body be decompressed at a time: the resulting size is not known in advance, and
+   * fsyncs need the same thread pool.
+   */
   readonly #decompressing = new Semaphore(1);
   #heldBytes = 0;
 
@@ -20,7 +23,10 @@ export class Bodies {
     this.#codecs = codecs;
   }
 
-  /** Returns the decompressed body. The bytes count until the response has ended. */
+  /**
+   * Reads and decompresses a request's body. Its bytes count towards the memory limit for all
+   * bodies until the response has ended.
+   */
   async read(
     request: IncomingMessage,
     response: ServerResponse,
@@ -109,7 +115,7 @@ export function jsonText(body: Uint8Array): string {
 export const charsetOf = (body: Uint8Array): string =>
   body[0] === 0xff ? 'utf-16le' : body[0] === 0xfe ? 'utf-16be' : 'utf-8';
 
-/** `advice`: what the body should be. */
+/** Parses a body as a JSON object. On failure, `advice` tells the client what to send instead. */
 export function jsonObject(
   text: string,
   advice = 'send a JSON object',

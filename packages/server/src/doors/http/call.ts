@@ -43,21 +43,21 @@ export interface HttpDoorDeps
 export interface Call {
   readonly caller: Caller;
   readonly applicant: Applicant;
-  /** Undefined only on an open route. */
+  /** The client's authentication. Undefined only on a route that needs none (`isOpen`). */
   readonly login: Login | undefined;
   readonly headers: IncomingHttpHeaders;
   readonly body: Uint8Array;
-  /** The client is gone, has lost its login or a right, or the broker stops. */
+  /** Aborted when the client disconnects, loses its login or a right, or the broker stops. */
   readonly signal: AbortSignal;
-  /** Counts the records of the answer until it is sent. */
+  /** Reserves fetch memory for the records of the response, until it is sent. */
   readonly reservation: Reservation;
 }
 
 export interface StreamEvent<Data> {
-  /** Default: `message`. */
+  /** The type of the server-sent event. Default: `message`. */
   readonly event?: string;
   readonly id?: string;
-  /** Without data, the event only keeps the stream alive. */
+  /** The event's payload. Without it, the event only keeps the stream alive. */
   readonly data?: Data | Record<string, never>;
 }
 
@@ -71,10 +71,12 @@ export type Handlers<Table> = {
     : Promise<Answer<Output<Name>>>;
 };
 
-/** A handler need not return an empty answer. */
+/**
+ * A handler's return type. If the route's output has no fields, the handler may return anything.
+ */
 type Answer<Value> = string extends keyof Value ? unknown : Value;
 
-/** An answer has this field only if there is something to say. */
+/** The `warnings` field to spread into a response. It is left out if there are no warnings. */
 export const warningsField = (warnings: readonly string[]): { warnings?: readonly string[] } =>
   warnings.length > 0 ? { warnings } : {};
 

@@ -1,4 +1,4 @@
-/** Serves the files of the console. Every other path is one of its views. */
+/** Serves the web console's files. Any other path is a view of the console, and gets index.html. */
 import { extname } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import type { FastifyReply } from 'fastify';
@@ -29,7 +29,7 @@ export function consolePages(
 ): (path: string, reply: FastifyReply) => FastifyReply {
   const zipped = new Map<string, Uint8Array>();
   return (path, reply) => {
-    // Their names change with their content.
+    // The names of assets change with their content, so browsers may cache them for good.
     const isAsset = path.startsWith('/assets/');
     const name = isAsset || files.has(path) ? path : '/index.html';
     const bytes = files.get(name);

@@ -31,7 +31,7 @@ export function apparentCoding([a, b, c, d]: Uint8Array): ContentCoding | undefi
   return a === 0x28 && b === 0xb5 && c === 0x2f && d === 0xfd ? 'zstd' : undefined;
 }
 
-/** It stops at `bytesMax`, whatever the data expands to. */
+/** Decompresses a body. Stops with MESSAGE_TOO_LARGE as soon as the output exceeds `bytesMax`. */
 export async function decompress(
   coding: ContentCoding,
   body: Uint8Array,
@@ -56,7 +56,10 @@ export async function decompress(
   }
 }
 
-/** Unlike the codecs for batches, it refuses bytes after the end, because they may be records. */
+/**
+ * Decompresses gzip, deflate or Brotli. Unlike the codecs for batches, it refuses bytes after the
+ * end of the compressed data, because they may be records that would be lost.
+ */
 async function withZlib(
   coding: Exclude<ContentCoding, 'zstd'>,
   body: Uint8Array,
@@ -77,6 +80,6 @@ async function withZlib(
   return Buffer.concat(chunks);
 }
 
-/** See RFC 1950, section 2.2. */
+/** Whether deflate data begins with a zlib header (RFC 1950, section 2.2). */
 const hasZlibHeader = ([method = 0, flags = 0]: Uint8Array): boolean =>
   method % 16 === 8 && (method * 256 + flags) % 31 === 0;

@@ -9,7 +9,7 @@ import type { FastifyReply } from 'fastify';
 import type { Call, HttpDoorDeps, StreamEvent } from './call.ts';
 import { problemOf } from './problems.ts';
 
-/** How soon a browser connects again. */
+/** How long a browser waits before it reconnects a broken event stream. */
 const RETRY_MS = 500;
 
 export class EventStreams {
@@ -20,7 +20,10 @@ export class EventStreams {
     this.#deps = deps;
   }
 
-  /** Rejects with an error from before the first event. A later one becomes the last event. */
+  /**
+   * Streams the events to the client. An error before the first event rejects the promise; a later
+   * error is sent as a final `problem` event.
+   */
   async send(
     events: AsyncIterable<StreamEvent<unknown>>,
     reply: FastifyReply,
@@ -43,11 +46,11 @@ export class EventStreams {
         const waitMs = quotas.charge(caller, 'consumer_byte_rate', bytes.length);
         if (hasRoom && waitMs === 0) continue;
         const pageBytes = reservation.bytes;
-        // The event is in memory as a value, and as bytes.
+        // Reserve the event's size twice: it is in memory both as a value and as encoded bytes.
         reservation.set(pageBytes + 2 * bytes.length);
         reservation.stalled(() => raw.destroy());
         if (!hasRoom) await once(raw, 'drain', { signal });
-        // A socket can drain without a turn of the event loop.
+        // Yield even without a quota delay: a socket can drain without a turn of the event loop.
         await sleepOrYield(timers, waitMs);
         reservation.resumed();
         reservation.set(pageBytes);
@@ -74,6 +77,6 @@ function begin(reply: FastifyReply): void {
 
 function textOf({ event, id, data }: StreamEvent<unknown>): string {
   if (data === undefined) return ':\n\n';
-  // Stored JSON may have line breaks between its values.
+  // Stored JSON may have line breaks between its values, which would end the `data:` line.
   return `${event ? `event: ${event}\n` : ''}${id ? `id: ${id}\n` : ''}data: ${jsonWithRaw(data).replaceAll(/[\r\n]/g, ' ')}\n\n`;
 }

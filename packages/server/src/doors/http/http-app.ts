@@ -49,7 +49,8 @@ export async function createApp(
 ): Promise<HttpHandler> {
   const refuse = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
     const problem = problemOf(error, deps.logger);
-    // Not `Basic`: a browser would ask for a password, and then add it to the requests of any page.
+    // The challenge is `Bearer`, because with `Basic` a browser would ask for a password, and then
+    // add it to the requests of any page.
     if (problem.status === 401) void reply.header('www-authenticate', 'Bearer realm="relevo"');
     if (problem.retriable) void reply.header('retry-after', 1);
     void reply
@@ -63,7 +64,7 @@ export async function createApp(
     routerOptions: { maxParamLength: 64 * 1024 },
   });
   app.setErrorHandler(refuse);
-  // A body is read only after the login.
+  // Turn off fastify's body parsing: a body is read only after the client is authenticated.
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('*', (_, __, done) => done(null));
   app.addHook('onRequest', async ({ headers }, reply) => {

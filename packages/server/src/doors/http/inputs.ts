@@ -14,7 +14,10 @@ const SWITCH: ReadonlyMap<unknown, boolean> = new Map([
   ['false', false],
 ]);
 
-/** The returned function throws an ApiError that names the wrong fields. A query also works in place of a JSON body. */
+/**
+ * Makes the function that parses and validates a route's input. That function throws an ApiError
+ * naming the invalid fields. Query parameters also work in place of a JSON body.
+ */
 export function inputReader(route: Route): (request: FastifyRequest, body: Uint8Array) => unknown {
   const types = new Map(
     Object.entries(schemaOf(route.input).properties ?? {}).map(([name, schema]) => [
@@ -44,7 +47,10 @@ export function inputReader(route: Route): (request: FastifyRequest, body: Uint8
   };
 }
 
-/** What does not fit stays as it is, and the schema refuses it. */
+/**
+ * Converts a path or query parameter to the type in the route's schema. Text that cannot be
+ * converted is returned unchanged, so that the schema refuses it.
+ */
 function fromText(text: unknown, type: unknown): unknown {
   if (type === 'array')
     return String(text)

@@ -19,7 +19,7 @@ const STATUSES: Partial<Record<GrpcStatus, number>> = {
 };
 const DETAIL_LENGTH_MAX = 2_000;
 
-/** A refusal for which HTTP has a status of its own. */
+/** An ApiError with an explicit HTTP status, instead of the one derived from its error code. */
 export class HttpError extends ApiError {
   readonly status: number;
 
@@ -54,7 +54,7 @@ function statusOf(error: ApiError): number {
 
 function asApiError(error: unknown, logger: Logger): ApiError {
   if (error instanceof ApiError) return error;
-  // Fastify's own refusals.
+  // Client errors raised by fastify itself keep their HTTP status.
   if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500)
     return new HttpError(Number(error.statusCode), error.message);
   logger.error('an HTTP request failed', { error });

@@ -13,7 +13,7 @@ import type { DecodedRecord, UnencodedRecord } from '../../services/stateless/re
 import { jsonObject, jsonText } from './bodies.ts';
 import { invalid } from './problems.ts';
 
-/** Records and headers. */
+/** How many records and headers, in total, are converted before yielding to the event loop. */
 const PARTS_PER_TURN = 2_000;
 const ADVICE =
   'send {"records":[{"key":"k","value":{"n":1}}]}, or JSON lines as application/x-ndjson, or add ?raw=true to store the body as one value';
@@ -21,7 +21,10 @@ const ADVICE =
 export type BodyFormat = 'json' | 'lines' | 'raw';
 
 export interface SentRecord extends UnencodedRecord {
-  /** Its field `topic`, unless an `offset` shows that it was read from there. */
+  /**
+   * The record's `topic` field, used to warn if it differs from the URL. Undefined if the record
+   * also has an `offset`, which shows that `topic` only says where it was read from.
+   */
   readonly wantedTopic?: unknown;
 }
 
@@ -30,9 +33,9 @@ export const mediaTypeOf = (contentType = ''): string =>
 
 export function formatOf(type: string, body: Uint8Array): BodyFormat {
   if (/^application\/(x-)?(ndjson|jsonl|jsonlines)$/.test(type)) return 'lines';
-  // The second is what curl sends unless it is told otherwise.
+  // Form encoding counts as JSON, because it is curl's default content type.
   if (type === 'application/json' || type === 'application/x-www-form-urlencoded') return 'json';
-  // And these are what fetch and many libraries send.
+  // fetch and many libraries default to text/plain or no type, even when the body is JSON.
   if (
     (type === 'text/plain' || type === '') &&
     /^\s*\{\s*"records"\s*:/.test(view(body).toString('utf8', 0, 100))
@@ -51,7 +54,7 @@ interface Item {
   readonly parsed: () => unknown;
 }
 
-/** A large body takes several turns of the event loop. */
+/** Parses the records in a request body. For a large body, it yields to the event loop at times. */
 export async function recordsIn(
   body: Uint8Array,
   format: BodyFormat,
@@ -91,7 +94,7 @@ export async function recordsIn(
 }
 
 function listed(text: string): Item[] {
-  // A page can be written back as it was read.
+  // Ignore `cursor` and `atEnd`, so that the response to a read can be posted back unchanged.
   const { records, cursor: _, atEnd: __, ...others } = jsonObject(text, ADVICE);
   if (!Array.isArray(records) || Object.keys(others).length > 0)
     throw invalid(`the body must have only a list "records": ${ADVICE}`);
@@ -151,7 +154,10 @@ function converted(
   }
 }
 
-/** Also removes the fields that decoding has added, so that a page can be written back. */
+/**
+ * Tells whether a record's key or value (`part`) was sent as a string or as bytes. Also removes the
+ * fields that schema decoding has added, so that records that were read can be written back.
+ */
 function takeForm(fields: Record<string, unknown>, part: string): 'string' | 'bytes' | undefined {
   const isBytes = fields[`${part}Encoding`] === 'base64' || `${part}Error` in fields;
   for (const added of ['Schema', 'Error']) Reflect.deleteProperty(fields, part + added);
@@ -222,7 +228,10 @@ function asText(
     : { value: view(bytes).toString('base64'), valueEncoding: 'base64' };
 }
 
-/** A JSON string or null stays text: unquoted, it would look like text or a tombstone. */
+/**
+ * Whether the text is a JSON object, array, number or boolean. A JSON string or null does not
+ * count: embedded in a response, it would look like plain text or a tombstone.
+ */
 export function isJson(text: string): boolean {
   if (!/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) || excessIn(text) !== undefined)
     return false;

@@ -1,5 +1,6 @@
 /**
- * The way of a request. It is a session, so a revoked login or right ends its wait or its stream.
+ * The steps of an HTTP request. Each request is registered as a session, so revoking its login or a
+ * right ends its long poll or event stream.
  *
  *     log in ──> wait for the quota ──> read the body ──> check the input ──> handler ──> answer
  */
@@ -29,7 +30,7 @@ import { inputReader } from './inputs.ts';
 import { invalid } from './problems.ts';
 import { whenClosed } from './when-closed.ts';
 
-/** A request that would have to wait longer for its quota is refused. */
+/** The longest wait for a byte quota. A request that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
 
 export type AnyHandler = (
@@ -44,7 +45,7 @@ export class Requests {
   readonly #bodies: Bodies;
   readonly #streams: EventStreams;
   readonly #open = new Set<AbortController>();
-  /** Connections that were counted for the quota. */
+  /** Connections that were already charged to the `connection_creation_rate` quota. */
   readonly #counted = new WeakSet<Socket>();
 
   constructor(deps: HttpDoorDeps, stopped: AbortSignal) {
@@ -84,7 +85,7 @@ export class Requests {
         signal.throwIfAborted();
         if (route.content) quotas.charge(caller, 'producer_byte_rate', body.length);
         const call = { body, ...admitted };
-        // `Handlers` ties the type of each handler to the schema of its route.
+        // The cast is safe: `Handlers` ties each handler's type to the schema of its route.
         const input = readInput(request, body) as never;
         const handle = async (): Promise<unknown> => handler(input, call);
         const result = await (route.method === 'GET'
@@ -97,14 +98,17 @@ export class Requests {
           route.output.parse(result ?? {}),
         );
         if (showsRecords) quotas.charge(caller, 'consumer_byte_rate', text.length);
-        // A socket would keep a text and a copy of it.
+        // Send bytes: given a string, the socket would keep both it and an encoded copy.
         const bytes = Buffer.from(`${text}\n`);
         reservation.set(bytes.length);
         return void reply.type('application/json; charset=utf-8').send(bytes);
       });
   }
 
-  /** For a route of another API, which reads its own input and writes its own answer. */
+  /**
+   * Like `serve`, for a handler that parses its own input and serializes its own response, as those
+   * of the schema registry API do.
+   */
   serveText(
     mediaType: string,
     bodyBytesMax: number,
@@ -170,7 +174,10 @@ export class Requests {
     }
   }
 
-  /** Asking how to log in is no failed login. */
+  /**
+   * Authenticates a request. Without credentials, on a route that needs none, it returns undefined
+   * instead of failing: a client that asks how to log in must not count as a failed login.
+   */
   async #logIn(
     { isOpen }: Pick<Route, 'isOpen'>,
     applicant: Applicant,

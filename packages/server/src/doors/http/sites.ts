@@ -1,6 +1,7 @@
 /**
- * Which sites may use the API. Any page that a user opens can send requests to a broker, also to one on
- * localhost. `Origin` shows that, unless the page's own name now points to the broker; then `Host` does.
+ * Checks which web sites may use the API. Any page that a user opens can send requests to a broker,
+ * even one on localhost. The `Origin` header reveals such a page, unless the page's own name now
+ * resolves to the broker (DNS rebinding); then the `Host` header does.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { API_LISTENER, registeredApiAddresses } from '../../config/http-config.ts';
@@ -28,7 +29,7 @@ export function brokerUrls({
     .sort((a, b) => a.id - b.id);
 }
 
-/** Throws for a foreign site. */
+/** Throws a 403 if `Host` or `Origin` is neither this cluster's nor in `http.allowed.origins`. */
 export function checkSite({ host = '', origin }: IncomingHttpHeaders, deps: Deps): void {
   const [own] = /^[^/\\@?#]+$/.test(host) ? urlsOf(`http://${host}`) : [];
   if (
@@ -38,7 +39,7 @@ export function checkSite({ host = '', origin }: IncomingHttpHeaders, deps: Deps
     throw foreign('Host', host);
   if (origin === undefined) return;
   const [from] = urlsOf(origin);
-  // A tunnel may give the broker another port.
+  // Accept an `Origin` that equals `Host`, on any port: a tunnel may give the broker another port.
   if (from?.host === host.toLowerCase() || deps.config['http.allowed.origins'].includes(origin))
     return;
   const same = (url: URL): string =>

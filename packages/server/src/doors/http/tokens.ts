@@ -61,7 +61,8 @@ export function endTimeIn(until: string | undefined): number | undefined {
 }
 
 function timeIn(text: string): number | undefined {
-  // A query turns + into a space. The broker's own time zone is no guess for the caller's.
+  // Restore the + of a zone offset, which a query string turns into a space. A time of day must
+  // name its zone, because the broker's zone says nothing about the caller's.
   const time = text.replace(/(:[\d.]+) (\d\d:?\d\d)$/, '$1+$2');
   const ms = /^(@\d+|[\d-]+)$|:[\d.]+(Z|[+-][\d:]+)$/i.test(time) ? parseTime(time) : undefined;
   return ms && Math.max(0, ms);
@@ -110,7 +111,10 @@ export const JOB_TOKEN: Token<JobLock> = token(
 export const SEARCH_CURSOR: Token<{
   readonly topicId: string;
   readonly covered: readonly Covered[];
-  /** Those that are `unavailable` are not in `covered` yet, and will begin at `from`. */
+  /**
+   * Ranges that the search has skipped. Partitions skipped as `unavailable` are not in `covered`
+   * yet; their search will begin at `from`.
+   */
   readonly skipped: readonly Skipped[];
   readonly from: string;
 }> = token(

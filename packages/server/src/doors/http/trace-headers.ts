@@ -3,7 +3,10 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { TRACE_STATE_LENGTH_MAX } from '@relevo/http-api/limits';
 import type { Trace } from '../../services/relay/records.ts';
 
-/** It has a version, a trace id, a span id and flags. Versions after 00 may have more fields. */
+/**
+ * Matches a `traceparent` header: version, trace id, span id and flags. Versions after 00 may have
+ * more fields.
+ */
 const PARENT =
   /^(?!ff|00.{54})[\da-f]{2}(-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2})(-|$)/;
 

@@ -1,7 +1,11 @@
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 
-/** A pipelined response that waits behind another one is not told when the connection ends, so both are watched. */
+/**
+ * Calls `then` once when the response or its socket closes, and returns a function that stops
+ * watching. A pipelined response that waits behind another is not told when the connection ends, so
+ * its socket is watched too.
+ */
 export function whenClosed(response: ServerResponse, socket: Socket, then: () => void): () => void {
   const unwatch = (): void => {
     response.off('close', closed);

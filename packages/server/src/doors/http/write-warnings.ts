@@ -1,4 +1,4 @@
-/** Finds what a write has stored as it was sent, although the sender probably meant something else. */
+/** Warnings for writes that were stored as sent, but are probably not what the sender meant. */
 import { isUtf8 } from 'node:buffer';
 import { DELIVER_AT_HEADER } from '@relevo/base/queue-headers';
 import { hasRetention } from '@relevo/controller/topic-config';
@@ -15,14 +15,14 @@ import type { SentRecord } from './record-bodies.ts';
 /** Only the beginning of a value is examined, so that large writes stay fast. */
 const EXAMINED_BYTES = 16 * 1024;
 const DAY_MS = 24 * 3600 * 1000;
-/** Times in seconds, and durations, are below this. */
+/** A timestamp below this is probably a time in seconds, or a duration, sent by mistake. */
 const EARLY_1970_MS = 1e10;
-/** JavaScript makes these texts of values that were not serialized. */
+/** Matches what JavaScript makes of a value that was not serialized, such as "[object Object]". */
 const UNSERIALIZED = /^(\[object \w+\](,|$)|undefined$)/;
 const RECORD_LIST = /^\s*\{\s*("\w+"\s*:\s*"[^"]*"\s*,\s*)*"records"\s*:\s*\[/;
 const AS_RECORDS = 'send {"records":[…]} with "Content-Type: application/json"';
 
-/** For a body that became one value. `isMeant`: the request says `?raw=true`. */
+/** Warnings for a body that was stored as one value. `isMeant`: the request has `?raw=true`. */
 export function bodyWarnings(body: Uint8Array, mediaType: string, isMeant: boolean): string[] {
   if (isMeant ? mediaType === 'multipart/form-data' : mediaType.startsWith('multipart/'))
     return [
@@ -55,7 +55,10 @@ function doubtAboutBody(body: Uint8Array, mediaType: string): string | undefined
   return doubtAboutText(text, body.length);
 }
 
-/** Such mistakes come from typing one record, or from code that makes all, so the first record tells. */
+/**
+ * Warns about a key or value that looks wrongly serialized. Checking the first record is enough:
+ * such mistakes come from typing a single record, or from code that makes all of them.
+ */
 export function contentWarnings([first]: readonly PlainRecord[]): string[] {
   return (['key', 'value'] as const).flatMap((field) => {
     const bytes = first?.[field];
@@ -76,7 +79,10 @@ function doubtAboutText(text: string, bytes: number): string | undefined {
 const beginningOf = (bytes: Uint8Array): string =>
   new TextDecoder(charsetOf(bytes)).decode(bytes.subarray(0, EXAMINED_BYTES));
 
-/** There is one warning for each kind of mistake. It names the first record, and counts the others. */
+/**
+ * Warns about suspicious topics, timestamps and delivery times in records. Each kind of mistake
+ * gets one warning, which names the first affected record and counts the rest.
+ */
 export function fieldWarnings(
   records: readonly SentRecord[],
   { topic, settings, nowMs }: { topic: string; settings: TopicSettings; nowMs: number },

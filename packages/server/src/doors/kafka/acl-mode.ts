@@ -1,7 +1,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { SecurityAdmin } from '../../services/security/security-admin.ts';
 
-/** Tools such as MirrorMaker learn in this way that ACLs have no effect. */
+/**
+ * Throws SECURITY_DISABLED if `acl.mode` is off. Tools such as MirrorMaker learn in this way that
+ * ACLs have no effect.
+ */
 export function checkEnabled({ mode }: SecurityAdmin): void {
   if (mode === 'off')
     throw new ApiError(

@@ -10,12 +10,12 @@ import type { ClientLogin } from './client-login.ts';
 import { wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
-/** Room for the other fields in a message that passes a request or a response on to another broker. */
+/** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
 export const FORWARDING_BYTES: number = 64 * 1024;
 
 /**
- * The largest request, but for batches of producers, which `socket.request.max.bytes` limits. So each fits into a message
- * to a broker of any version.
+ * Size limit for all requests except Produce, which `socket.request.max.bytes` limits. It ensures
+ * that a request can be forwarded to a broker of any version.
  */
 export const MESSAGE_BYTES_MAX: number = EARLIER_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
 
@@ -35,15 +35,18 @@ export interface KafkaClient {
   readonly peer: string;
   /** host:port at which the client has reached this broker. */
   readonly local: string;
-  /** A load balancer has told these addresses. */
+  /** Whether `peer` and `local` come from a load balancer, through the PROXY protocol. */
   readonly isProxied: boolean;
-  /** Undefined: another broker has the connection. */
+  /** The connection's authentication state. Undefined if another broker forwarded the request. */
   readonly login?: ClientLogin;
-  /** See `Caller.host`. */
+  /** The client's IP address, which becomes `Caller.host`. */
   readonly host?: string;
-  /** `kafka.proxy`: the only broker that the client knows. Undefined: it connects to each broker. */
+  /**
+   * On a `kafka.proxy` listener, the single broker that the client sees in place of the cluster.
+   * Undefined if the client connects to each broker directly.
+   */
   readonly onlyBroker: Endpoint | undefined;
-  /** Only `Workarounds` sets and reads these two. */
+  /** What ApiVersions told about the client's software. Only `Workarounds` uses these fields. */
   isLibrdkafka?: boolean;
   hasSoftwareName?: boolean;
   /** Closes the connection, for errors that have no response. The broker logs the reason. */
@@ -52,7 +55,7 @@ export interface KafkaClient {
   onSilence(ms: number, then: () => void): void;
 }
 
-/** Each request names its client id. */
+/** Builds the `Caller` for one request. The client id comes from that request's header. */
 export const kafkaCaller = (
   { listener, peer, login, host = '' }: KafkaClient,
   clientId: string,
@@ -73,29 +76,38 @@ export interface KafkaCall {
   readonly version: number;
   /** `stop` is called if the connection ends before the response is there. */
   onGone(stop: () => void): void;
-  /** `hurry` is called once if an urgent request waits behind this one. Undefined: none can. */
+  /**
+   * Registers `hurry`, which is called once if a request with `isUrgent`, such as Metadata, waits
+   * behind this one on the connection. Undefined where that cannot happen.
+   */
   readonly onUrgent?: ((hurry: () => void) => void) | undefined;
 }
 
 /**
- * Undefined: the client wants no response. Byte strings and records in the response must not change until `onSent`
- * is called.
+ * Sends the response to a request; pass undefined if the client wants none (acks=0). Byte strings
+ * and records in the response must not change until `onSent` is called.
  */
 export type Respond<Response> = (response: Response | undefined, onSent?: () => void) => void;
 
 export interface Messages<Request, Response> extends ApiMessages<Request, Response> {
-  /** The versions that clients are told. Default: all that the codecs know. */
+  /** The version range that ApiVersions announces. Default: all that the codecs know. */
   readonly announced?: readonly [min: number, max: number];
-  /** For batches of producers: may run while earlier ones on the connection are not answered yet. Default: false. */
+  /**
+   * Whether a request may start while earlier ones of the same API on the connection are
+   * unanswered, as Produce does. Default: false.
+   */
   readonly isPipelined?: boolean;
-  /** A Fetch before it on the connection stops waiting: the workaround `interrupted_fetch`. Default: false. */
+  /**
+   * Whether a request of this API ends the wait of a Fetch ahead of it on the connection (the
+   * workaround `interrupted_fetch`). Default: false.
+   */
   readonly isUrgent?: boolean;
-  /** Nobody reads the request after its response, so its memory is used again. Default: false. */
+  /** Whether the request's buffer may be reused once it is answered. Default: false. */
   readonly isDoneWhenAnswered?: boolean;
 }
 
 export interface ApiWithCallback<Request, Response> extends Messages<Request, Response> {
-  /** Must call `respond` once. */
+  /** Handles a request. It must call `respond` exactly once. */
   readonly serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void;
   /** The response to a request that fails as a whole. */
   readonly refuse?: (error: WireError, request: Request, call: KafkaCall) => Response;
@@ -104,11 +116,14 @@ export interface ApiWithCallback<Request, Response> extends Messages<Request, Re
 /** An API without its message types, for tables. */
 export type KafkaApi = ApiWithCallback<unknown, unknown>;
 
-/** For APIs that need no promise for each request, or reuse memory when the response is sent. */
+/**
+ * Defines an API whose handler responds through a callback. Use it to avoid a promise per request,
+ * or to reuse memory once the response is sent.
+ */
 export const apiWithCallback = <Request, Response>(
   definition: ApiWithCallback<Request, Response>,
 ): KafkaApi =>
-  // The codec of a request and the handler have the same type.
+  // Erasing the types is safe: the handler gets only what the same definition's codec decodes.
   definition as unknown as KafkaApi;
 
 export interface Api<Request, Response> extends Messages<Request, Response> {

@@ -1,24 +1,28 @@
 /**
- * Memory for requests that arrive in pieces, for all connections together. Only what has arrived counts, not what a
- * client announces. When the memory is used up, the request that began first still gets more, so that one after the other is
- * completed. While others wait, a client that sends too slowly is disconnected. Producers that are held take no more
- * memory, and nobody waits for them.
+ * The memory budget for partly received requests, shared by all connections. Only bytes that have
+ * arrived count, not the size that a client announces. When the budget is used up, the oldest
+ * request still gets more, so requests complete one after another. While connections wait for
+ * memory, a client that sends too slowly is disconnected. Producers paused by back-pressure get no
+ * more memory, and no connection waits for them.
  */
 
-/** For all connections together. The request that began first may exceed it. */
+/** Memory limit for partly received requests on all connections. The oldest one may exceed it. */
 export const ARRIVING_BYTES_MAX: number = 64 * 1024 * 1024;
-/** Smaller requests are not counted. */
+/** Requests up to this size do not count towards `ARRIVING_BYTES_MAX`. */
 export const UNCOUNTED_BYTES: number = 4 * 1024;
-/** A client must send this many bytes per ms, over this time, while others wait. */
+/**
+ * The lowest rate, in bytes per ms over `RATE_WINDOW_MS`, at which a client must send its request
+ * while other connections wait for memory. A slower client is disconnected.
+ */
 const RATE = 128;
 const RATE_WINDOW_MS = 2_000;
 
 export interface Arriving {
-  /** Bytes of its request that have arrived. */
+  /** How many bytes of the connection's current request have arrived. */
   readonly arrivedBytes: number;
-  /** It takes no more memory for now, whatever room there is. */
+  /** Whether the connection is a producer paused by back-pressure, which reserves no memory. */
   readonly isHeld: boolean;
-  /** There may be room now: call `take` again. */
+  /** Called when memory may be free. The connection should call `Arrivals.take` again. */
   onRoom(): void;
   close(): void;
 }
@@ -26,18 +30,21 @@ export interface Arriving {
 interface Taken {
   bytes: number;
   hasArrived: boolean;
-  /** How much had arrived when it was last looked at, and when that was. */
+  /** The bytes that had arrived at the last check of the send rate, which was at `seenMs`. */
   seenBytes: number;
   seenMs: number;
 }
 
 export class Arrivals {
-  /** The request that began first is first. */
+  /** The memory reserved for each connection's request, with the oldest request first. */
   readonly #taken = new Map<Arriving, Taken>();
   readonly #waiting = new Set<Arriving>();
   #bytes = 0;
 
-  /** Takes more memory for the request of a connection. False: `onRoom` is called later. */
+  /**
+   * Reserves more memory for a connection's request. If there is no room, it returns false and
+   * calls the connection's `onRoom` later.
+   */
   take(connection: Arriving, bytes: number, nowMs: number): boolean {
     const first = this.#first();
     const isRoom = this.#bytes + bytes <= ARRIVING_BYTES_MAX;
@@ -55,7 +62,7 @@ export class Arrivals {
     return true;
   }
 
-  /** The request is complete. It keeps its memory until `release`. */
+  /** Marks a connection's request as fully received. Its memory stays reserved until `release`. */
   arrived(connection: Arriving): void {
     const taken = this.#taken.get(connection);
     if (taken === undefined || taken.hasArrived) return;
@@ -63,7 +70,7 @@ export class Arrivals {
     this.#wake();
   }
 
-  /** The request is being handled, or the connection has ended. */
+  /** Frees a connection's reservation, when its request starts or the connection has ended. */
   release(connection: Arriving): void {
     this.#waiting.delete(connection);
     const taken = this.#taken.get(connection);
@@ -89,11 +96,11 @@ export class Arrivals {
       taken.seenBytes = arrivedBytes;
       taken.seenMs = nowMs;
     }
-    // The first one may be held since the last time.
+    // The oldest request may have been paused since the last review, so the next may now proceed.
     this.#wake();
   }
 
-  /** The request that began first, of those that are not complete and go on. */
+  /** The connection with the oldest incomplete request, ignoring those paused by back-pressure. */
   #first(): Arriving | undefined {
     for (const [connection, { hasArrived }] of this.#taken) {
       if (!hasArrived && !connection.isHeld) return connection;
@@ -105,7 +112,7 @@ export class Arrivals {
     const first = this.#first();
     if (first !== undefined && this.#waiting.has(first)) first.onRoom();
     for (const next of [...this.#waiting]) {
-      // It asks again when it is released.
+      // Skip a paused producer: it asks for memory again when it is resumed.
       if (next.isHeld) continue;
       next.onRoom();
       if (this.#waiting.has(next)) return;

@@ -11,13 +11,16 @@ const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>
   group: [...OF_ALL, 'read', 'delete'],
 };
 
-/** The client did not ask for the operations. */
+/** The value of an `authorizedOperations` field if the client did not ask for it. */
 export const NOT_ASKED = -2_147_483_648;
 
 const bits = (actions: readonly Action[]): number =>
   actions.reduce((set, action) => set | (1 << actionNumber(action)), 0);
 
-/** Those on the cluster are only told to a caller who may describe it. */
+/**
+ * The bit set of operations that the caller may perform on a resource. For the cluster, it is empty
+ * unless the caller may describe the cluster.
+ */
 export const authorizedOperations = (
   topics: Pick<Topics, 'hasRight'>,
   caller: Caller,

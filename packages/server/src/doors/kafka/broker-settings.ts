@@ -14,7 +14,7 @@ import type { PresentSettings, WholeValues } from '../../services/core/setting-c
 import { BROKER_SOURCE, TYPE, kafkaText } from './config-entries.ts';
 import type { ConfigEntry } from './config-entries.ts';
 
-/** What Kafka lets users configure, and Relevo does always in this way. */
+/** Kafka broker settings that have a fixed value in Relevo, each with an explanation. */
 const ALWAYS: readonly (readonly [name: string, value: string | boolean, why: string])[] = [
   ['auto.leader.rebalance.enable', true, 'Preferred leaders lead again soon after they return.'],
   ['compression.type', 'producer', 'Batches keep the compression of their producers.'],
@@ -24,23 +24,26 @@ const ALWAYS: readonly (readonly [name: string, value: string | boolean, why: st
   ['log.cleanup.policy', 'delete', 'The `cleanup.policy` of topics that do not set it.'],
 ];
 
-/** The only logger. Its level is `log.level`. */
+/** The name of Relevo's only logger. Its level is the setting `log.level`. */
 const ROOT = 'root';
-/** Kafka's levels that Relevo does not have. */
+/** Maps Kafka's log levels that Relevo does not have to the nearest ones. */
 const LEVELS: ReadonlyMap<string, string> = new Map([
   ['TRACE', 'debug'],
   ['FATAL', 'error'],
   ['OFF', 'silent'],
 ]);
 
-/** The id in the name of a resource; undefined: it stands for all brokers. Throws an ApiError. */
+/**
+ * Parses the broker id in a config resource's name. Returns undefined for the empty name, which
+ * stands for all brokers, and throws an ApiError for an invalid one.
+ */
 export function brokerNamed(name: string): number | undefined {
   if (name === '') return undefined;
   if (/^\d{1,10}$/.test(name)) return Number(name);
   throw new ApiError('INVALID_REQUEST', 'the name of a broker must be its id, or empty for all');
 }
 
-/** `config`: the values that count now. */
+/** The DescribeConfigs entries of one broker. `config` has the values currently in effect. */
 export function brokerEntries(
   settings: readonly DescribedBrokerSetting[],
   config: NodeConfig,
@@ -71,7 +74,7 @@ export function brokerEntries(
   ].toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** Only what was set for all brokers, as in Kafka. */
+/** The DescribeConfigs entries for the cluster: only what was set for all brokers, as in Kafka. */
 export const clusterEntries = (
   settings: readonly DescribedBrokerSetting[],
 ): readonly ConfigEntry[] =>
@@ -79,7 +82,7 @@ export const clusterEntries = (
     .filter(({ source }) => source === 'cluster')
     .map((setting) => entryOf({ ...setting, sources: setting.sources.slice(0, 1) }));
 
-/** `level` describes `log.level`. */
+/** Presents the setting `log.level`, passed as `level`, as Kafka's root logger. */
 export const loggerEntry = (level: DescribedBrokerSetting): ConfigEntry => ({
   ...entryOf({ ...level, name: ROOT, value: level.value.toUpperCase(), sources: [] }),
   configSource: BROKER_SOURCE.logger,
@@ -122,10 +125,10 @@ function entryOf(setting: Omit<DescribedBrokerSetting, 'brokers' | 'note'>): Con
 const fixedEntry = (name: string, value: SourcedValue, meaning: string): ConfigEntry =>
   entryOf({ name, ...value, sources: [value], scope: 'restart', meaning });
 
-/** Kafka's clients take null for "not set". */
+/** Formats a setting's value for Kafka clients, which expect null for "not set". */
 const orNull = (value: string): string | null => (value === '' ? null : kafkaText(value));
 
-/** -1 means no limit. */
+/** Converts milliseconds to whole hours. -1, which means no limit, stays as it is. */
 const hours = (ms: number): number => (ms < 0 ? ms : Math.floor(ms / 3_600_000));
 
 const advertisedBy = (config: NodeConfig): readonly string[] =>
@@ -133,7 +136,7 @@ const advertisedBy = (config: NodeConfig): readonly string[] =>
     urlOf({ listener: config['listener.kafka'][index]?.listener ?? DEFAULT_LISTENER, address }),
   );
 
-/** Kafka's name of a listener without a name. */
+/** A listener's name as shown to Kafka clients. The unnamed default listener is PLAINTEXT. */
 const kafkaNameOf = ({ listener }: ListenerAddress): string =>
   listener === DEFAULT_LISTENER ? 'PLAINTEXT' : listener;
 const urlOf = (listener: ListenerAddress): string =>

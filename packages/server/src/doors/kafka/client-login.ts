@@ -27,9 +27,9 @@ export const LOGIN_APIS: ReadonlySet<number> = new Set([
 ]);
 
 export interface ClientLoginOptions extends Omit<Applicant, 'caller'> {
-  /** `connections.max.reauth.ms`. */
+  /** How soon a client must authenticate again (`connections.max.reauth.ms`). 0 means never. */
   readonly lifetimeMs: number;
-  /** Closes the connection. */
+  /** Called when the login or a right in use is revoked. It must close the connection. */
   readonly onRevoked: (reason: ApiError) => void;
 }
 
@@ -44,7 +44,10 @@ export class ClientLogin {
   readonly #deps: ClientLoginDeps;
   #session: Session | undefined;
   #mechanism: string | undefined;
-  /** `step` undefined: a message is being checked, or was refused. */
+  /**
+   * The SASL exchange in progress. `step` handles the next message; it is undefined while a message
+   * is being checked, or after one was refused.
+   */
   #exchange: { step: SaslStep | undefined; readonly isRaw: boolean } | undefined;
   #expiresMs = Infinity;
   #isClosed = false;
@@ -58,7 +61,7 @@ export class ClientLogin {
     return this.#session?.principal ?? ANONYMOUS;
   }
 
-  /** The client has shown no right to be here yet. */
+  /** Whether the listener requires authentication and the client has not provided it yet. */
   get isStranger(): boolean {
     const { security, tls } = this.#options;
     const hasCertificate = security.login === 'certificate' && tls?.subject !== undefined;
@@ -69,7 +72,10 @@ export class ClientLogin {
     return this.#exchange?.isRaw === true;
   }
 
-  /** For each request that is not part of a login. Returns its caller, or throws. */
+  /**
+   * Checks that the connection is authenticated, before each request that is not part of a login.
+   * Returns the caller with its principal, or throws.
+   */
   admit(caller: Caller): Caller {
     const { logins, sessions, clock } = this.#deps;
     if (this.#exchange !== undefined)
@@ -104,7 +110,7 @@ export class ClientLogin {
     this.#exchange = { step, isRaw };
   }
 
-  /** `sessionLifetimeMs` 0: the client need not log in again. */
+  /** Handles one SASL message. A `sessionLifetimeMs` of 0 means that the login does not expire. */
   async authenticate(
     message: Uint8Array,
   ): Promise<{ readonly authBytes: Uint8Array; readonly sessionLifetimeMs: number }> {
@@ -121,7 +127,7 @@ export class ClientLogin {
     return { authBytes, sessionLifetimeMs: 0 };
   }
 
-  /** The connection is closed because of bytes that cannot be read. Before the login, that is a failed one. */
+  /** Call it when malformed bytes end the connection. Before a login, it records a failed login. */
   unreadable(caller: Caller, why: string): void {
     if (this.isStranger)
       this.#deps.logins.refused(
@@ -136,7 +142,7 @@ export class ClientLogin {
     this.#session?.close();
   }
 
-  /** Returns the lifetime. */
+  /** Opens or renews the session after a login. Returns its lifetime in ms, or 0 for no limit. */
   #open(login: Login): number {
     const { sessions, clock } = this.#deps;
     if (this.#isClosed) return 0;

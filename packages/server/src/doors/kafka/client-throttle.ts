@@ -15,7 +15,10 @@ import type { Caller } from '../../services/core/caller.ts';
 import { limitedFetch, payloadBytes } from '../../services/security/quotas.ts';
 import type { Quotas } from '../../services/security/quotas.ts';
 
-/** The versions from which clients know THROTTLING_QUOTA_EXCEEDED (KIP-599). */
+/**
+ * The APIs under the `controller_mutation_rate` quota, each with the first version in which clients
+ * know THROTTLING_QUOTA_EXCEEDED (KIP-599).
+ */
 const MUTATIONS: ReadonlyMap<number, number> = new Map([
   [CreateTopicsApi.key, 6],
   [DeleteTopicsApi.key, 5],
@@ -39,7 +42,10 @@ export class ClientThrottle {
     this.#onUnmuted = onUnmuted;
   }
 
-  /** Whether a request may start now. A new connection first waits for what earlier ones have used. Throws if it is one too many. */
+  /**
+   * Whether a request may start now. A new connection first waits off the quota that the client's
+   * earlier connections have overused. Throws if the connection rate quota refuses the connection.
+   */
   allows(caller: Caller, apiKey: number): boolean {
     if (this.#muted === undefined && !this.#used.has(apiKey)) {
       const connectMs = this.#used.size === 0 ? this.#deps.quotas.connect(caller) : 0;
@@ -50,14 +56,17 @@ export class ClientThrottle {
     return this.#muted === undefined;
   }
 
-  /** Returns the request for the handler. */
+  /**
+   * Applies quotas to a starting request: charges a Produce, or caps the size of a fetch. Returns
+   * the request to pass to the handler.
+   */
   started(caller: Caller, apiKey: number, request: unknown, bytes: number): unknown {
     if (apiKey === ProduceApi.key) this.#mute(this.#charge(caller, apiKey, bytes));
     const rate = this.#fetchRate(caller, apiKey);
     return rate === undefined ? request : limitedFetch(request, rate);
   }
 
-  /** Returns the response for the client. */
+  /** Charges fetched bytes to the quota, and returns the response with any throttle time set. */
   answered(caller: Caller, apiKey: number, response: unknown): unknown {
     const throttleTimeMs = this.#charge(
       caller,
@@ -95,7 +104,10 @@ export class ClientThrottle {
   }
 }
 
-/** See `Caller.waitsForQuota`. */
+/**
+ * Whether this request version predates THROTTLING_QUOTA_EXCEEDED, so that a client over its quota
+ * is delayed instead of refused. See `Caller.waitsForQuota`.
+ */
 export const waitsForQuota = (apiKey: number, version: number): boolean =>
   version < (MUTATIONS.get(apiKey) ?? 0);
 

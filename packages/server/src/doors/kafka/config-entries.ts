@@ -12,12 +12,12 @@ import { shareGroupFields } from '../../config/share-group-config.ts';
 
 export type ConfigEntry = DescribeConfigsResourceResult;
 
-/** What has settings. */
+/** Kafka's numbers for the types of config resources. */
 export const RESOURCE: Readonly<
   Record<'topic' | 'broker' | 'brokerLogger' | 'clientMetrics' | 'group', number>
 > = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 };
 
-/** Where a value comes from. */
+/** Kafka's `ConfigSource` numbers for where the value of a topic or group setting comes from. */
 export const SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
   topic: 1,
   broker: 4,
@@ -25,7 +25,7 @@ export const SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
   group: 8,
 };
 
-/** The same for the settings of brokers. */
+/** Kafka's `ConfigSource` numbers for where the value of a broker setting comes from. */
 export const BROKER_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', number>> = {
   broker: 2,
   cluster: 3,
@@ -44,7 +44,7 @@ export const TYPE: Readonly<Record<DescribedSetting['type'] | 'password', number
   password: 9,
 };
 
-/** The settings of brokers that are the defaults of topics, where they are not called `log.…`. */
+/** Maps a topic setting to the broker setting with its default, where that is not `log.NAME`. */
 const BROKER_NAMES: Readonly<Record<string, string>> = {
   'delete.retention.ms': 'log.cleaner.delete.retention.ms',
   'file.delete.delay.ms': 'log.segment.delete.delay.ms',
@@ -58,17 +58,20 @@ const BROKER_NAMES: Readonly<Record<string, string>> = {
   'segment.ms': 'log.roll.ms',
   'max.message.bytes': 'message.max.bytes',
 };
-/** These have the same names for topics and brokers. */
+/** Matches the settings that have the same name for topics and for brokers. */
 const SAME_NAME = /^(compression|flush\.mode|group|min\.insync|unclean|remote|leader|follower)/;
 
 const brokerNameOf = (name: string): string =>
   BROKER_NAMES[name] ?? (SAME_NAME.test(name) ? name : `log.${name}`);
 
-/** Relevo's largest number and Kafka's both mean "no limit". */
+/** Relevo's value for "no limit". Kafka clients are shown Kafka's largest number instead. */
 const NO_LIMIT = String(Number.MAX_SAFE_INTEGER);
 export const kafkaText = (value: string): string => (value === NO_LIMIT ? KAFKA_NO_LIMIT : value);
 
-/** As Java writes a number from 0 to 1: 1.0, 0.5, 1.0E-4. Tools compare the text with the one they expect. */
+/**
+ * Formats a number from 0 to 1 as Java does: 1.0, 0.5, 1.0E-4. Tools compare the text with the one
+ * they expect.
+ */
 function fractionText(value: string): string {
   const number = Number(value);
   const text = number > 0 && number < 0.001 ? number.toExponential().toUpperCase() : String(number);

@@ -34,7 +34,10 @@ interface AlterRequest<Asked> {
   readonly validateOnly: boolean;
 }
 
-/** `changeOf` may throw an ApiError. */
+/**
+ * Defines an API that alters settings. `changeOf` turns a resource of the request into a change of
+ * its current settings, and may throw an ApiError.
+ */
 export const alterApi = <Asked extends Resource, Request extends AlterRequest<Asked>>(
   deps: ApiDeps,
   messages: Messages<Request, AlterConfigsResponse>,

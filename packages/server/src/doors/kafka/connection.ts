@@ -52,9 +52,9 @@ import { errorNumber } from './error-numbers.ts';
 import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
 import type { Workarounds } from './workarounds.ts';
 
-/** Unanswered requests of a connection. Kafka's clients send 5 at a time by default. */
+/** Reading pauses at this many unanswered requests. Kafka's clients send 5 at a time by default. */
 const REQUESTS_MAX = 64;
-/** The same in bytes. */
+/** Reading from a connection pauses when its unanswered requests exceed this many bytes. */
 const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 const TOO_SLOW = 'it reads too slowly, and fetch.memory.max.bytes is used up';
 const DISCONNECTED = 'a Kafka client was disconnected';
@@ -62,7 +62,7 @@ const DISCONNECTED = 'a Kafka client was disconnected';
 export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  /** For requests that do not arrive in one piece. */
+  /** Provides buffers for requests that do not arrive in one piece. */
   readonly memory: Memory;
   readonly fetchBudget: FetchBudget;
   readonly logger: Logger;
@@ -85,12 +85,12 @@ interface Pending {
   readonly api: KafkaApi;
   readonly arrivedMs: number;
   readonly bytes: number;
-  /** Empty when it has started. */
+  /** The encoded request. It is replaced by an empty array once the request has started. */
   frame: Uint8Array;
   /** The memory of the request, if it can be used again after the response. */
   readonly memory: Uint8Array | undefined;
   isAnswered: boolean;
-  /** Undefined: the client wants none. */
+  /** The encoded response. It stays undefined if the client wants none (acks=0). */
   response: readonly Uint8Array[] | undefined;
   onSent: (() => void) | undefined;
   stop: (() => void) | undefined;
@@ -107,27 +107,27 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   readonly #deps: ConnectionDeps;
   readonly #reader: FrameReader;
   readonly #unread: Reservation;
-  /** First those that have started, then those that wait. */
+  /** Requests whose responses are not sent yet: first the started ones, then the waiting ones. */
   readonly #queue: Pending[] = [];
-  /** Nothing has arrived yet. */
+  /** True until the first bytes arrive on the connection. */
   #isNew = true;
   #queuedBytes = 0;
   #started = 0;
   /** Started requests without an answer. They have the same API if there are several. */
   #unanswered = 0;
-  /** It has sent batches, or begun to. Consumers are not held back. */
+  /** Whether the client has begun to send a Produce request. `hold` pauses only such clients. */
   #isProducer = false;
-  /** All producers together have too many unanswered bytes. */
+  /** True while the broker pauses all producers, because they have too many unanswered bytes. */
   #areProducersHeld = false;
-  /** Since when the client does not read its responses. */
+  /** When the client stopped reading its responses. Undefined while it reads them. */
   #blockedMs: number | undefined;
   #isPaused = false;
   #isAdvancing = false;
-  /** This side has closed the connection: nothing starts any more. */
+  /** Whether the broker has closed the connection. No request starts after that. */
   #isClosed = false;
   /** The socket has ended: nothing is sent any more. */
   #isGone = false;
-  /** The reader is handing out requests, and may have more. */
+  /** True while the frame reader is delivering requests, so more may follow. */
   #isReading = false;
   /** The socket has ended, and no request is left to start. */
   #hasEnded = false;
@@ -177,12 +177,12 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     );
   }
 
-  /** When the last bytes arrived; the present, while a request is not answered. */
+  /** The time of the last activity: when bytes last arrived, or now if a request is unanswered. */
   get usedMs(): number {
     return this.#queue.length > 0 ? this.#deps.clock.monotonicMs() : this.#usedMs;
   }
 
-  /** Since when the client does not read; undefined: it reads. */
+  /** When the client stopped reading its responses. Undefined while it reads them. */
   get blockedMs(): number | undefined {
     return this.#blockedMs;
   }
@@ -259,7 +259,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (size <= UNCOUNTED_BYTES) return true;
     if (this.#deps.apis.get(apiKeyOf(start) ?? -1)?.isPipelined === true) this.#isProducer = true;
     if (this.isHeld) return false;
-    // It would have to wait for the requests before it, and asks again when it need not.
+    // Reserve no memory for a request that would have to wait for earlier ones. The reader asks
+    // again when they are done.
     const isProducing = this.#queue[this.#started - 1]?.api.isPipelined === true;
     if (this.#queue.length > this.#started || (this.#unanswered > 0 && !isProducing)) return false;
     return this.#deps.arrivals.take(this, size, this.#deps.clock.monotonicMs());
@@ -359,7 +360,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
 
   #startNext(): boolean {
     const next = this.#queue[this.#started];
-    // Nothing is read for a client that does not read.
+    // Start no request while the client is not reading its responses.
     if (next === undefined || this.#blockedMs !== undefined) return false;
     if (this.#isClosed || this.#hasEnded) return false;
     const { api } = next;
@@ -374,7 +375,10 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     return true;
   }
 
-  /** Undefined: the request must wait for a quota, or the connection was closed. */
+  /**
+   * Checks the login and quotas for a request, and returns its caller. Returns undefined if the
+   * request must wait for a quota, or if it was refused and the connection closed.
+   */
   #admit({ header: { apiKey, version, clientId }, arrivedMs }: Pending): Caller | undefined {
     const asking = kafkaCaller(this.client, clientId ?? '', () => ({
       atMs: arrivedMs,
@@ -393,7 +397,10 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     }
   }
 
-  /** After the client has gone, a request that waits for it does not hold up the next ones. */
+  /**
+   * After the client has disconnected, cancels a waiting request such as a Fetch, so that the
+   * requests behind it can run. Returns whether it cancelled one.
+   */
   #stopLast(): boolean {
     const last = this.#isGone ? this.#queue[this.#started - 1] : undefined;
     if (last?.stop === undefined || last.isAnswered) return false;
@@ -447,13 +454,13 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     }
   }
 
-  /** Called from everywhere in the broker, so it does not throw. */
+  /** Encodes and queues a response. It never throws, as it is called from all over the broker. */
   #respond(pending: Pending, response: unknown, onSent: (() => void) | undefined): void {
     const { api, header, arrivedMs } = pending;
     const { clock, metrics } = this.#deps;
     metrics.answered(api.key, clock.monotonicMs() - arrivedMs, response);
     const { memory } = pending;
-    // At the end of the turn, batches are sent to other replicas.
+    // Free the buffer only after this event loop turn, at whose end its batches go to followers.
     if (memory !== undefined) this.#deps.timers.soon(() => this.#deps.memory.give(memory));
     if (this.#hasEnded || pending.isAnswered) {
       onSent?.();
@@ -508,7 +515,10 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     return this.#queue.findIndex(({ isAnswered }) => isAnswered);
   }
 
-  /** Kafka's protocol has no response to a request that cannot be read. */
+  /**
+   * Logs the error and closes the connection. Kafka's protocol has no response to a request that
+   * cannot be read.
+   */
   #reject(thrown: unknown): void {
     if (this.#isClosed) return;
     const isRefused = thrown instanceof MalformedMessage || thrown instanceof ApiError;

@@ -75,13 +75,13 @@ const ERROR_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(ERRORS).map(([name, { number }]) => [number, name]),
 );
 
-/** From 0.1 ms to 10 s, in steps of about three. */
+/** Buckets of the request latency histogram: 0.1 ms to 10 s, growing by factors of about three. */
 const BUCKETS_S: readonly number[] = [
   0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
 ];
-/** Errors in responses are looked for this deep: a response has topics, and these have partitions. */
+/** How many levels of nested lists, such as topics and partitions, are searched for error codes. */
 const DEPTH = 3;
-/** Items of a list that are looked at. */
+/** How many items of each list in a response are searched for error codes. */
 const ITEMS_MAX = 1_000;
 
 export class DoorMetrics {
@@ -122,10 +122,13 @@ export class DoorMetrics {
   }
 }
 
-/** Produce and Fetch are frequent, so their responses are not searched. */
+/**
+ * Calls `found` for each error code in a response. Produce and Fetch are frequent, so their fields
+ * are read directly instead of by the generic search.
+ */
 function eachError(key: number, response: unknown, found: (error: number) => void): void {
   if (key === 0) {
-    // The codecs of the API have this type.
+    // The cast is safe, because API key 0 is Produce.
     const { responses = [] } = (response ?? {}) as Partial<ProduceResponse>;
     for (const { partitionResponses } of responses) {
       for (const { errorCode } of partitionResponses) if (errorCode !== 0) found(errorCode);

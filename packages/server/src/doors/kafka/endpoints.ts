@@ -10,7 +10,7 @@ import type { Endpoint, KafkaClient } from './api.ts';
 export interface EndpointsDeps {
   readonly topics: Pick<Topics, 'brokers' | 'broker' | 'leader'>;
   readonly brokerId: BrokerId;
-  /** Whether the clients of a listener, given by its name, tell better than the configuration how brokers are reached. */
+  /** Whether a listener advertises the host that the client dialed, not the registered one. */
   readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
 }
 
@@ -21,18 +21,18 @@ export class Endpoints {
     this.#deps = deps;
   }
 
-  /** Brokers that serve clients of this listener. */
+  /** The unfenced brokers that have an address for the client's listener. */
   all(client: KafkaClient): readonly Endpoint[] {
     return this.registered(client).filter(({ isFenced }) => !isFenced);
   }
 
-  /** The same, and those that are fenced. */
+  /** All brokers that have an address for the client's listener, including fenced ones. */
   registered(client: KafkaClient): readonly Endpoint[] {
     if (client.onlyBroker !== undefined) return [client.onlyBroker];
     return this.#deps.topics.brokers(client).flatMap((broker) => this.#of(broker, client) ?? []);
   }
 
-  /** Undefined: the broker is unknown, or has no listener of this name. */
+  /** A broker's address for this client. Undefined if it is unknown or lacks that listener. */
   find(id: number, client: KafkaClient): Endpoint | undefined {
     const broker = this.#deps.topics.broker(client, id);
     return broker && (client.onlyBroker ?? this.#of(broker, client));
@@ -46,8 +46,8 @@ export class Endpoints {
   }
 
   /**
-   * Brokers on the same host as this one are where the client has reached this one. For brokers on other hosts, the
-   * connection tells nothing.
+   * The address of a broker on the same host as this one, with the host that the client dialed.
+   * Undefined for brokers on other hosts, about which the connection tells nothing.
    */
   #asReached(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
     const { brokerId, topics, usesDialedHost } = this.#deps;

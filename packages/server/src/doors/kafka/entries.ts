@@ -11,7 +11,7 @@ import { errorNumber, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 import { codeForName } from './topic-names.ts';
 
-/** Entries of one request. */
+/** Limit for the entries, such as topics to create, in one request. */
 const ENTRIES_MAX = 5000;
 /** Entries of one request that are handled at the same time. */
 const AT_ONCE_MAX = 32;
@@ -22,7 +22,10 @@ export interface EntriesDeps {
 }
 
 export interface EntryHandler<Entry, Result> {
-  /** The topic, or whatever the entry is about: two entries about the same are refused. Default: they are not. */
+  /**
+   * Names what an entry is about, such as its topic. Entries that share a key are refused. Without
+   * `keyOf`, duplicates are allowed.
+   */
   readonly keyOf?: (entry: Entry) => string;
   readonly handle: (entry: Entry) => Promise<Result>;
   /** The result if `handle` throws, or does not end in time. */
@@ -58,9 +61,9 @@ export function entriesApi<Request, Response, Entry, Result>(
 }
 
 interface PartitionsApi<Request, Response, Found> extends Messages<Request, Response> {
-  /** One outcome for each partition, in order. */
+  /** Calls the service, and returns one outcome per partition, in the order of the request. */
   readonly ask: (request: Request, call: KafkaCall) => Promise<readonly (Found | ReadRefusal)[]>;
-  /** `next` returns them one by one. */
+  /** Builds the response. Each call of `next` returns the outcome for the next partition. */
   readonly responseOf: (
     request: Request,
     next: () => Found | WireError,
@@ -68,7 +71,7 @@ interface PartitionsApi<Request, Response, Found> extends Messages<Request, Resp
   ) => Response;
 }
 
-/** An API that asks a service about partitions of topics, which it names. */
+/** Defines an API whose request lists partitions by topic name, and gets one outcome for each. */
 export const partitionsApi = <Request, Response, Found extends { readonly kind: string }>(
   deps: EntriesDeps,
   { ask, responseOf, ...messages }: PartitionsApi<Request, Response, Found>,
@@ -90,7 +93,10 @@ export const partitionsApi = <Request, Response, Found extends { readonly kind: 
 const isRefused = (outcome: { readonly kind: string }): outcome is ReadRefusal =>
   outcome.kind === 'refused';
 
-/** One result for each key, in the order of the entries. */
+/**
+ * Handles a request's entries concurrently, and returns their results in order. Entries that share
+ * a key get a single error result.
+ */
 export async function handleEntries<Entry, Result>(
   { logger, timers }: EntriesDeps,
   entries: readonly Entry[],

@@ -11,7 +11,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   // Clients look for the leader again, and send the request there.
   NEW_LEADER_ELECTED: 'NOT_LEADER_OR_FOLLOWER',
   SHUTTING_DOWN: 'NOT_LEADER_OR_FOLLOWER',
-  // Clients try again.
+  // Clients retry after the replacements for DISK_FULL and THROTTLED.
   DISK_FULL: 'STORAGE_ERROR',
   THROTTLED: 'REQUEST_TIMED_OUT',
   LOG_TRUNCATED: 'OFFSET_OUT_OF_RANGE',
@@ -24,7 +24,10 @@ export interface WireError {
   readonly errorMessage: string;
 }
 
-/** A message may quote the client's input, and be repeated for each partition of the response. */
+/**
+ * Length limit for error messages. A message may quote the client's input, and be repeated for each
+ * partition of the response.
+ */
 const MESSAGE_CHARACTERS_MAX = 1000;
 
 export const shortened = (text: string): string =>

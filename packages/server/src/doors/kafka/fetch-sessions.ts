@@ -17,11 +17,14 @@ import type { FetchPartition, FetchRequest } from '@relevo/kafka/gen/fetch-reque
 import type { FetchTarget } from '../../services/core/fetches.ts';
 import type { Topics } from '../../services/core/topics.ts';
 
-/** Kafka's default for `max.incremental.fetch.session.cache.slots`. */
+/**
+ * Limit for cached fetch sessions. It is Kafka's default for
+ * `max.incremental.fetch.session.cache.slots`.
+ */
 export const SESSIONS_MAX = 1_000;
-/** Partitions in all sessions together. */
+/** Limit for the partitions in all fetch sessions together. */
 export const SESSION_PARTITIONS_MAX = 500_000;
-/** A session that was used more recently is not removed for a new one. */
+/** A fetch session must be idle for this long before it is evicted for a new one. */
 export const KEPT_MS = 120_000;
 const EPOCH_MAX = 2 ** 31 - 1;
 const NO_SESSION = 0;
@@ -32,7 +35,7 @@ const IDS_FROM = 13;
 
 /** A partition that a consumer reads, and what it was told about it. */
 export class ReadPartition implements FetchTarget {
-  /** Empty if the client uses topic ids. */
+  /** The topic's name. Empty if the client uses topic ids. */
   readonly topic: string;
   readonly partition: number;
   topicId: string;
@@ -58,8 +61,8 @@ export class ReadPartition implements FetchTarget {
   }
 
   /**
-   * Notes what the client is told now. True: it did not know that yet. The last stable offset only
-   * changes together with one of the two.
+   * Records the offsets that the client is being sent, and returns whether they have changed. The
+   * last stable offset is not tracked, because it changes only together with one of these two.
    */
   tell(highWatermark: number, logStart: number): boolean {
     if (isMutated('session-forgets-epoch')) this.leaderEpoch = -1;
@@ -113,7 +116,10 @@ class Session {
     this.#all = undefined;
   }
 
-  /** A topic may have been deleted, and another one created with its name. */
+  /**
+   * Resolves the session's topic names to ids again if the metadata has changed. A topic may have
+   * been deleted, and another one created with its name.
+   */
   lookUp(topics: FetchSessionsDeps['topics']): void {
     if (this.usesIds) return;
     const { version } = topics.stamp;
@@ -126,10 +132,10 @@ class Session {
   }
 }
 
-/** What a request asks for. */
+/** What a Fetch request asks for, after merging it with its fetch session. */
 export interface FetchAsked {
   readonly partitions: readonly ReadPartition[];
-  /** The response has only partitions with news. */
+  /** Whether the response lists only partitions with records, errors or changed offsets. */
   readonly isIncremental: boolean;
   /** The session id for the response; 0: there is none. Call it when the partitions are read. */
   readonly sessionId: () => number;
@@ -143,7 +149,7 @@ export interface FetchSessionsDeps {
 
 export class FetchSessions {
   readonly #deps: FetchSessionsDeps;
-  /** Least recently used first. */
+  /** The fetch sessions by id, with the least recently used first. */
   readonly #sessions = new Map<number, Session>();
   #size = 0;
 
@@ -155,7 +161,10 @@ export class FetchSessions {
     return this.#sessions.size;
   }
 
-  /** An error code if the session is gone or the request does not continue it. */
+  /**
+   * Applies a request to its fetch session, and returns the partitions to read. Returns an error
+   * code if the session is gone or the request does not continue it.
+   */
   read(request: FetchRequest, version: number): FetchAsked | ErrorCode {
     const { sessionId, sessionEpoch } = request;
     if (sessionEpoch !== FIRST_EPOCH && sessionEpoch !== LAST_EPOCH) {

@@ -1,4 +1,4 @@
-/** How this door calls the coordinators of groups, and APIs that one such call answers. */
+/** Helpers for calling group coordinators, and for Kafka APIs that need just one such call. */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
@@ -14,11 +14,11 @@ import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';
 import type { Workarounds } from './workarounds.ts';
 
-/** What a request does not say about itself. */
+/** What a group API needs besides the request's body. */
 export interface GroupRequestContext {
   readonly version: number;
   readonly caller: Caller;
-  /** Finds the topics of clients. */
+  /** Looks up topics by id or name. It has all topics, even those that the caller may not see. */
   readonly topics: TopicCatalog;
   readonly newMemberId: () => string;
 }
@@ -30,7 +30,7 @@ export interface GroupApi<Kind extends ClientCall, Request, Response> extends Ap
 > {
   readonly kind: Kind;
   readonly observe?: (request: Request, workarounds: Workarounds) => void;
-  /** May throw an ApiError. */
+  /** Converts the Kafka request to the coordinator's call. May throw an ApiError. */
   readonly callOf: (request: Request, context: GroupRequestContext) => GroupCalls[Kind][0];
   readonly answer: (
     answer: GroupCalls[Kind][1],
@@ -60,7 +60,7 @@ export function groupApi<Kind extends ClientCall, Request, Response>(
       const { version, caller } = call;
       const topics = groupService.catalog;
       const context = { version, caller: clientOf(caller), topics, newMemberId };
-      // Members of classic groups wait for each other, perhaps for minutes.
+      // Drop the call on a disconnect: members of classic groups may wait minutes for each other.
       const onStart = (forget: () => void): void => call.onGone(forget);
       const asked = groupsFor(deps, call).callHere(caller, kind, callOf(request, context), {
         onStart,
@@ -71,22 +71,25 @@ export function groupApi<Kind extends ClientCall, Request, Response>(
   });
 }
 
-/** Clients of `kafka.proxy` take this broker for the coordinator of every group. */
+/**
+ * The group service for a client. For clients of `kafka.proxy`, which see this broker as the
+ * coordinator of every group, it forwards calls to the real coordinator.
+ */
 export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall): GroupService =>
   client.onlyBroker === undefined ? groupService : groupService.passingOn;
 
 /** Codes that clients do not expect from a coordinator, and what they get instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
-  // They look for the coordinator again, and repeat the request.
+  // After these replacements, clients look up the coordinator again and retry.
   DISK_FULL: 'COORDINATOR_NOT_AVAILABLE',
   REQUEST_TIMED_OUT: 'COORDINATOR_NOT_AVAILABLE',
   SHUTTING_DOWN: 'NOT_COORDINATOR',
   THROTTLED: 'COORDINATOR_NOT_AVAILABLE',
-  // They give up.
+  // After this replacement, clients give up.
   MESSAGE_TOO_LARGE: 'UNKNOWN_SERVER_ERROR',
 };
 
-/** Rejects with an ApiError whose code Kafka's coordinators use. */
+/** Awaits a coordinator call, and replaces error codes that Kafka's coordinators never return. */
 export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promise<Answer> {
   try {
     return await call;
@@ -97,7 +100,10 @@ export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promi
   }
 }
 
-/** As Kafka writes hosts: the name, which it never looks up, would stand before the slash. */
+/**
+ * Formats a client's host as Kafka does: "/ADDRESS". The host name, which Kafka never looks up,
+ * would stand before the slash.
+ */
 export const hostText = ({ host }: Caller): string => (host.startsWith('/') ? host : `/${host}`);
 
 interface Claiming {

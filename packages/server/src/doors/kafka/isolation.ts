@@ -2,6 +2,9 @@ import type { ReadEnd } from '../../services/core/fetches.ts';
 
 const READ_UNCOMMITTED = 0;
 
-/** How far a request may read. An unknown level counts as read_committed, which shows less. */
+/**
+ * Maps an isolation level to how far a request may read: the high watermark (`committed`) or the
+ * last stable offset (`stable`). An unknown level counts as read_committed, which shows less.
+ */
 export const readEndOf = (isolationLevel: number): ReadEnd =>
   isolationLevel === READ_UNCOMMITTED ? 'committed' : 'stable';

@@ -122,7 +122,7 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
   };
 }
 
-/** All that clients can ask for. A new API is one line. */
+/** Builds the table of all Kafka APIs that the broker serves, by API key. Add a new API here. */
 function apisOf(
   config: NodeConfig,
   deps: KafkaDoorDeps,

@@ -51,7 +51,7 @@ export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps 
   readonly topics: Pick<Topics, 'isInformed'>;
   readonly produces: Produces;
   readonly apis: ReadonlyMap<number, KafkaApi>;
-  /** For clients of `kafka.proxy`. */
+  /** The variants of `apis` for `kafka.proxy` listeners, which forward to other brokers. */
   readonly proxied: ReadonlyMap<number, KafkaApi>;
   readonly onDisconnected: (client: KafkaClient) => void;
 }
@@ -112,8 +112,9 @@ export class KafkaListeners {
   }
 
   /**
-   * Nothing is read before this broker knows the cluster, as in Kafka. Many responses cannot say "not yet": clients
-   * would take an empty list for the truth.
+   * Keeps a new connection paused until this broker has the cluster's metadata, as in Kafka, or
+   * closes it at the deadline. Many responses cannot say "not ready", and clients would believe an
+   * empty list.
    */
   #admit(connection: Connection, socket: Socket, deadlineMs: number): void {
     const { topics, clock, timers } = this.#deps;
@@ -126,7 +127,10 @@ export class KafkaListeners {
     }
   }
 
-  /** Undefined: clients of this listener connect to each broker. */
+  /**
+   * The single broker that clients see if this listener is in `kafka.proxy`. Undefined if they
+   * connect to each broker directly.
+   */
   #onlyBroker(name: string): Endpoint | undefined {
     const told = this.#config['kafka.proxy'].find(({ listener }) => listener === name);
     const at = told && parseHostPort(told.address);

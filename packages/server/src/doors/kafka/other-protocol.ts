@@ -1,4 +1,7 @@
-/** Says what a client speaks instead of Kafka's protocol, by its first bytes. Those of Kafka are the size of a small request. */
+/**
+ * Recognizes TLS, gRPC or HTTP by a connection's first bytes, and returns an error message. A Kafka
+ * client's first bytes match none of them: they are the size of a small request.
+ */
 export function otherProtocol(first: Uint8Array): string | undefined {
   if (first[0] === 0x16 && first[1] === 3) {
     return 'the client speaks TLS, which this listener does not: set security.protocol=PLAINTEXT for it';

@@ -15,7 +15,7 @@ export interface PartitionView {
   readonly offlineReplicas: readonly number[];
 }
 
-/** The client sees one broker instead of all. */
+/** A partition as clients of `kafka.proxy` see it, with the proxy as leader and only replica. */
 function seenAsOne(
   { leader, leaderEpoch, isr }: TopicPartition,
   partitionIndex: number,
@@ -33,7 +33,10 @@ function seenAsOne(
   };
 }
 
-/** For one request: which brokers its client can reach is looked up once. */
+/**
+ * Returns a function that describes partitions for this client. Use it for one request only,
+ * because the brokers that the client can reach are looked up once.
+ */
 export function partitionViews(
   endpoints: Endpoints,
   client: KafkaClient,

@@ -5,7 +5,10 @@ import type { quotaRecord } from '../../services/security/security-records.ts';
 
 type Entity = Parameters<typeof quotaRecord>[0];
 
-/** In the order of Kafka's answers, which is that of a Java HashMap. */
+/**
+ * Maps Kafka's quota entity types to Relevo's fields. They are in the order of Kafka's responses,
+ * which is that of a Java HashMap.
+ */
 export const ENTITY_FIELDS: ReadonlyMap<string, keyof Entity> = new Map([
   ['client-id', 'clientId'],
   ['user', 'user'],
@@ -17,7 +20,9 @@ export const partsOf = (entity: Entity): EntityData[] =>
     entity[field] === undefined ? [] : [{ entityType, entityName: entity[field] || null }],
   );
 
-/** The parts of a request as Kafka repeats them: in its order, and only the last of each type. */
+/**
+ * A quota entity's parts as Kafka echoes them: in Kafka's order, and only the last of each type.
+ */
 export function answeredParts(parts: readonly EntityData[]): EntityData[] {
   const byType = new Map(parts.map((part) => [part.entityType, part]));
   const types = new Set([...ENTITY_FIELDS.keys(), ...byType.keys()]);

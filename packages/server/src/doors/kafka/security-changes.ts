@@ -20,7 +20,7 @@ interface Outcome<Entry> {
 export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<Request, Response> {
   readonly part: Part;
   readonly entriesOf: (request: Request) => readonly Entry[];
-  /** Throws the refusal of this entry. */
+  /** Returns the metadata records that carry out one entry. Throws to refuse only that entry. */
   readonly recordsOf: (
     entry: Entry,
     state: Parameters<Decide>[0],

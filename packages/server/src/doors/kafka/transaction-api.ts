@@ -10,7 +10,10 @@ import type { WireError } from './error-numbers.ts';
 
 export type TransactionApiDeps = EntriesDeps & TransactionServices;
 
-/** A client of `kafka.proxy` takes this broker for every coordinator. Other clients look for the right one. */
+/**
+ * Whether a call may be forwarded to another broker's transaction coordinator (`any`). Clients of
+ * `kafka.proxy` need that; other clients look up the right coordinator themselves.
+ */
 export const reachOf = ({ client }: KafkaCall): Reach =>
   client.onlyBroker === undefined ? 'here' : 'any';
 
@@ -20,7 +23,7 @@ export interface KnownFrom {
   readonly abortable: number;
 }
 
-/** Clients repeat a request to a coordinator after these. */
+/** The errors after which clients retry a request to a transaction coordinator. */
 const REPEATED: ReadonlySet<ErrorCode> = new Set([
   'CONCURRENT_TRANSACTIONS',
   'COORDINATOR_LOAD_IN_PROGRESS',
@@ -33,7 +36,10 @@ export function codeForVersion(code: ErrorCode, version: number, from: KnownFrom
   return code === 'TRANSACTION_ABORTABLE' && version < from.abortable ? 'INVALID_TXN_STATE' : code;
 }
 
-/** The error number for a request to a coordinator. `from`: default all versions. */
+/**
+ * Converts an error to a code that clients expect from a transaction coordinator. Without `from`,
+ * every version is assumed to know PRODUCER_FENCED and TRANSACTION_ABORTABLE.
+ */
 export function coordinatorError(
   { errorCode }: WireError,
   version = 0,

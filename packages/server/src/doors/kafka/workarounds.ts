@@ -46,9 +46,15 @@ export const WORKAROUNDS = {
 
 /** The lowest version of Produce in ApiVersions. Requests before version 3 are still refused. */
 export const PRODUCE_ANNOUNCED_FROM = 0;
-/** Matches the library and its bindings. Karafka mentions it only in its version. */
+/**
+ * Matches the software name and version of librdkafka and its bindings. Karafka mentions the
+ * library only in its version.
+ */
 const LIBRDKAFKA = /rdkafka|^confluent-kafka/;
-/** librdkafka looks for another coordinator only after it has waited for a second. */
+/**
+ * How long a producer may be silent after AddOffsetsToTxn before it counts as stalled. librdkafka
+ * looks for another coordinator only after it has waited for a second.
+ */
 const SILENCE_MS = 2_000;
 /** librdkafka forgets a coordinator that it has not used for so long. */
 const COORDINATOR_CACHE_MS = 15 * 60_000;
@@ -56,7 +62,7 @@ const COORDINATOR_CACHE_MS = 15 * 60_000;
 export class Workarounds {
   readonly #clock: Clock;
   readonly #counters = new Map<string, Counter>();
-  /** A broker that starts may have missed a fencing. */
+  /** When a broker was last fenced. At first it is the start time, as one may have been missed. */
   #fencedMs: number;
 
   constructor({ clock, metrics }: { readonly clock: Clock; readonly metrics: Metrics }) {
@@ -80,7 +86,10 @@ export class Workarounds {
     if (client.isLibrdkafka) this.count('produce_v0');
   }
 
-  /** ApiVersions has features from version 3 on, and allows level 0 from version 4 on. */
+  /**
+   * The lowest feature level to announce: 1 for ApiVersions version 3, and otherwise 0. Features
+   * exist from version 3 on, but level 0 is allowed only from version 4 on.
+   */
   featureLevelMin({ version }: KafkaCall): number {
     if (version !== 3) return 0;
     this.count('feature_level');
@@ -102,7 +111,10 @@ export class Workarounds {
     return errorNumber('NOT_COORDINATOR');
   }
 
-  /** kafka-go, which cannot read even the last empty batch, uses at most version 10 of Fetch. */
+  /**
+   * Decides how a Fetch response leaves out empty batches. The last one is kept only above version
+   * 10: kafka-go, which cannot read even that one, uses at most version 10.
+   */
   skippedEmpty({ version }: KafkaCall): SkippedEmpty {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
   }
@@ -131,9 +143,9 @@ export class Workarounds {
   }
 
   /**
-   * Closes the connection of a producer that stays silent after AddOffsetsToTxn, of which librdkafka
-   * sends only version 0. So does aiokafka, but it gives no software name, while librdkafka may give
-   * any. The producer dials again, and its transaction stays open.
+   * Closes the connection of a librdkafka producer that stays silent after AddOffsetsToTxn. The
+   * producer reconnects, and its transaction stays open. librdkafka is recognized by using version
+   * 0 and giving any software name; aiokafka also uses version 0, but gives no name.
    */
   wakeIfStalled({ client, version }: KafkaCall): void {
     if (version > 0 || client.hasSoftwareName !== true || client.onlyBroker !== undefined) return;

@@ -26,7 +26,7 @@ export function clientIdOf({ clientId, version, cleanStart }: Connect, random: R
   return `auto-${Buffer.from(random.bytes(9)).toString('hex')}`;
 }
 
-/** A listener without SASL ignores user and password. */
+/** Authenticates a CONNECT packet. A listener without SASL ignores user and password. */
 export async function logIn(
   logins: Logins,
   applicant: Applicant,
@@ -64,7 +64,7 @@ export async function logIn(
 export const limitedExpiry = (seconds: number, config: MqttConfig): number =>
   Math.min(seconds, Math.floor(config['mqtt.session.expiry.max.ms'] / 1000));
 
-/** `told`: the properties of CONNACK. */
+/** Derives the session's parameters from CONNECT (`request`), and CONNACK's properties (`told`). */
 export function termsOf(
   connect: Connect,
   clientId: string,

@@ -36,13 +36,13 @@ import { DUP, FIRST_BYTE } from './wire.ts';
 
 export const REVIEW_EVERY_MS = 250;
 const CONNECT_TIMEOUT_MS = 10_000;
-/** Enough for the largest payload of a will, and a token. */
+/** Size limit for a CONNECT packet: enough for the largest payload of a will, and a token. */
 const CONNECT_BYTES_MAX = 128 * 1024;
-/** The socket is paused when this much waits. */
+/** The socket is paused when this many received bytes wait to be handled. */
 const READ_AHEAD_BYTES = 32 * 1024;
-/** For a client to read the last packet, and close its side. */
+/** How long a client has to read the broker's last packet and close its side of the connection. */
 const LINGER_MS = 2000;
-/** For the packets and requests that an ended connection has left. */
+/** How long buffered packets and open requests are still handled after the socket has ended. */
 const LEFTOVERS_MS = 30_000;
 const LOST: Farewell = { reason: 'connection lost', sendsWill: true };
 const TLS_HANDSHAKE = 0x16;
@@ -55,7 +55,7 @@ export interface ConnectionDeps extends ConversationDeps, OutboundDeps, Pick<Mqt
   readonly logger: Logger;
   readonly logins: Logins;
   readonly sessions: Sessions;
-  /** What waits in the framers. */
+  /** Counts the bytes that all connections have received but not handled yet. */
   readonly unhandled: HeldBytes;
   readonly isStopping: () => boolean;
 }
@@ -67,13 +67,19 @@ export class Connection implements SocketEvents, OutboundEvents {
   readonly #outbound: Outbound;
   #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
-  /** `held`: the next packet waits for `wake`. */
+  /**
+   * Whether incoming packets are being handled. `held`: the next packet waits for `wake`. `woken`:
+   * handling is scheduled to resume.
+   */
   #input: 'free' | 'held' | 'woken' = 'free';
   #encoder = new Encoder('3.1.1');
   #clientId = '';
   #login: Session | undefined;
   #conversation: Conversation | undefined;
-  /** Counted by `review`, so the time in which the broker itself stood still is not held against a client. */
+  /**
+   * Time elapsed towards the current timeout, such as the keep-alive. It is counted in calls of
+   * `review`, so time in which the broker itself stood still is not held against a client.
+   */
   #waitedMs = 0;
   #waitLimitMs = CONNECT_TIMEOUT_MS;
 
@@ -90,7 +96,10 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#read();
   }
 
-  /** On a slow link, one packet may take longer than the keep-alive, and no PINGREQ can pass it. */
+  /**
+   * Restarts the keep-alive whenever part of a packet arrives. On a slow link, one packet may take
+   * longer than the keep-alive, and no PINGREQ can overtake it.
+   */
   onProgress(): void {
     if (this.#state === 'open') this.#waitedMs = 0;
   }
@@ -117,7 +126,10 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#deps.timers.soon(() => this.#read());
   }
 
-  /** To free memory. Not at once, because a session may be in the middle of a delivery. */
+  /**
+   * Disconnects the client to free memory. This is deferred, because a session may be in the middle
+   * of a delivery.
+   */
   close(): void {
     this.#deps.timers.soon(() => {
       this.refuse(
@@ -128,7 +140,10 @@ export class Connection implements SocketEvents, OutboundEvents {
     });
   }
 
-  /** Call it every REVIEW_EVERY_MS. False: nothing is left of the connection. */
+  /**
+   * Checks the connection's timeouts; call it every REVIEW_EVERY_MS. Returns false once the
+   * connection has ended and has no open requests, so that it can be forgotten.
+   */
   review(): boolean {
     const isLate = this.#waitedMs >= this.#waitLimitMs;
     this.#waitedMs += REVIEW_EVERY_MS;
@@ -165,7 +180,8 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#wait(this.#flow === 'ended' ? LEFTOVERS_MS : LINGER_MS);
     this.#framer.clear();
     this.#deps.unhandled.remove(this);
-    // Unread bytes would reset the connection, and the client might miss the last packet.
+    // Keep reading: unread bytes would cause a TCP reset, and the client might miss the last
+    // packet.
     this.#setFlow('reading');
     this.#outbound.end();
     this.#conversation?.close(farewell);
@@ -208,7 +224,8 @@ export class Connection implements SocketEvents, OutboundEvents {
     const bytesMax = this.#deps.config['mqtt.packet.max.bytes'];
     if (this.#conversation === undefined) return Math.min(bytesMax, CONNECT_BYTES_MAX);
     const kind = firstByte & ~DUP;
-    // Clients repeat all their filters in one packet when they reconnect, and only MQTT 5 tells them the limit.
+    // Before MQTT 5, (UN)SUBSCRIBE may exceed the packet size limit: those clients are not told the
+    // limit, and repeat all their filters in one packet when they reconnect.
     const hasFilters = kind === FIRST_BYTE.subscribe || kind === FIRST_BYTE.unsubscribe;
     return hasFilters && this.#encoder.version !== '5'
       ? Math.max(bytesMax, SUBSCRIBE_BYTES_MAX)
@@ -262,7 +279,10 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#read();
   }
 
-  /** Undefined: the connection was closed meanwhile. */
+  /**
+   * Authenticates the client and waits for its connection quota. Returns the caller, or undefined
+   * if the connection was closed meanwhile.
+   */
   async #admit(connect: Connect): Promise<Caller | undefined> {
     const { listener, security, logins, sessions, quotas, timers } = this.#deps;
     const { peer, origin } = this.#socket;

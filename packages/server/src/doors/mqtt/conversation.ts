@@ -66,7 +66,7 @@ export class Conversation implements Device {
   constructor(options: ConversationOptions, deps: ConversationDeps) {
     this.#options = options;
     this.#deps = deps;
-    // A new connection first waits for what earlier ones have used.
+    // Charging 0 bytes makes a new connection wait if earlier ones have exceeded the quota.
     this.charge('producer_byte_rate', 0);
     this.charge('consumer_byte_rate', 0);
   }
@@ -79,7 +79,7 @@ export class Conversation implements Device {
     return !isRequest || this.#deps.budget.admits(this.#options.connection);
   }
 
-  /** Throws a Refusal. */
+  /** Decodes and handles one packet. Throws a Refusal if the connection must be closed. */
   handle(bytes: Buffer): void {
     const { session, encoder, outbound } = this.#options;
     const packet = decode(bytes, encoder.version);
@@ -91,7 +91,8 @@ export class Conversation implements Device {
       case 'pubcomp':
         return session.acknowledge(packet.kind, packet.packetId, packet.isRefusal);
       case 'pubrel':
-        // An unknown id means that an earlier PUBCOMP was lost. MQTT.js would take a reason code for a failure.
+        // PUBCOMP reports success even for an unknown packet id, which only means that an earlier
+        // PUBCOMP was lost. MQTT.js would treat a reason code as a failure.
         return session.release(
           packet.packetId,
           this.#request<void>(bytes.length, () => encoder.acknowledge('pubcomp', packet.packetId)),
@@ -151,7 +152,7 @@ export class Conversation implements Device {
     });
   }
 
-  /** A reason to wait has gone, in either direction. */
+  /** Resumes deliveries and incoming packets, after the socket drains or a quota delay ends. */
   resume(): void {
     if (this.hasRoom) this.#options.session.drained();
     this.#options.connection.wake();
@@ -176,7 +177,8 @@ export class Conversation implements Device {
       if (refusal === undefined) return qos === 0 ? undefined : encoder.acknowledge(kind, packetId);
       if (qos > 0 && encoder.version === '5')
         return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
-      // No packet can say so, and silence would look like success.
+      // Close the connection: with QoS 0 or before MQTT 5, no packet can report the refusal, and
+      // silence would look like success.
       connection.refuse(reasonOf(refusal), `a message was refused: ${refusal.message}`);
       return undefined;
     };
@@ -205,7 +207,7 @@ export class Conversation implements Device {
     });
   }
 
-  /** Counts a request, until the returned function answers it. */
+  /** Counts a request towards the `RequestBudget`, until the returned function answers it. */
   #request<Result>(
     bytes: number,
     answerOf: (result: Result) => Uint8Array | undefined,
@@ -226,7 +228,10 @@ export class Conversation implements Device {
   }
 }
 
-/** A bridge must not get its own messages back, and passes retained ones on as such. */
+/**
+ * Adapts a subscription for an MQTT bridge, which must not get its own messages back, and needs the
+ * retain flag as it was published.
+ */
 const ofBridge = (request: SubscribeRequest): SubscribeRequest => ({
   ...request,
   noLocal: true,

@@ -21,7 +21,7 @@ export interface Connect extends Pick<ConnectRequest, 'version' | 'cleanStart' |
 export interface Publish {
   readonly kind: 'publish';
   readonly packetId: number;
-  /** With an alias, its name may be empty. */
+  /** The published message. Its topic name may be empty if `alias` is set. */
   readonly message: Message;
   readonly alias: number | undefined;
 }
@@ -71,12 +71,18 @@ const CONNECT_FLAGS = {
   user: 0x80,
 };
 const QUOTED_MAX = 100;
-/** Mosquitto sets it in the protocol level of a bridge (`try_private`). */
+/** The bit that a Mosquitto bridge sets in the protocol level of CONNECT (`try_private`). */
 const BRIDGE_FLAG = 0x80;
-/** More than a session may have, so that a client with too many learns which ones are refused. */
+/**
+ * Limit for topic filters in one packet. It is above the limit for a session's subscriptions, so
+ * that a client with too many learns which ones are refused.
+ */
 const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
 
-/** `onVersion` is called as soon as it is known: it decides how to refuse the rest. */
+/**
+ * Decodes a CONNECT packet. `onVersion` is called as soon as the MQTT version is known, because the
+ * version decides how errors in the rest of the packet are reported.
+ */
 export function decodeConnect(packet: Buffer, onVersion: (version: Version) => void): Connect {
   const reader = bodyOf(packet);
   const [name, level] = [reader.text(), reader.uint8()];
@@ -113,7 +119,7 @@ export function decodeConnect(packet: Buffer, onVersion: (version: Version) => v
   });
 }
 
-/** A packet after CONNECT. A payload is a view of `packet`. */
+/** Decodes any packet that follows CONNECT. A payload is a view of `packet`, not a copy. */
 export function decode(packet: Buffer, version: Version): Packet {
   const reader = bodyOf(packet);
   return complete(reader, readBody(reader, version, packet.readUInt8(0)));

@@ -9,7 +9,7 @@ import { DISALLOWED, FIRST_BYTE, MESSAGE_PROPERTIES, PROPERTIES, USER_PROPERTY }
 import type { Properties, PropertyName, Version } from './wire.ts';
 
 const FIELD_BYTES_MAX = 0xffff;
-/** A larger payload is not copied for each receiver. */
+/** Payloads up to this size are copied for each receiver. Larger ones are shared. */
 const COPIED_BYTES_MAX = 2048;
 const NOTHING = new Uint8Array(0);
 const OF_CONNACK: readonly PropertyName[] = [
@@ -31,10 +31,13 @@ export interface Template {
   readonly tail: Uint8Array;
 }
 
-/** By version and flags. */
+/** Caches each message's encoded PUBLISH packets, indexed by MQTT version and packet flags. */
 const templates = new WeakMap<Message, (Template & Pick<Delivery, 'expirySeconds'>)[]>();
 
-/** For one client, within what its CONNECT has asked for. An empty packet is not sent. */
+/**
+ * Encodes packets for one client, within the version and limits of its CONNECT. An empty result
+ * means that there is nothing to send.
+ */
 export class Encoder {
   readonly version: Version;
   readonly #bytesMax: number;
@@ -55,7 +58,7 @@ export class Encoder {
     return packet(FIRST_BYTE.connack, [[Number(isPresent), REASONS.success], ...told]);
   }
 
-  /** CONNACK. */
+  /** Encodes a CONNACK that refuses the client. Empty if its version has no code for `reason`. */
   refuse(reason: Reason, why: string): Uint8Array {
     const code = (this.version === '5' ? REASONS : RETURN_CODES)[reason];
     return code === undefined ? NOTHING : this.#explained(FIRST_BYTE.connack, [0, code], why);
@@ -81,7 +84,7 @@ export class Encoder {
     );
   }
 
-  /** `codes`: those of MQTT 5, one for each filter. */
+  /** Encodes a SUBACK or UNSUBACK. `codes` has one MQTT 5 reason code for each topic filter. */
   answerFilters(
     kind: 'suback' | 'unsuback',
     packetId: number,
@@ -97,7 +100,7 @@ export class Encoder {
     );
   }
 
-  /** Undefined: it is too large for this client. */
+  /** Encodes a PUBLISH, or returns undefined if it is too large for this client. */
   publish(delivery: Delivery): Template | undefined {
     const { message, qos, retain, isDuplicate, expirySeconds, identifiers } = delivery;
     const flags = (isDuplicate ? 8 : 0) | (qos << 1) | (retain ? 1 : 0);
@@ -119,7 +122,7 @@ export class Encoder {
     return template.head.length + template.tail.length > this.#bytesMax ? undefined : template;
   }
 
-  /** Without the reason string if that makes it too large. */
+  /** Encodes a packet with a reason string, which is left out if it makes the packet too large. */
   #explained(
     firstByte: number,
     before: Part,
@@ -144,7 +147,10 @@ export class Encoder {
 
 type Part = ArrayLike<number>;
 
-/** Records of other protocols can have any headers. Those that MQTT cannot carry are left out. */
+/**
+ * Encodes the properties of a PUBLISH. Records written through other protocols can have any
+ * headers; those that MQTT cannot carry are left out.
+ */
 function deliveryParts({ message, expirySeconds, identifiers }: Delivery): Part[] {
   const { isUtf8, contentType, correlationData, userProperties = [] } = message;
   const responseTopic = isMqttName(message.responseTopic ?? '') ? message.responseTopic : undefined;
@@ -179,7 +185,7 @@ function integer(type: string, value: number): number[] {
   return type === 'uint16' ? uint16(value) : varint(value);
 }
 
-/** Undefined: it is too long. */
+/** Encodes a string or bytes with a 16-bit length prefix. Undefined if the value is too long. */
 function sized(value: string | Uint8Array): Part[] | undefined {
   const bytes =
     typeof value === 'string' ? Buffer.from(value.replaceAll(DISALLOWED, '\ufffd')) : value;

@@ -3,13 +3,13 @@ import { Refusal } from './reasons.ts';
 import { DISALLOWED, PROPERTIES, USER_PROPERTY } from './wire.ts';
 import type { Properties, PropertyName } from './wire.ts';
 
-/** User properties in one packet. Each takes far more memory than its bytes. */
+/** Limit for user properties in one packet. Each takes far more memory than its encoded bytes. */
 const ITEMS_MAX = 1000;
 
 export const malformed = (what: string): Refusal =>
   new Refusal('malformedPacket', `malformed packet: ${what}`);
 
-/** Reads the fields of one packet. All methods throw a Refusal. */
+/** Reads the fields of one packet. All methods throw a Refusal for invalid input. */
 export class FieldReader {
   readonly #bytes: Buffer;
   #at = 0;
@@ -49,7 +49,10 @@ export class FieldReader {
     throw malformed('a number has more than four bytes');
   }
 
-  /** A copy: a will is kept for long, and must not hold on to all that arrived with it. */
+  /**
+   * Reads a binary field as a copy: a will is kept for long, and must not keep the whole receive
+   * buffer alive.
+   */
   binary(): Uint8Array {
     return new Uint8Array(this.#bytes.subarray(this.#advance(this.uint16()), this.#at));
   }
@@ -63,7 +66,7 @@ export class FieldReader {
     return text;
   }
 
-  /** Text that other clients may get. */
+  /** Reads a string that other clients may get, refusing control characters and non-characters. */
   plainText(): string {
     const text = this.text();
     if (text.search(DISALLOWED) >= 0)
@@ -71,12 +74,12 @@ export class FieldReader {
     return text;
   }
 
-  /** A view. */
+  /** Reads the rest of the packet, as a view without copying. */
   rest(): Uint8Array {
     return this.#bytes.subarray(this.#advance(this.#bytes.length - this.#at));
   }
 
-  /** User properties are always allowed. */
+  /** Reads an MQTT 5 property block. Only user properties and those in `allowed` are accepted. */
   properties(allowed: readonly PropertyName[]): Properties {
     const end = this.varint() + this.#at;
     const found: Record<string, unknown> = {};
@@ -98,7 +101,7 @@ export class FieldReader {
     return found;
   }
 
-  /** Returns where the bytes start. */
+  /** Consumes `length` bytes, and returns the position at which they start. */
   #advance(length: number): number {
     this.#at += length;
     if (this.#at > this.#bytes.length) throw malformed('it ends within a field');

@@ -1,4 +1,7 @@
-/** Cuts a stream into packets. It takes memory only for bytes that have arrived, and linear time however they are cut. */
+/**
+ * Splits a byte stream into MQTT packets. It uses memory only for bytes that have arrived, and
+ * linear time however the stream is fragmented.
+ */
 import { Buffer } from 'node:buffer';
 import type { ProtocolMatcher } from '@relevo/base/ports';
 import { malformed } from './field-reader.ts';
@@ -8,11 +11,14 @@ import { FIRST_BYTE } from './wire.ts';
 const EMPTY = Buffer.alloc(0);
 const LENGTH_BYTES_MAX = 4;
 
-/** As the start of a Kafka connection, this byte would announce a first request of 256 MiB. */
+/**
+ * Recognizes an MQTT connection by the first byte of CONNECT. A Kafka connection does not start
+ * with that byte, which would announce a first request of 256 MiB.
+ */
 export const startsWithConnect: ProtocolMatcher = ([first]) => first === FIRST_BYTE.connect;
 
 export class Framer {
-  /** What is before `#start` belongs to earlier packets, and is never overwritten. */
+  /** The received bytes. Those before `#start` belong to earlier packets, and never change. */
   #buffer: Buffer = EMPTY;
   #start = 0;
   #end = 0;
@@ -21,12 +27,12 @@ export class Framer {
     return this.#end - this.#start;
   }
 
-  /** That of the next packet. */
+  /** The first byte (type and flags) of the next packet, or undefined if nothing is buffered. */
   get firstByte(): number | undefined {
     return this.bytes === 0 ? undefined : this.#buffer[this.#start];
   }
 
-  /** Keeps the bytes. */
+  /** Appends received bytes. `piece` may be kept without a copy, so do not reuse it. */
   push(piece: Uint8Array): void {
     const { bytes } = this;
     if (bytes === 0) {
@@ -54,7 +60,7 @@ export class Framer {
     const packet = this.#buffer.subarray(this.#start, this.#start + size);
     this.#start += size;
     if (this.bytes === 0) this.clear();
-    // A small rest must not keep the memory of a large packet.
+    // Copy a small remainder, so that it does not keep the buffer of a large packet alive.
     else if (this.#start > Buffer.poolSize + 4 * this.bytes)
       this.#use(Buffer.from(this.#buffer.subarray(this.#start, this.#end)), this.bytes);
     return packet;

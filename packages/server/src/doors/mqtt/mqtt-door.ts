@@ -18,7 +18,7 @@ import { UnreadParts } from './unread-parts.ts';
 /** How long open requests may take when the broker stops. Clients then have as long to close their side. */
 const GRACE_MS = 500;
 const GRACE_CHECK_EVERY_MS = 10;
-/** Clients join many packets into one WebSocket message. */
+/** Size limit for a WebSocket message, into which clients may join many MQTT packets. */
 const JOINED_BYTES_MAX = 16 * 1024 * 1024;
 
 export type MqttDoorDeps = Pick<
@@ -79,7 +79,7 @@ export class MqttDoor implements Component {
     this.#isStopping = true;
     this.#review?.cancel();
     const closed = Promise.all(this.#listeners.map((listener) => listener.close(2 * GRACE_MS)));
-    // A message that is stored but not acknowledged would be published again.
+    // Let open requests finish: clients would publish a stored but unacknowledged message again.
     for (
       let leftMs = isAbrupt ? 0 : GRACE_MS;
       leftMs > 0 && !this.#budget.isEmpty;
@@ -99,7 +99,7 @@ export class MqttDoor implements Component {
       messageBytesMax: JOINED_BYTES_MAX,
       refusal: (headers) => {
         const why = refusalOf(headers);
-        // A browser does not show the answer.
+        // Log the reason, because a browser does not show the response to a refused WebSocket.
         if (why !== undefined) this.#deps.logger.warn('a WebSocket was refused', { why });
         return why;
       },

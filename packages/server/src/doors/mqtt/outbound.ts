@@ -6,7 +6,9 @@ import type { Template } from './encode.ts';
 import type { UnreadParts } from './unread-parts.ts';
 import { WriteBatch } from './write-batch.ts';
 
-/** A larger batch is written before the turn ends. */
+/**
+ * At this size, queued packets are written at once instead of at the end of the event loop turn.
+ */
 const BATCH_BYTES_MAX = 64 * 1024;
 const UNREAD_ANSWERS_MAX = 4096;
 
@@ -38,7 +40,10 @@ export class Outbound {
     return this.#state === 'flowing';
   }
 
-  /** The client asks and does not read. Messages do not count: a slow subscriber must still be heard. */
+  /**
+   * Whether the client keeps sending requests without reading the responses. Unread PUBLISH packets
+   * do not count, because a slow subscriber's own packets must still be handled.
+   */
   get isClogged(): boolean {
     return this.#state === 'blocked' && this.#unreadAnswers >= UNREAD_ANSWERS_MAX;
   }

@@ -29,10 +29,13 @@ export const REASONS = {
 
 export type Reason = keyof typeof REASONS;
 
-/** These get no CONNACK: MQTT.js and Mosquitto's clients would take it as final, and never connect again. */
+/**
+ * Temporary reasons, for which a CONNECT is refused by closing without a CONNACK. MQTT.js and
+ * Mosquitto's clients would take a CONNACK as final, and never connect again.
+ */
 export const TRANSIENT: readonly Reason[] = ['unavailable', 'busy', 'shuttingDown'];
 
-/** Ends a connection. A client of MQTT 5 is told the reason and the message. */
+/** An error that ends an MQTT connection. An MQTT 5 client is told the reason and the message. */
 export class Refusal extends Error {
   override readonly name = 'Refusal';
   readonly reason: Reason;
@@ -43,7 +46,7 @@ export class Refusal extends Error {
   }
 }
 
-/** One that every kind of answer may have. */
+/** Maps a service's error to the MQTT 5 reason code that reports it, in any kind of response. */
 export function reasonOf({ code }: ApiError): Reason {
   if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
     return 'notAuthorized';

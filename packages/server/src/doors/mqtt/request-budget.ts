@@ -1,20 +1,20 @@
 /** Limits the requests that wait for the services: for each connection, and for all together. */
 
-/** For one connection. It is also the Receive Maximum that clients are told. */
+/** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
 export const REQUESTS_MAX = 1024;
 const CONNECTION_BYTES_MAX = 4 * 1024 * 1024;
 const BYTES_MAX = 64 * 1024 * 1024;
-/** What a request takes besides its bytes. */
+/** The memory that is counted for each request in addition to its packet's bytes. */
 const OVERHEAD_BYTES = 1024;
 
 export interface Requester {
-  /** There may be room now. */
+  /** Called when the budget may have room again, so that the connection retries its request. */
   wake(): void;
 }
 
 export class RequestBudget {
   readonly #open = new Map<Requester, { count: number; bytes: number }>();
-  /** For the common limit, longest first. */
+  /** Connections that wait for room under the limit for all connections, longest waiting first. */
   readonly #waiting = new Set<Requester>();
   #bytes = 0;
 
@@ -26,7 +26,7 @@ export class RequestBudget {
     return this.#open.has(requester);
   }
 
-  /** False: it is woken later. */
+  /** Whether a connection may start another request. If not, its `wake` is called later. */
   admits(requester: Requester): boolean {
     const own = this.#open.get(requester);
     if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))
@@ -52,7 +52,7 @@ export class RequestBudget {
     requester.wake();
   }
 
-  /** Its requests will not be answered. */
+  /** Frees the budget held by a connection whose open requests will never be answered. */
   forget(requester: Requester): void {
     this.#free(this.#open.get(requester)?.bytes ?? 0);
     this.#open.delete(requester);
@@ -63,7 +63,7 @@ export class RequestBudget {
     if (this.#waiting.size === 0) return;
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    // Those without open requests first, or busy ones would take all the room again.
+    // Wake connections without open requests first, or busy ones would take all the room again.
     for (const requester of waiting) if (!this.has(requester)) requester.wake();
     for (const requester of waiting) if (this.has(requester)) requester.wake();
   }

@@ -1,7 +1,8 @@
 /**
- * Which pages may open a WebSocket. Any page that a user opens can try, with that user's network and client certificate.
- * Some libraries send the broker's own address as `Origin`. So does a page whose name now points to the broker, which
- * gains nothing from that if the listener has TLS or logins.
+ * Checks which web pages may open a WebSocket. Any page that a user opens can try, with that user's
+ * network and client certificate. Some libraries send the broker's own address as `Origin`. So does
+ * a page whose name now resolves to the broker (DNS rebinding), but it gains nothing if the
+ * listener has TLS or requires a login.
  */
 import type { WebSocketOptions } from '@relevo/base/ports';
 import type { ListenerSecurity } from '../../config/listener-security.ts';

@@ -2,7 +2,7 @@ import type { Message } from '../../peers/calls/mqtt.ts';
 import { Refusal } from './reasons.ts';
 
 export const ALIASES_MAX = 64;
-/** For the names of all aliases together. */
+/** Limit for the total length of the topic names behind one connection's aliases. */
 const CHARACTERS_MAX = 64 * 1024;
 
 /** The aliases that a client has set on one connection. */
@@ -10,7 +10,10 @@ export class TopicAliases {
   readonly #names = new Map<number, string>();
   #characters = 0;
 
-  /** Notes the name of the message, or gives it one. Throws a Refusal. */
+  /**
+   * Sets the alias to the message's topic name, or fills in an empty name from the alias. Throws a
+   * Refusal if the alias is invalid or unknown, or the names are too long in total.
+   */
   resolve(alias: number, message: Message): Message {
     if (alias === 0 || alias > ALIASES_MAX)
       throw new Refusal('aliasInvalid', `a topic alias must be 1 to ${ALIASES_MAX}, not ${alias}`);

@@ -1,4 +1,7 @@
-/** Counts what subscribers have not read towards the `FetchBudget`. They share large payloads, so each part counts once. */
+/**
+ * Charges the bytes that subscribers have not read yet to the `FetchBudget`. Subscribers share the
+ * buffers of large payloads, so each buffer counts only once.
+ */
 import type { Holder } from '@relevo/base/held-bytes';
 import type { Reservation, MemoryPool } from '../../services/core/memory-pool.ts';
 
@@ -33,7 +36,7 @@ export class UnreadParts {
     }
   }
 
-  /** The client has read everything, or is gone. */
+  /** Stops counting a client's unread buffers, when it has read them all or is gone. */
   remove(client: Holder): void {
     for (const part of this.#byClient.get(client) ?? []) {
       const unread = this.#parts.get(part);

@@ -10,7 +10,7 @@ import type { ConnectRequest } from '../../services/mqtt/device.ts';
 
 export type Version = ConnectRequest['version'];
 
-/** Type and flags. Only those of PUBLISH vary. */
+/** The first byte of each packet type: its type and flags. Only the flags of PUBLISH vary. */
 export const FIRST_BYTE = {
   connect: 0x10,
   connack: 0x20,
@@ -72,7 +72,7 @@ export type Properties = {
   readonly [Name in PropertyName]?: Values[(typeof PROPERTIES)[Name][1]] | undefined;
 } & { readonly userProperties?: readonly (readonly [string, string])[] | undefined };
 
-/** Those that travel with a message. */
+/** The MQTT 5 properties that are passed on with a message from publisher to subscriber. */
 export const MESSAGE_PROPERTIES: readonly PropertyName[] = [
   'isUtf8',
   'expirySeconds',
@@ -81,5 +81,8 @@ export const MESSAGE_PROPERTIES: readonly PropertyName[] = [
   'correlationData',
 ];
 
-/** A client may disconnect when it gets one of these, so one message could lock a subscriber out (section 5.4.9). */
+/**
+ * Matches control characters and non-characters. A client may disconnect when it receives one, so a
+ * single message could lock a subscriber out (MQTT 5, section 5.4.9).
+ */
 export const DISALLOWED: RegExp = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;

@@ -7,7 +7,8 @@ export const backupHandlers = ({ backups }: HttpDoorDeps): Handlers<typeof BACKU
   createPoint: async (_, { caller }) => ({ point: await backups.create(caller) }),
   verifyPoint: (step, { caller }) => backups.verify(caller, step),
   restoreCluster: async ({ point, execute }, { caller }) => {
-    // Only the plan is refused if the cluster was restored before.
+    // Always validate first: that fails if the cluster was restored before, whereas the restore
+    // itself would accept a request for the same point as a retry.
     const plan = await backups.restoreCluster(caller, { point, validateOnly: true });
     return execute ? backups.restoreCluster(caller, { point, validateOnly: false }) : plan;
   },

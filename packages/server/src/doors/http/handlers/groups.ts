@@ -47,7 +47,7 @@ export const groupHandlers = ({
     };
   },
   listConsumers: async ({ topic }, { caller }) => {
-    // A misspelt topic gets an error instead of an empty list.
+    // Look the topic up first, so that a misspelt name gets an error instead of an empty list.
     await admin.describeTopics(caller, [topic]);
     return topicConsumers.list(caller, topic);
   },

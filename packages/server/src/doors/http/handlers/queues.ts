@@ -9,7 +9,10 @@ import type { Call, Handlers, HttpDoorDeps } from '../call.ts';
 import { shown } from '../record-bodies.ts';
 import { JOB_TOKEN } from '../tokens.ts';
 
-/** This is a multiple of 4, so that base64 stays valid when it is cut. */
+/**
+ * Characters of a job's key or value that a preview shows. This is a multiple of 4, so that base64
+ * stays valid when it is cut.
+ */
 const PREVIEW_LENGTH = 256;
 
 type Preview = Output<'peekJobs'>['jobs'][number]['preview'];
@@ -108,7 +111,7 @@ export const jobOf = (
 });
 
 function previewOf(record: ApiRecord): Preview {
-  // Encoding copies the start. A slice would keep the whole text alive.
+  // Encoding and decoding copies the prefix. A mere slice would keep the whole text in memory.
   const cut = (text: unknown): string | null =>
     typeof text === 'string' ? utf8Decode(utf8Encode(text.slice(0, PREVIEW_LENGTH))) : null;
   const { headers: _, ...fields } = record;

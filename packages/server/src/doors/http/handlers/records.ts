@@ -14,7 +14,7 @@ import type { Cursor } from '../tokens.ts';
 import { jobOf } from './queues.ts';
 import { writeRecords } from './write-records.ts';
 
-/** A quiet stream shows this often that it is alive, and looks for new partitions. */
+/** How often an idle event stream sends a keep-alive and looks for new partitions. */
 const QUIET_MS = 5_000;
 /** The largest offset that a cursor holds. */
 const BEYOND_ANY_LOG = 10 ** 15 - 1;
@@ -31,7 +31,8 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
       : [...at.positions].flatMap(([partition, { offset }]) =>
           deletedBefore(startIn(input.from), partition, offset),
         );
-    // Readers that are catching up or waiting for the next record do not pay for the look-ups.
+    // Look for unreadable ranges only at the end or after a short page, so that readers that
+    // are catching up or waiting for the next record do not pay for the look-ups.
     if (atEnd || (input.waitMs === 0 && records.length < input.limit))
       skipped.push(
         ...(await deps.pages.readable(at.topic, 'latest', positions.keys(), at.upTo)).skipped,
@@ -84,7 +85,8 @@ async function searchRecords(
   const pending = before?.skipped.filter(isPending).map(({ partition }) => partition);
   const added = await pages.readable(topic, start, pending ?? input.partitions);
   const missing = added.skipped.find(isPending);
-  // A caller that repeats until no cursor comes back must not spin while a partition is down.
+  // Fail if only unavailable partitions are left. Otherwise a client that repeats the search until
+  // it gets no cursor would spin while a partition is down.
   if (
     missing &&
     added.ranges.length === 0 &&
@@ -111,7 +113,8 @@ async function searchRecords(
   );
   const earlier = before?.skipped.filter((part) => !isPending(part)) ?? [];
   const skipped = merged([...earlier, ...added.skipped, ...found.skipped]);
-  // A partition that has only passed over deleted records has an error too, but goes on.
+  // Find the partitions whose search an error has stopped. One that only skipped deleted records
+  // also reports an error, but its search continues.
   const stuck = found.covered.flatMap(({ partition, to, end, error }): Skipped[] =>
     error === undefined ||
     to >= end ||
@@ -221,7 +224,8 @@ async function* follow(
 ): AsyncGenerator<StreamEvent<ApiRecord>> {
   const last = call.headers['last-event-id']?.toString() || input.cursor;
   let at = await place(deps, input, call, last ? cursorIn(last) : undefined);
-  // A client that reconnects before the first record must not begin at a later `latest`.
+  // Send a cursor at once: a client that reconnects before the first record must resume here, and
+  // not at a later `latest`.
   yield { event: 'ready', id: cursorText(at), data: {} };
   while (!call.signal.aborted) {
     const positions = yield* eventsOfPage(deps, input, call, at);
@@ -229,7 +233,10 @@ async function* follow(
   }
 }
 
-/** Returns the positions after the page. Its records are garbage then, also if the next page must wait. */
+/**
+ * Yields one page of records as events, and returns the positions after it. The records can then be
+ * garbage-collected, even while the next page is awaited.
+ */
 async function* eventsOfPage(
   { pages }: HttpDoorDeps,
   input: Reading,

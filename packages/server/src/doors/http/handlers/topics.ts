@@ -49,7 +49,7 @@ export function topicHandlers({
         ...at,
         ...logs(name, at.partition, at.leader),
       }));
-      // Settings without an effect matter only to those who have set them.
+      // A setting that has no effect (it has a `note`) is listed only if the user has set it.
       const settings = config
         .filter(({ note, isDefault }) => note === '' || !isDefault)
         .map((setting) => ({ ...setting, meaning: TOPIC_SETTING_MEANINGS[setting.name] }));

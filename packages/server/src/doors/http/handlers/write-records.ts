@@ -65,7 +65,10 @@ export async function writeRecords(
   };
 }
 
-/** A key or value whose subject does not exist is stored as it is. */
+/**
+ * Picks the schema ids for encoding keys and values: those in the request, or else the latest of
+ * the topic's subjects. A key or value whose subject does not exist is stored as it is.
+ */
 async function chooseSchemas(
   schemas: HttpDoorDeps['schemas'],
   caller: Call['caller'],

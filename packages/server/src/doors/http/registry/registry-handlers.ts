@@ -9,7 +9,7 @@ import type { HttpDoorDeps } from '../call.ts';
 import { configOf, modeOf, newSchemaOf } from './registry-inputs.ts';
 import type { Input } from './registry-inputs.ts';
 
-/** The keys are `METHOD /path`. An answer is sent as JSON, unless it is a text. */
+/** Route handlers, keyed by `METHOD /path`. A result is sent as JSON, unless it is a string. */
 type Handlers = Readonly<Record<string, (caller: Caller, input: Input) => Promise<unknown>>>;
 
 const METADATA = z.object({ properties: z.record(z.string(), z.unknown()) });
@@ -75,7 +75,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
       });
     return { is_compatible: messages.length === 0, ...(input.verbose && { messages }) };
   };
-  // A deleted version is never the latest.
+  // "latest" never resolves to a deleted version, even with `?deleted=true`.
   const byVersion = (caller: Caller, input: Input): Promise<VersionedSchema> =>
     schemas.getText(caller, { ...input, deleted: input.deleted && input.version !== LATEST });
   const remove = async (

@@ -9,9 +9,9 @@ import type { SettingsChange } from '../../../services/schemas/schema-changes.ts
 import { jsonObject, jsonText } from '../bodies.ts';
 import { HttpError } from '../problems.ts';
 
-/** Python writes `False`. */
+/** A boolean query parameter in any letter case, because Python clients write `False`. */
 const flag = z.stringbool().default(false);
-/** Clients send these switches also when they are off. */
+/** An unsupported option. `false` is accepted, because clients also send options that are off. */
 const off = z.literal(false, 'it is not supported').optional();
 const offFlag = flag.refine((isWanted) => !isWanted, 'it is not supported');
 const object = z
@@ -30,7 +30,7 @@ const QUERY = z.strictObject({
   force: flag,
   aliases: flag,
   deletedAsNegative: flag,
-  // With one context, a qualified reference is the plain one.
+  // Accepted and ignored: with only one schema context, qualified and plain references are equal.
   referenceFormat: z.string().optional(),
   contextPrefix: z.string().default(''),
   subjectPrefix: z
@@ -40,7 +40,7 @@ const QUERY = z.strictObject({
   offset: z.coerce.number().int().min(0).default(0),
   limit: z.coerce.number().int().default(-1),
   format: z.enum(['serialized', 'resolved', 'default']).optional(),
-  // Beside an id, it chooses the context and the version.
+  // In a look-up by id, `subject` chooses the context, and which subject's version is returned.
   subject: z
     .string()
     .regex(/^(?!:\.[^:])/, 'contexts are not supported')
@@ -51,7 +51,10 @@ const QUERY = z.strictObject({
   value: z.union([z.string(), z.array(z.string())]).default([]),
 });
 
-/** KafkaJS's client adds parameters that no registry knows. So a read refuses only those that mean something at Confluent. */
+/**
+ * The query of a GET. Unknown parameters are ignored, because KafkaJS's client adds some that no
+ * registry knows. Only unsupported ones that mean something to Confluent's registry are refused.
+ */
 const READ_QUERY = z.object({
   ...QUERY.shape,
   findTags: off,
@@ -75,7 +78,7 @@ const SCHEMA = z.strictObject({
     .default(-1),
   version: z.int32().min(LATEST).default(0),
   guid: z.string().default(''),
-  // Tools send back what they have read.
+  // Fields of responses are accepted too, because tools send back what they have read.
   subject: z.string().optional(),
   ts: z.number().optional(),
   deleted: off,
@@ -84,7 +87,7 @@ const SCHEMA = z.strictObject({
 
 const CONFIG = z.strictObject({
   compatibility: z.string().optional(),
-  // Clients send back what they have read.
+  // Responses use this name for `compatibility`, and clients send back what they have read.
   compatibilityLevel: z.string().optional(),
   normalize: z.boolean().optional(),
   validateFields: off,
@@ -124,7 +127,7 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
 }
 
 export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
-  // Python writes `deleted_only` and `reference_format`.
+  // Convert parameter names to camel case: Python writes `deleted_only` and `reference_format`.
   const parameters = Object.entries(request.query ?? {}).map(
     ([name, text]) =>
       [name.replace(/_(.)/, (_, letter: string) => letter.toUpperCase()), text] as const,
@@ -159,7 +162,7 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
 
 const bodyOf = ({ body }: Input): Readonly<Record<string, unknown>> => jsonObject(jsonText(body));
 
-/** A null removes a setting. */
+/** Parses the body of `PUT /config`. A null value removes that setting. */
 export function configOf(input: Input): SettingsChange {
   const body = bodyOf(input);
   const {
@@ -207,7 +210,10 @@ export function newSchemaOf(input: Input): NewSchema {
   };
 }
 
-/** Clients send null, or an empty text or list, for the fields that they do not use. */
+/**
+ * Validates `fields`, or throws an HttpError with `status`. Null, empty strings and empty lists are
+ * dropped first, because clients send them for the fields that they do not use.
+ */
 function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number): Value {
   const isUsed = (value: unknown): boolean =>
     value !== null && value !== '' && !(Array.isArray(value) && value.length === 0);
@@ -223,7 +229,7 @@ function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number)
   throw new HttpError(status, causes.join('; '));
 }
 
-/** There is only the default context. */
+/** Strips the prefix `:.:` of the default schema context, the only one that Relevo has. */
 const withoutContext = (subject: string): string => subject.replace(/^:\.:/, '');
 
 function versionOf(text: string): number {

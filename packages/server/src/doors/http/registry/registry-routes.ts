@@ -11,9 +11,12 @@ import { registryHandlers } from './registry-handlers.ts';
 import { inputOf } from './registry-inputs.ts';
 
 const MEDIA_TYPE = 'application/vnd.schemaregistry.v1+json';
-/** A schema grows when it is quoted in JSON. */
+/** Limit for a request body. It is above the schema limit, as quoting in JSON enlarges a schema. */
 const BODY_BYTES_MAX = 3 * SCHEMA_BYTES_MAX;
-/** Other paths below these get Confluent's 404, and not the console. Serializers need that for `associations`. */
+/**
+ * Unknown paths under these prefixes get Confluent's 404 instead of the web console's page.
+ * Serializers rely on that for `associations`.
+ */
 const PREFIXES = [
   'subjects',
   'schemas',
@@ -35,7 +38,7 @@ export function addRegistryRoutes(
   const errorHandler = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
     const problem = problemOf(error, deps.logger);
     const isKnown = error instanceof RegistryError;
-    // Clients take 409 for an incompatible schema.
+    // Clients read 409 as "incompatible schema", so other conflicts are reported as 422.
     const status = isKnown
       ? Math.floor(error.number / 100)
       : problem.status === 409
@@ -56,14 +59,15 @@ export function addRegistryRoutes(
       async (request, { caller, body, signal }) => {
         const input = inputOf(request, body);
         const attempt = (): Promise<unknown> => handle(caller, input);
-        // A repeated deletion of "latest" would take another version, and a repeated PUT could undo a later one.
+        // Only GET and POST are retried. A repeated DELETE of "latest" would remove another
+        // version, and a repeated PUT could undo a later one.
         const answer = await (method === 'GET' || method === 'POST'
           ? withRetries(deps, attempt, signal)
           : attempt());
         return typeof answer === 'string' ? answer : JSON.stringify(answer);
       },
     );
-    // Some clients append the path to a URL that ends with a slash.
+    // Also accept extra slashes: some clients append the path to a URL that ends with a slash.
     for (const url of [path, `/${path}`, ...(path.endsWith('?') ? [] : [`${path}/`])])
       app.route({
         method,

@@ -37,12 +37,16 @@ import { PRODUCE_ANNOUNCED_FROM } from '../workarounds.ts';
 
 /** From this version on, requests have topic ids. */
 const IDS_FROM = 13;
-/** Clients that use older versions cannot read zstd. */
+/** The first Produce version that allows zstd. Clients that use older ones cannot read it. */
 const ZSTD_FROM = 7;
 const ZSTD = 4;
 /** From this version on, a batch adds its partition to the transaction (transaction.version 2). */
 const ADDS_PARTITIONS_FROM = 12;
-/** A fenced producer gets INVALID_PRODUCER_EPOCH in all versions. It then aborts, and the coordinator tells it more. */
+/**
+ * The first Produce versions that may return PRODUCER_FENCED (none) and TRANSACTION_ABORTABLE. A
+ * fenced producer always gets INVALID_PRODUCER_EPOCH; it then aborts, and the coordinator tells it
+ * more.
+ */
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
 export const produce = (deps: ApiDeps): KafkaApi =>
@@ -54,7 +58,7 @@ export const produce = (deps: ApiDeps): KafkaApi =>
     serve: (request, call, respond) => new Produced(deps, request, call, respond).start(),
   });
 
-/** One request, until all its batches have an outcome. */
+/** Tracks one Produce request, and responds when all its batches have an outcome. */
 class Produced {
   readonly #deps: ApiDeps;
   readonly #request: ProduceRequest;
@@ -63,7 +67,7 @@ class Produced {
   #waiting = 1;
   #failure: AppendRefusal | undefined;
   readonly #topics: TopicProduceResponse[] = [];
-  /** Brokers that lead partitions which were not found here. */
+  /** Leaders of the partitions that got NOT_LEADER_OR_FOLLOWER, for `nodeEndpoints`. */
   readonly #leaders = new Set<number>();
 
   constructor(
@@ -127,7 +131,7 @@ class Produced {
       partition,
       leaderEpoch: -1,
       acks: this.#request.acks,
-      // 0 means "do not wait", not the default.
+      // To Kafka clients 0 means "do not wait", but the service would read it as its default.
       timeoutMs: Math.max(1, this.#request.timeoutMs),
       producerKind: verifyOnly ? 'kafkaTransactionsV1' : 'kafka',
       transactionalId,
@@ -138,7 +142,7 @@ class Produced {
     produces.produce(caller, request, done);
   }
 
-  /** Undefined: the request may be carried out. */
+  /** Returns why a partition's batch must be refused, or undefined if it may be passed on. */
   #problemOf(
     records: Uint8Array | null,
     { topicId, topic }: Required<TopicRef>,
@@ -148,7 +152,8 @@ class Produced {
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
     }
     if (records === null || records.length === 0) return NO_RECORDS;
-    // The broker's own checks explain what is wrong with a batch. These are about the format and the request.
+    // Only the record format and the rules of the Produce request are checked here. The leader's
+    // own validation reports other problems with a batch.
     const magic = records[MAGIC_AT] ?? MAGIC;
     if (magic < MAGIC) {
       const message =
@@ -219,7 +224,7 @@ class Produced {
 }
 
 function codeFor(code: ErrorCode, version: number): ErrorCode {
-  // Older producers would not repeat the batch.
+  // Older producers do not retry after CONCURRENT_TRANSACTIONS, so send a code that they do retry.
   if (code === 'CONCURRENT_TRANSACTIONS' && version < ADDS_PARTITIONS_FROM)
     return 'NOT_ENOUGH_REPLICAS';
   return codeForVersion(version >= IDS_FROM ? code : codeForName(code), version, KNOWN_FROM);

@@ -1,4 +1,7 @@
-/** Fetch: record batches for consumers, as they are on disk, but for empty ones. See `fetch-sessions.ts` for sessions. */
+/**
+ * Fetch: record batches for consumers, as stored on disk, except that empty batches are left out.
+ * See `fetch-sessions.ts` for sessions.
+ */
 import type { ErrorCode } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka/gen/apis';
 import type { FetchRequest } from '@relevo/kafka/gen/fetch-request';
@@ -33,7 +36,8 @@ export function fetch(deps: ApiDeps): KafkaApi {
         return;
       }
       const { minBytes, maxBytes } = request;
-      // Behind `kafka.proxy`, a client cannot follow a redirect. A request that was forwarded from there has no listener.
+      // Ignore the rack of a client behind `kafka.proxy`, which cannot be redirected to a follower.
+      // A request forwarded by such a proxy has an empty `listener`.
       const { onlyBroker, listener } = call.client;
       const rack = onlyBroker === undefined && listener !== '' ? request.rackId : '';
       const upTo = readEndOf(request.isolationLevel);
@@ -89,7 +93,10 @@ function responseOf(
   });
 }
 
-/** True: the client must be told, also in a session. An error or a redirect is repeated until it is gone. */
+/**
+ * Records what the client is told about a partition, and returns whether an incremental response
+ * must include it. An error or a preferred read replica is included for as long as it lasts.
+ */
 function tell(target: ReadPartition, data: PartitionData): boolean {
   const { errorCode, highWatermark, logStartOffset, divergingEpoch, records } = data;
   if (errorCode !== 0 || data.preferredReadReplica >= 0) {
@@ -141,6 +148,9 @@ const MOVED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'FENCED_LEADER_EPOCH',
 ]);
 
-/** Kafka's consumer takes other errors of retriable kinds for bugs of the broker. */
+/**
+ * Replaces LEADER_NOT_AVAILABLE: Kafka's consumer treats retriable errors that it does not expect
+ * in a Fetch response as bugs of the broker.
+ */
 const codeFor = (code: ErrorCode): ErrorCode =>
   code === 'LEADER_NOT_AVAILABLE' ? 'NOT_LEADER_OR_FOLLOWER' : code;

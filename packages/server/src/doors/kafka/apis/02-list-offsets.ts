@@ -15,9 +15,9 @@ import { errorNumber } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
 import { readEndOf } from '../isolation.ts';
 
-/** In `timestamp`. */
+/** The value of `timestamp` that asks for the log start offset. */
 const EARLIEST = -2;
-/** What other negative timestamps stand for, and the first version that may have them. */
+/** What each negative timestamp asks for, and the first request version that allows it. */
 const SPECIAL: ReadonlyMap<number, { readonly spec: OffsetQuery['spec']; readonly from: number }> =
   new Map([
     [-1, { spec: 'latest', from: 1 }],
@@ -27,7 +27,7 @@ const SPECIAL: ReadonlyMap<number, { readonly spec: OffsetQuery['spec']; readonl
     [-5, { spec: 'latestTiered', from: 9 }],
     [-6, { spec: 'earliestPending', from: 11 }],
   ]);
-/** Older versions do not have OFFSET_NOT_AVAILABLE. */
+/** The first ListOffsets version that has the error OFFSET_NOT_AVAILABLE. */
 const NOT_AVAILABLE_FROM = 5;
 
 export const listOffsets = (deps: ApiDeps): KafkaApi =>
@@ -41,7 +41,7 @@ export const listOffsets = (deps: ApiDeps): KafkaApi =>
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
             upTo: readEndOf(isolationLevel),
-            // The partition must be led here also if there is nothing to look up.
+            // Query even for an unsupported timestamp, so that leadership is still checked.
             spec: specOf(one, version) ?? 'earliest',
           };
         }),

@@ -67,7 +67,8 @@ export const metadata = (deps: ApiDeps): KafkaApi =>
       });
     },
     refuse: ({ errorCode }, { topics }, { version, client }) => {
-      // Only topics have an error that all clients look at. Without one, they would see an empty cluster.
+      // Clients reliably check only the errors of topics. With no topic to carry the error they
+      // would see an empty cluster, so close the connection.
       if ((topics ?? []).length === 0) client.close();
       return metadataResponse({
         errorCode,
@@ -78,20 +79,24 @@ export const metadata = (deps: ApiDeps): KafkaApi =>
     },
   });
 
-/** The broker to which clients send changes of topics. Every broker can pass them on. */
+/**
+ * Picks the broker to report as the controller, to which clients send changes of topics. Any broker
+ * will do, because each forwards them.
+ */
 export function controllerAmong(
   brokers: readonly Endpoint[],
   { topics, brokerId }: ApiDeps,
 ): number {
   const active = topics.stamp.controllerId;
   const found = [active, brokerId].flatMap((id) => brokers.filter(({ nodeId }) => nodeId === id));
-  // A client may know only one broker, under another id.
+  // A client of `kafka.proxy` sees only one broker, whose id may match neither candidate.
   return (found[0] ?? brokers[0])?.nodeId ?? brokerId;
 }
 
 /**
- * As in Kafka, names do not count in a request that has an id: Java sends "" with it. Each topic is there once, or a
- * small request that repeats a large topic would have a response of any size.
+ * The topics that a request asks for. As in Kafka, names are ignored if any topic has an id: Java
+ * sends "" with it. Duplicates are removed, or a small request that repeats a large topic could
+ * cause a response of any size.
  */
 function wantedIn(topics: readonly MetadataRequestTopic[]): readonly WantedTopic[] {
   checkCount('topics', topics.length);
@@ -101,6 +106,6 @@ function wantedIn(topics: readonly MetadataRequestTopic[]): readonly WantedTopic
   return [...new Set(topics.map(({ name }) => name))].map((name) => name ?? { id: ZERO_UUID });
 }
 
-/** The name can be null only from version 12 on. */
+/** A topic's name for the response. Null is allowed only from version 12 on; before, it is "". */
 const nameIn = (version: number, name: string | null): string | null =>
   version < 12 ? (name ?? '') : name;

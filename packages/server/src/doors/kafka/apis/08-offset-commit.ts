@@ -16,7 +16,7 @@ import { errorNumber } from '../error-numbers.ts';
 import { claimOf } from '../group-api.ts';
 import type { GroupApi, GroupRequestContext } from '../group-api.ts';
 
-/** From this version on, members use the consumer protocol too, and know its errors. */
+/** The first OffsetCommit version for KIP-848 consumer groups, with their error codes. */
 const OF_CONSUMER_GROUPS = 9;
 /** From this version on, topics have ids instead of names. */
 const WITH_TOPIC_IDS = 10;

@@ -30,7 +30,7 @@ import { groupsFor, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 import { joined } from '../joined.ts';
 
-/** Before this version, only partitions have errors. */
+/** The first OffsetFetch version with an error for the whole group, not only per partition. */
 const WITH_ERROR = 2;
 /** From this version on, a request can be about several groups. */
 const WITH_GROUPS = 8;
@@ -57,7 +57,7 @@ export const offsetFetch = (deps: GroupApiDeps): KafkaApi =>
     },
   });
 
-/** In the form of the newest versions. */
+/** The groups of a request. The single group of older versions becomes a list of one. */
 const groupsOf = (
   { groupId, topics, groups }: OffsetFetchRequest,
   version: number,
@@ -72,8 +72,8 @@ const groupsOf = (
       ];
 
 /**
- * Each group, topic and partition once. A small request that repeats a group, or a partition with long metadata, would have
- * a response of any size.
+ * Merges repeated groups, topics and partitions. Otherwise a small request that repeats a group, or
+ * a partition with long metadata, could cause a response of any size.
  */
 const withoutRepeats = (
   groups: readonly OffsetFetchRequestGroup[],
@@ -138,7 +138,7 @@ async function fetchGroup(
       topics: group.topics?.flatMap((topic) => {
         const name = find(topic);
         const partitions = topic.partitionIndexes;
-        // Without partitions, the call would be about all of them.
+        // Skip a topic without partitions: to the coordinator, an empty list means all partitions.
         return name === undefined || partitions.length === 0 ? [] : [{ topic: name, partitions }];
       }),
     });
@@ -172,7 +172,7 @@ async function fetchGroup(
   }
 }
 
-/** Everything that the group has committed. */
+/** Builds the response for a request without a topic list: all offsets of the group. */
 const all = (
   groupId: string,
   found: ReadonlyMap<string, ReadonlyMap<number, FetchedOffset>>,
@@ -183,7 +183,7 @@ const all = (
     groupId,
     topics: [...found].flatMap(([name, partitions]) => {
       const topic: CatalogTopic | undefined = topics.find(name);
-      // The response could not name a topic that was deleted.
+      // Skip a deleted topic: these versions identify topics by id, and it no longer has one.
       if (version >= WITH_TOPIC_IDS && topic === undefined) return [];
       return offsetFetchResponseTopics({
         name,

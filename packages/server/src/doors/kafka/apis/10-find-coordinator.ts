@@ -19,7 +19,7 @@ import type { WireError } from '../error-numbers.ts';
 
 /** From this version on, a request can have several keys. */
 const WITH_KEYS = 4;
-/** What a key can name. */
+/** Values of `keyType`: the key is a group id or a transactional id. */
 const GROUP = 0;
 const TRANSACTION = 1;
 

@@ -1,4 +1,6 @@
-/** JoinGroup: a member of a classic group says what it can, and waits until the others have joined too. */
+/**
+ * JoinGroup: a member of a classic group lists its protocols, and waits for all members to join.
+ */
 import { JoinGroupApi } from '@relevo/kafka/gen/apis';
 import type { JoinGroupRequest } from '@relevo/kafka/gen/join-group-request';
 import { joinGroupResponse, joinGroupResponseMember } from '@relevo/kafka/gen/join-group-response';
@@ -6,7 +8,7 @@ import type { JoinGroupResponse } from '@relevo/kafka/gen/join-group-response';
 import { errorNumber } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
-/** Older versions cannot say that there is no protocol. */
+/** The `protocolName` that means "none": null from version 7 on, and "" before. */
 const noProtocol = (version: number): string | null => (version >= 7 ? null : '');
 
 export const JOIN_GROUP: GroupApi<'joinGroup', JoinGroupRequest, JoinGroupResponse> = {

@@ -13,7 +13,8 @@ export const HEARTBEAT: GroupApi<'classicHeartbeat', HeartbeatRequest, Heartbeat
   callOf: (request) => claimOf(request, request.generationId),
   answer: () => heartbeatResponse(),
   refuse: ({ errorCode }) =>
-    // Members do not expect this error here. Once the group is loaded, they have a full session.
+    // Report success while the coordinator loads: members do not expect that error from Heartbeat.
+    // Once the group is loaded, they get a full session timeout.
     heartbeatResponse({
       errorCode: errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS') ? 0 : errorCode,
     }),

@@ -1,4 +1,4 @@
-/** SyncGroup: members of a classic group wait for their assignment. The leader sends those of all. */
+/** SyncGroup: members of a classic group wait for the assignments that the group's leader sends. */
 import { ApiError } from '@relevo/base/errors';
 import { SyncGroupApi } from '@relevo/kafka/gen/apis';
 import type { SyncGroupRequest } from '@relevo/kafka/gen/sync-group-request';
@@ -27,7 +27,7 @@ export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupRespon
   answer: ({ protocolType = null, protocol: protocolName = null, assignment }) =>
     syncGroupResponse({ protocolType, protocolName, assignment }),
   refuse: ({ errorCode }) =>
-    // The rebalance was lost with the last coordinator: the members must join again.
+    // A loading coordinator has lost its predecessor's rebalance, so make the members join again.
     syncGroupResponse({
       errorCode:
         errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS')

@@ -1,4 +1,4 @@
-/** DescribeGroups: the members of classic groups. ConsumerGroupDescribe is for the others. */
+/** DescribeGroups: the members of classic groups. KIP-848 groups use ConsumerGroupDescribe. */
 import { ApiError } from '@relevo/base/errors';
 import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import { DescribeGroupsApi } from '@relevo/kafka/gen/apis';
@@ -17,7 +17,7 @@ import type { WireError } from '../error-numbers.ts';
 import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
-/** Before this version, a missing group is one in state Dead. */
+/** The first version that reports GROUP_ID_NOT_FOUND. Older ones only show the group as Dead. */
 const WITH_MISSING_GROUPS = 6;
 
 export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
@@ -34,7 +34,7 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
-          // Only a consumer group is refused because of its topics.
+          // Only a KIP-848 group can fail topic authorization, so report it as not classic.
           const isHidden =
             thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
           const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);
@@ -68,7 +68,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
         clientHost: hostText(caller),
         ...(classic !== undefined && {
           memberAssignment: classic.assignment,
-          // During a rebalance, the protocol of the group is open.
+          // Metadata depends on the group's protocol, which is undecided during a rebalance.
           ...(isStable && { memberMetadata: classic.metadata }),
         }),
       }),

@@ -37,7 +37,8 @@ export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
     },
     refuse: ({ errorCode }) =>
       listGroupsResponse({
-        // A coordinator has just moved. Tools repeat the request only with the second one.
+        // NOT_COORDINATOR means that a coordinator has just moved, but tools retry only if they get
+        // COORDINATOR_NOT_AVAILABLE instead.
         errorCode:
           errorCode === errorNumber('NOT_COORDINATOR')
             ? errorNumber('COORDINATOR_NOT_AVAILABLE')
@@ -45,10 +46,10 @@ export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
       }),
   });
 
-/** To Kafka, a group that never had members is a classic one. */
+/** Kafka's name for a group's type. A group that has only ever had offsets counts as classic. */
 const typeOf = ({ type }: GroupSummary): string => (type === 'offsets' ? 'classic' : type);
 
-/** No names: everything is wanted. */
+/** Makes a case-insensitive filter for the given names. An empty list matches everything. */
 function filterOf(names: readonly string[]): (name: string) => boolean {
   const wanted = new Set(names.map((name) => name.trim().toLowerCase()));
   return (name) => wanted.size === 0 || wanted.has(name.toLowerCase());

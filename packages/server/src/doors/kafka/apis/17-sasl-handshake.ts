@@ -14,7 +14,7 @@ export const saslHandshake = (deps: ApiDeps): KafkaApi =>
       return { errorCode: 0, mechanisms: login.mechanisms(caller) };
     },
     refuse: ({ errorCode, errorMessage: reason }, _, { caller, client }) => {
-      // The response has no room for the reason.
+      // Log the reason, because the response has no field for an error message.
       deps.logger.warn('a Kafka client cannot log in', { peer: client.peer, reason });
       return { errorCode, mechanisms: client.login?.mechanisms(caller) ?? [] };
     },

@@ -18,17 +18,20 @@ import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import type { Workarounds } from '../workarounds.ts';
 
-/** Kafka's features. Each is on from a `metadata.version` of this cluster. */
+/**
+ * The Kafka features that ApiVersions reports. Each is finalized at `level` once this cluster's
+ * `metadata.version` reaches `from`.
+ */
 const FEATURES = [
   // Consumer groups of KIP-848.
   { name: 'group.version', level: 1, from: 0 },
-  // An epoch for each transaction (KIP-890).
+  // The producer epoch is bumped for each transaction (KIP-890).
   { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
   // Share groups of KIP-932.
   { name: 'share.version', level: 1, from: SHARE_GROUPS_LEVEL },
 ];
 
-/** From this version on, clients give their names. */
+/** The first ApiVersions version in which clients send their software's name and version. */
 const NAMED_FROM = 3;
 const SOFTWARE = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
 
@@ -55,7 +58,7 @@ export interface ApiVersionsDeps {
   readonly logger: Logger;
   readonly workarounds: Workarounds;
   readonly topics: Pick<Topics, 'metadataVersion'>;
-  /** All of them, this one too. */
+  /** Returns all APIs that the broker serves, including ApiVersions itself. */
   readonly apis: () => Iterable<KafkaApi>;
 }
 

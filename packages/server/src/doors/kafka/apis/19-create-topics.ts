@@ -1,4 +1,4 @@
-/** CreateTopics. */
+/** CreateTopics: creates topics, or only validates them. */
 import { ApiError } from '@relevo/base/errors';
 import { CreateTopicsApi } from '@relevo/kafka/gen/apis';
 import {
@@ -19,7 +19,7 @@ import { topicEntry } from '../config-entries.ts';
 import { entriesApi } from '../entries.ts';
 import { errorNumber } from '../error-numbers.ts';
 
-/** For counts: the cluster's default. */
+/** As a partition count or replication factor, this value asks for the cluster's default. */
 const BY_DEFAULT = -1;
 
 export const createTopics = (deps: ApiDeps): KafkaApi =>
@@ -76,7 +76,7 @@ function newTopicOf(
       'with a replica assignment, the partition count and replication factor must be -1';
     throw new ApiError('INVALID_REQUEST', message);
   }
-  // The services take 0 for the default. In this protocol it is a mistake.
+  // Refuse 0 here: it is invalid in Kafka's protocol, but means "default" to the admin service.
   if (numPartitions === 0 || numPartitions < BY_DEFAULT) {
     const hint = 'use 1 or more, or -1 for the default of the cluster';
     throw new ApiError(

@@ -1,5 +1,5 @@
 /**
- * InitProducerId: who an idempotent or transactional producer is to the partitions.
+ * InitProducerId: gives an idempotent or transactional producer its id and epoch.
  *
  * A producer may send its old id to get the next epoch (KIP-360). Without a transactional id it gets a new id instead, as
  * from Kafka: clients begin again at sequence 0 with whatever they get.
@@ -13,7 +13,7 @@ import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';
 
-/** Version 6 is for transactions with a second phase outside of Kafka. */
+/** The highest version announced. Version 6 is for two-phase commits driven from outside Kafka. */
 const VERSION_MAX = 5;
 const KNOWN_FROM = { fenced: 4, abortable: 5 };
 
@@ -48,7 +48,8 @@ export const initProducerId = (deps: Deps): KafkaApi =>
       if (transactionalId !== null) return refused(coordinatorError(error, version, KNOWN_FROM));
       if (error.errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED'))
         return refused(error.errorCode);
-      // As in Kafka. Clients would give up with other errors, but an id is only missing until a controller is there.
+      // Make the client retry, as Kafka does. Other errors would make it give up, although producer
+      // ids are unavailable only until there is a controller.
       return refused(errorNumber('COORDINATOR_LOAD_IN_PROGRESS'));
     },
   });

@@ -9,7 +9,7 @@ import { errorNumber } from '../error-numbers.ts';
 import { coordinatorError, reachOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-/** Later versions are for calls between Kafka's brokers. */
+/** The highest version announced. Later versions are for calls between Kafka's brokers. */
 const VERSION_MAX = 3;
 const KNOWN_FROM = { fenced: 2, abortable: 5 };
 
@@ -42,7 +42,7 @@ export const addPartitionsToTxn = (deps: TransactionApiDeps): KafkaApi =>
     },
   });
 
-/** `nextError` is called for each partition, in the order of the request. */
+/** Builds the response. `nextError` is called for each partition, in the order of the request. */
 const responseOf = (
   { v3AndBelowTopics }: AddPartitionsToTxnRequest,
   nextError: () => number,

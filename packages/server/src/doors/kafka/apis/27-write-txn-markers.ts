@@ -16,7 +16,7 @@ import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
-/** Each costs a call to all coordinators. Kafka's tools send one. */
+/** Limit for partitions per request. Each costs a call to all coordinators; tools send only one. */
 const PARTITIONS_MAX = 100;
 
 export const writeTxnMarkers = (deps: TransactionApiDeps): KafkaApi =>
@@ -38,7 +38,7 @@ export const writeTxnMarkers = (deps: TransactionApiDeps): KafkaApi =>
     refuse: ({ errorCode }, request) => responseOf(request, () => errorCode),
   });
 
-/** Returns the error number. */
+/** Aborts a hanging transaction in one partition. Returns Kafka's error code, or 0 on success. */
 async function abort(
   { partitionProducers, logger }: TransactionApiDeps,
   caller: Caller,
@@ -56,13 +56,13 @@ async function abort(
     return 0;
   } catch (thrown) {
     const { errorCode, errorMessage: reason } = wireErrorOf(thrown, logger);
-    // The response has no room for a message.
+    // Log the reason, because the response has no field for an error message.
     logger.warn('a marker from a Kafka client was refused', { producerId, reason });
     return errorCode;
   }
 }
 
-/** `nextError` is called for each partition, in the order of the request. */
+/** Builds the response. `nextError` is called for each partition, in the order of the request. */
 const responseOf = (
   { markers }: WriteTxnMarkersRequest,
   nextError: () => number,

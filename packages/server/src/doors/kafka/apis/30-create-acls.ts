@@ -1,4 +1,4 @@
-/** CreateAcls: adds rules. One that exists is no error. */
+/** CreateAcls: adds ACLs. Adding one that already exists is not an error. */
 import { aclOf } from '@relevo/kafka/acl-bindings';
 import { CreateAclsApi } from '@relevo/kafka/gen/apis';
 import { createAclsResponse } from '@relevo/kafka/gen/create-acls-response';

@@ -9,7 +9,7 @@ import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';
 
-/** Filters times rules. More would delay heartbeats. */
+/** Limit for a request's filters multiplied by the stored ACLs. More would delay heartbeats. */
 const COMPARISONS_MAX = 20_000_000;
 
 export const deleteAcls = (deps: ApiDeps): KafkaApi =>

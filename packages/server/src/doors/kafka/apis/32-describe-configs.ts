@@ -61,7 +61,7 @@ async function entriesOf(
         ...(await queues.describeSettings(caller, resourceName)).map(groupEntry),
       ];
     case RESOURCE.clientMetrics:
-      // There are none, but the question needs the same right as one about brokers.
+      // Client metrics have no settings. This call only checks the right to describe brokers.
       await brokerSettings.describe(caller, undefined);
       return [];
     default:

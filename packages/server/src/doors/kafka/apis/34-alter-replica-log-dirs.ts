@@ -1,6 +1,6 @@
 /**
- * AlterReplicaLogDirs. A broker has one directory, so there is nothing to move. But the plans that
- * `kafka-reassign-partitions` prints for a rollback name it.
+ * AlterReplicaLogDirs. A broker has one log directory, so there is nothing to move. The API is
+ * served because the rollback plans that `kafka-reassign-partitions` prints name that directory.
  */
 import { alterReplicaLogDirsResponse } from '@relevo/kafka/gen/alter-replica-log-dirs-response';
 import type { AlterReplicaLogDirsResponse } from '@relevo/kafka/gen/alter-replica-log-dirs-response';
@@ -10,7 +10,7 @@ import type { ApiDeps } from '../api-deps.ts';
 import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
-/** The tool asks again until the move has created the replica. */
+/** After this error, `kafka-reassign-partitions` retries until the replica has been created. */
 const REPLICA_NOT_AVAILABLE = 9;
 const LOG_DIR_NOT_FOUND = 57;
 

@@ -26,7 +26,8 @@ export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
       };
       return describeLogDirsResponse({ results: [describeLogDirsResult(directory)] });
     },
-    // Before version 3, only a directory has an error. Clients take no directory for a missing right.
+    // Before version 3, only a directory entry can carry an error. Clients read an empty list of
+    // directories as an authorization failure.
     refuse: ({ errorCode }) =>
       describeLogDirsResponse({
         errorCode,
@@ -41,7 +42,7 @@ function topicsOf(
   found: LogDir,
   asked: DescribeLogDirsRequest['topics'],
 ): readonly DescribeLogDirsTopic[] {
-  // No names would mean all topics.
+  // An empty list asks for no topics, but the service has read it as "all topics".
   if (asked?.length === 0) return [];
   const wanted = new Map(
     (asked ?? []).map(({ topic, partitions }) => [topic, new Set(partitions)]),

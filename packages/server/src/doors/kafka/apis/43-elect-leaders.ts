@@ -47,7 +47,7 @@ export const electLeaders = (deps: ApiDeps): KafkaApi =>
       topicPartitions === null
         ? electLeadersResponse({ errorCode: error.errorCode })
         : electLeadersResponse({
-            // An error of the whole response would have no message.
+            // Report the error per partition, because the top-level error has no message field.
             replicaElectionResults: topicPartitions.map((asked) => refused(error, asked)),
           }),
   });
@@ -64,7 +64,7 @@ async function elect(
   caller: Caller,
   { topic, partitions }: TopicPartitions,
 ): Promise<ReplicaElectionResult> {
-  // No partitions would mean all of them.
+  // Skip the call for an empty list, which the service would read as "all partitions".
   const { results } =
     partitions.length === 0
       ? { results: [] }

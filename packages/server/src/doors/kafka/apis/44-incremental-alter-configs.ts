@@ -8,7 +8,7 @@ import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { alterApi } from '../config-resources.ts';
 
-/** By their numbers. */
+/** The operations on a setting, indexed by Kafka's `configOperation` number. */
 const OPERATIONS = ['set', 'unset', 'append', 'subtract'] as const;
 
 export const incrementalAlterConfigs = (deps: ApiDeps): KafkaApi =>

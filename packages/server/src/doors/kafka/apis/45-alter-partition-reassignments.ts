@@ -54,7 +54,10 @@ export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
 
 type Outcome = Pick<MoveOutcome, 'error' | 'message'>;
 
-/** Lists that would mean something else to the controller than to the client. */
+/**
+ * Refuses replica lists that the controller would misunderstand: an empty list, which it reads as a
+ * cancellation, and a list of just the one broker that `kafka.proxy` shows to clients.
+ */
 function problemOf({ replicas }: ReassignablePartition, client: KafkaClient): Outcome | undefined {
   const error = 'INVALID_REPLICA_ASSIGNMENT';
   if (replicas?.length === 0)

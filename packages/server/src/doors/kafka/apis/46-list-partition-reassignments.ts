@@ -1,4 +1,4 @@
-/** ListPartitionReassignments: replicas that are being moved. What does not exist is left out. */
+/** ListPartitionReassignments: reassignments in progress. Unknown partitions are left out. */
 import { ListPartitionReassignmentsApi } from '@relevo/kafka/gen/apis';
 import { listPartitionReassignmentsResponse } from '@relevo/kafka/gen/list-partition-reassignments-response';
 import type { OngoingPartitionReassignment } from '@relevo/kafka/gen/list-partition-reassignments-response';

@@ -20,7 +20,7 @@ import { errorNumber } from '../error-numbers.ts';
 
 /** Kafka's name of the log. Its only partition is 0. */
 const METADATA_TOPIC = '__cluster_metadata';
-/** Controllers talk to each other over gRPC. */
+/** The listener name reported for controllers, which talk to each other over gRPC. */
 const LISTENER = 'GRPC';
 
 export const describeQuorum = (deps: ApiDeps): KafkaApi =>

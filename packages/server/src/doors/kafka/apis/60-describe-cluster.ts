@@ -12,7 +12,7 @@ import { controllerAmong } from './03-metadata.ts';
 
 const BROKERS = 1;
 const CONTROLLERS = 2;
-/** A client asks a broker as if it were a controller. */
+/** Kafka's error code for a client that addresses a broker as if it were a controller. */
 const MISMATCHED_ENDPOINT_TYPE = 114;
 const UNSUPPORTED_ENDPOINT_TYPE = 115;
 

@@ -47,7 +47,7 @@ export const describeProducers = (deps: ApiDeps): KafkaApi =>
       }),
   });
 
-/** Each partition once: it may have thousands of producers. */
+/** Removes repeated topics and partitions, because each may list thousands of producers. */
 const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
   joined(
     topics,

@@ -28,7 +28,7 @@ export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
     },
     refuse: ({ errorCode }) =>
       listTransactionsResponse({
-        // Tools repeat the request only after this one.
+        // Tools retry only after COORDINATOR_LOAD_IN_PROGRESS, so it replaces all retriable errors.
         errorCode: ERRORS[errorCodeOf(errorCode)].retriable
           ? errorNumber('COORDINATOR_LOAD_IN_PROGRESS')
           : errorCode,

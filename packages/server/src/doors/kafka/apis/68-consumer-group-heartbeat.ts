@@ -29,7 +29,7 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
       topicPartitions: owned,
     } = request;
     checkCount('topics', names?.length ?? 0);
-    // Since version 1, members choose their ids.
+    // In version 0, the broker gives a joining member its id. Later, members choose their own.
     const needsId = version === 0 && memberEpoch === 0 && memberId === '';
     return {
       group: request.groupId,

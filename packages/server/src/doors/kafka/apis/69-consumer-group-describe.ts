@@ -26,7 +26,7 @@ import { wireErrorOf } from '../error-numbers.ts';
 import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
-/** In `memberType`. */
+/** Values of `memberType`: the member uses the classic or the consumer (KIP-848) protocol. */
 const CLASSIC = 0;
 const CONSUMER = 1;
 
@@ -65,7 +65,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
     groupId,
     groupState,
     assignorName: assignor,
-    // Each change of the group comes with its assignment.
+    // Both epochs are equal, because each change of the group is made together with its assignment.
     groupEpoch: epoch,
     assignmentEpoch: epoch,
     members: members.map(memberOf),

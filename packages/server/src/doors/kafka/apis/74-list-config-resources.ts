@@ -9,7 +9,7 @@ import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { RESOURCE } from '../config-entries.ts';
 
-/** Version 0 asks only for client metrics. There are none. */
+/** The first version with resource types. Version 0 lists only client metrics; Relevo has none. */
 const TYPES_FROM = 1;
 
 export const listConfigResources = (deps: ApiDeps): KafkaApi =>
@@ -27,7 +27,7 @@ export const listConfigResources = (deps: ApiDeps): KafkaApi =>
       ];
       return listConfigResourcesResponse({
         configResources: named
-          // No types ask for all of them.
+          // An empty list of types asks for all types.
           .filter(
             ({ resourceType: type }) => resourceTypes.length === 0 || resourceTypes.includes(type),
           )

@@ -17,7 +17,7 @@ import { authorizedOperations } from '../authorized-operations.ts';
 import { errorNumber } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
 
-/** Partitions in one response. */
+/** Limit for the partitions in one response. */
 const PARTITIONS_MAX = 2000;
 
 export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
@@ -57,7 +57,7 @@ export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
           partitions: partitions.slice(from, to).map((partition, index) =>
             describeTopicPartitionsResponsePartition({
               ...viewOf(partition, from + index),
-              // Java clients fail on null.
+              // Always send both lists of eligible leaders: Java clients fail on null.
               eligibleLeaderReplicas: partition.elr,
               lastKnownElr: [],
             }),
@@ -85,7 +85,7 @@ interface Page {
   readonly to: number;
 }
 
-/** The next topics by name, as far as there is room. */
+/** Selects one page of topics, by name from the cursor on, up to the limit for partitions. */
 function pageOf(
   topics: readonly (Topic | MissingTopic)[],
   { cursor, responsePartitionLimit }: DescribeTopicPartitionsRequest,

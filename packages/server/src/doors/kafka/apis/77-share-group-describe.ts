@@ -16,7 +16,7 @@ import type { EntriesDeps } from '../entries.ts';
 import { hostText, withCoordinatorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
-/** Every member is assigned all partitions of its topics. */
+/** The assignor name that is reported. Every member is assigned all partitions of its topics. */
 const ASSIGNOR = 'all';
 
 export interface QueueApiDeps extends EntriesDeps {

@@ -16,10 +16,10 @@ import { shareRequestOf } from '../shares/acknowledgements.ts';
 import { byTopic, fetchError, partitionError } from '../shares/share-responses.ts';
 import type { PartitionAnswer, ShareApiDeps } from '../shares/share-responses.ts';
 
-/** Acquire modes. */
+/** Values of `shareAcquireMode`: acquire whole batches, or at most `maxRecords` records. */
 const BATCH_OPTIMIZED = 0;
 const RECORD_LIMIT = 1;
-/** Clients repeat a refused fetch without a back-off, so the refusal waits. */
+/** How long an error response is delayed, because clients retry a ShareFetch without back-off. */
 const REFUSAL_PAUSE_MS = 50;
 
 export interface ShareFetchDeps extends ShareApiDeps {
@@ -74,7 +74,10 @@ function validate({ shareAcquireMode: mode, ...request }: ShareFetchRequest): st
     : undefined;
 }
 
-/** Partitions without acknowledgements, records or an error are left out. */
+/**
+ * Merges the acknowledgement and fetch results of each partition. Partitions without
+ * acknowledgements, records or an error are left out.
+ */
 function answersOf({
   acknowledged,
   partitions,

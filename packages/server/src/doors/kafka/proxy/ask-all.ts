@@ -42,9 +42,9 @@ export function askAll<Request, Response>(
       } else {
         const error = wireErrorOf(new ApiError(...unreached), deps.logger);
         const refusal = api.refuse?.(error, request, call);
-        // An API without an answer for that.
+        // If the API defines no error response, closing the connection is the only signal.
         if (refusal === undefined) call.client.close();
-        // The API has this type.
+        // The cast is safe: `api.refuse` returns this API's response type.
         responses.set(broker, refusal as Response);
       }
       if (responses.size < requests.size) return;

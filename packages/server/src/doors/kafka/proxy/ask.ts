@@ -30,7 +30,7 @@ export function askWith({ routing, forwarding }: AskDeps): Ask {
     call: KafkaCall,
     done: (answer: Answer<Response>) => void,
   ) => {
-    // The API has these types.
+    // The cast is safe as long as `Response` is the response type of `api`.
     const settle = done as (answer: Answer<unknown>) => void;
     if (broker !== routing.localId) return forwarding.ask(broker, api, request, call, settle);
     let stop = nothing;
@@ -42,10 +42,10 @@ export function askWith({ routing, forwarding }: AskDeps): Ask {
   };
 }
 
-/** An API whose requests are served in another way. */
+/** Returns a copy of the API with `serve` as its handler. */
 export const serving = <Request, Response>(
   api: KafkaApi,
   serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void,
 ): KafkaApi =>
-  // The API has these types.
+  // The cast is safe as long as `Request` and `Response` are the message types of `api`.
   ({ ...api, serve: serve as KafkaApi['serve'] });

@@ -1,4 +1,4 @@
-/** APIs of `kafka.proxy` about groups. Each group has a coordinator, and clients take this broker for all of them. */
+/** Routes group requests for `kafka.proxy`, whose clients see this broker as every coordinator. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { DeleteGroupsRequest } from '@relevo/kafka/gen/delete-groups-request';
@@ -21,7 +21,7 @@ import type { AskAllDeps } from './ask-all.ts';
 import { serving } from './ask.ts';
 import type { Ask } from './ask.ts';
 
-/** APIs whose requests have one group each. */
+/** The APIs whose requests name a single group, by API key, with the operation to authorize. */
 const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
   11: 'joinGroup',
   12: 'joinGroup',
@@ -31,7 +31,7 @@ const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
   68: 'joinGroup',
 };
 
-/** What some of the requests name besides their groups. */
+/** Resources other than the group that some requests name, and that must be authorized too. */
 interface Named {
   readonly transactionalId?: string;
   readonly subscribedTopicNames?: readonly string[] | null;
@@ -42,7 +42,7 @@ const UNREACHED: ConstructorParameters<typeof ApiError> = [
   'the coordinator did not answer: look for it again',
 ];
 
-/** Clients try again. */
+/** The retriable error for a request to all brokers when no broker is available. */
 const NOBODY = new ApiError(
   'COORDINATOR_NOT_AVAILABLE',
   'all brokers are fenced: try again when one has reached the controller',
@@ -60,7 +60,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
   ): void => {
     const refusal = api.refuse?.(wireErrorOf(thrown, deps.logger), request, call);
     if (refusal === undefined) call.client.close();
-    // The API has this type.
+    // The cast is safe: `api.refuse` returns this API's response type.
     respond(refusal as Response);
   };
 
@@ -98,7 +98,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
       const requests = new Map(brokers(call.caller).map((id) => [id, request]));
       askAll<unknown, Response>(options, requests, call, (all) => {
         if (all.length > 0) respond(join(all, call.caller));
-        // An empty list would be wrong.
+        // There was no broker to ask. Send an error, because an empty listing would be wrong.
         else refuse(NOBODY, request, call, respond);
       });
     });
@@ -156,7 +156,10 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
 const errorOf = (responses: readonly { readonly errorCode: number }[]): number =>
   responses.find(({ errorCode }) => errorCode !== 0)?.errorCode ?? 0;
 
-/** Rejects with an ApiError if a coordinator is not known. */
+/**
+ * Sorts group ids by the broker that coordinates them. Rejects with an ApiError if a coordinator is
+ * not known.
+ */
 async function locateAll(
   routing: Routing,
   routed: Routed,

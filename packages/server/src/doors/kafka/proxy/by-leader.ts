@@ -42,7 +42,7 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | 
       const asked = new Map<BrokerId, Request>();
       for (const [broker, topics] of parts(request.topics, leader))
         asked.set(broker, { ...request, topics });
-      // Without partitions, this broker has the right answer.
+      // A request without partitions has no leader to go to, so this broker answers it.
       const all = asked.size > 0 ? asked : new Map([[deps.routing.localId, request]]);
       const unreached: ConstructorParameters<typeof ApiError> = [
         'NOT_LEADER_OR_FOLLOWER',

@@ -2,7 +2,8 @@
  * Fetch through `kafka.proxy`. A request for partitions of several leaders has two rounds:
  *
  *     1. all leaders are asked for what they have. If that is enough, the client gets it.
- *     2. all are asked to wait for more. The first that has some ends the wait for the others, which had nothing just before.
+ *     2. all leaders are asked to wait for more. The first to return records ends the round: the
+ *        other leaders had nothing just before.
  *
  * There are no fetch sessions, because leaders change behind this broker. Clients accept that.
  */
@@ -32,7 +33,10 @@ import type { Answer } from './forwarding.ts';
 import { splitPartitions } from './leaders.ts';
 
 const FETCH = 1;
-/** The records of all leaders come over one connection, twice, and the client must not give up before they are there. */
+/**
+ * Size limit for a proxied Fetch response. The records of all leaders travel twice, to this broker
+ * and then over the client's one connection, and must arrive before the client times out.
+ */
 const PROXIED_FETCH_BYTES_MAX = 4 * 1024 * 1024;
 const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
@@ -87,7 +91,7 @@ class ProxiedFetch {
     this.#topics = splitPartitions(request.topics, ({ topic, topicId }, { partition }) =>
       context.deps.routing.leader(routed, topic, topicId, partition),
     );
-    // Each leader may use an equal share.
+    // The response's byte limit is divided equally among the leaders.
     const room = Math.min(
       request.maxBytes,
       PROXIED_FETCH_BYTES_MAX,
@@ -106,14 +110,14 @@ class ProxiedFetch {
     else this.#look();
   }
 
-  /** Starts again, without a second round. */
+  /** Ends the wait: cancels the open requests, and asks all leaders for what they have now. */
   #hurry(): void {
     this.#deadlineMs = -Infinity;
     this.#discard();
     this.#look();
   }
 
-  /** The first round. */
+  /** The first round: asks each leader for the records that it has now, without waiting. */
   #look(): void {
     for (const [broker, topics] of this.#topics) {
       const request = { ...this.#request, topics, maxWaitMs: 0, minBytes: 0 };
@@ -130,7 +134,10 @@ class ProxiedFetch {
     }
   }
 
-  /** The second round, or the only one. */
+  /**
+   * Long-polls all leaders, and responds when one has records or an error, or all have answered.
+   * This is the second round, or the only one if there is a single leader.
+   */
   #wait(): void {
     const maxWaitMs = this.#leftMs();
     const isOnly = this.#topics.size === 1;
@@ -145,7 +152,10 @@ class ProxiedFetch {
     }
   }
 
-  /** Records that find no room in the budget are dropped, and fetched again when there is some. */
+  /**
+   * Fetches from one leader. Records that do not fit into the fetch memory budget are dropped, and
+   * fetched again when there is room.
+   */
   #ask(
     broker: BrokerId,
     request: FetchRequest,
@@ -225,7 +235,7 @@ class ProxiedFetch {
     this.#respond(fetchResponse({ errorCode: errorCode ?? 0, responses, nodeEndpoints }), () => {
       for (const { release } of found) release();
     });
-    // The connection counts the response from here on.
+    // From here on, the client's connection accounts for the response's memory.
     for (const { reservation } of found) reservation.release();
   }
 
@@ -260,7 +270,7 @@ const withoutRecords = (response: FetchResponse): FetchResponse => ({
   })),
 });
 
-/** The client must know at once. */
+/** Whether a response has an error or a diverging epoch, which the client must learn at once. */
 const isUrgent = ({ errorCode, responses }: FetchResponse): boolean =>
   errorCode !== 0 ||
   responses.some(({ partitions }) =>
@@ -272,7 +282,7 @@ function foundIn(answer: Answer<FetchResponse>, { topics }: FetchRequest): Found
   if (answer.kind === 'answered' && answer.response !== undefined) {
     return { response: answer.response, release };
   }
-  // The client asks for the metadata, and then for the records again.
+  // The leader did not answer. This error makes the client refresh its metadata and fetch again.
   const errorCode = errorNumber('NOT_LEADER_OR_FOLLOWER');
   const lost = topics.map(({ topic, topicId, partitions }): FetchableTopicResponse =>
     fetchableTopicResponse({

@@ -25,9 +25,9 @@ import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
 export type Answer<Response> =
   | {
       readonly kind: 'answered';
-      /** Undefined: the client wants none. */
+      /** The broker's response. Undefined if the client wants none (acks=0). */
       readonly response: Response | undefined;
-      /** Call it when the response has been sent, or is not needed. */
+      /** Frees the response's memory. Call it when the response has been sent, or is not needed. */
       readonly release: () => void;
     }
   /** The broker cannot be reached, or is gone. It is unknown whether it has handled the request. */
@@ -63,7 +63,10 @@ export class Forwarding {
     this.#forOthers = link();
   }
 
-  /** `done` is called once, later. The returned function cancels the request; then `done` is not called. */
+  /**
+   * Forwards a request to another broker. `done` is called once, asynchronously, unless the
+   * returned function cancels the request first.
+   */
   ask(
     broker: BrokerId,
     api: KafkaApi,
@@ -176,7 +179,8 @@ export class Forwarding {
         else stream.send(forwardedResponse({ id, message: bytes }));
       });
     } catch (thrown) {
-      // Another version of Relevo, or a client that sends what the broker in front could not check.
+      // The forwarding broker runs another version of Relevo, or the client sent something that the
+      // forwarding broker could not check.
       const facts = { api: apiKey, version, client: clientAddress, reason: messageOf(thrown) };
       this.#deps.logger.warn('a forwarded request cannot be served', facts);
       close();

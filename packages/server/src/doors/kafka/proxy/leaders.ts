@@ -13,7 +13,10 @@ export const splitPartitions = <Topic extends { readonly partitions: readonly un
     (topic, partitions) => ({ ...topic, partitions }),
   );
 
-/** `withOnly` makes a topic that has only some of its partitions. */
+/**
+ * Splits the topics of a request by the broker that each partition goes to. `withOnly` copies a
+ * topic with only the given partitions.
+ */
 export function splitTopics<Topic, Partition>(
   topics: readonly Topic[],
   partitionsOf: (topic: Topic) => readonly Partition[],

@@ -1,11 +1,14 @@
-/** APIs for settings name brokers by their ids. Clients of `kafka.proxy` know this broker under another one. */
+/**
+ * Translates between this broker's real id and the id that clients of `kafka.proxy` know, in the
+ * APIs that describe and alter settings.
+ */
 import type { BrokerId } from '@relevo/base/ids';
 import type { KafkaApi } from '../api.ts';
 import { RESOURCE } from '../config-entries.ts';
 import type { Resource } from '../config-resources.ts';
 import { serving } from './ask.ts';
 
-/** DescribeConfigs, AlterConfigs, IncrementalAlterConfigs. */
+/** The API keys of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
 const OF_SETTINGS: ReadonlySet<number> = new Set([32, 33, 44]);
 /** Types of resources whose names are ids of brokers. */
 const BROKER_TYPES: ReadonlySet<number> = new Set([RESOURCE.broker, RESOURCE.brokerLogger]);
@@ -13,7 +16,7 @@ const BROKER_TYPES: ReadonlySet<number> = new Set([RESOURCE.broker, RESOURCE.bro
 interface SettingsRequest {
   readonly resources: readonly Resource[];
 }
-/** The responses of the three APIs have one of these lists. */
+/** A response to DescribeConfigs (`results`) or to (Incremental)AlterConfigs (`responses`). */
 interface SettingsResponse {
   readonly results?: readonly Resource[];
   readonly responses?: readonly Resource[];
@@ -26,7 +29,7 @@ export function withOwnName(api: KafkaApi, brokerId: BrokerId): KafkaApi | undef
     const own = String(brokerId);
     const resources = request.resources.map((one) => renamed(one, told, own));
     api.serve({ ...request, resources }, call, (answer) => {
-      // The APIs have this type.
+      // The cast is safe, because only the three APIs in `OF_SETTINGS` get here.
       const { results, responses, ...rest } = answer as SettingsResponse;
       respond({
         ...rest,

@@ -1,6 +1,7 @@
 /**
- * Produce through `kafka.proxy`. Batches of a partition stay in order: as long as a broker has not answered all of them,
- * it also gets the next ones, even if another one leads by now. It refuses them, and the client repeats them in order.
+ * Produce through `kafka.proxy`. To keep a partition's batches in order, a broker that has
+ * unanswered batches also gets the next ones, even if leadership has moved. The old leader refuses
+ * them, and the client retries them in order.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -29,7 +30,7 @@ const PRODUCE = 0;
 /** Batches share a message to another broker up to this size. */
 const MESSAGE_BYTES_AIM = 8 * 1024 * 1024;
 
-/** Where the unanswered batches of a partition are. */
+/** The broker to which a partition's unanswered batches were sent, and how many there are. */
 interface Place {
   readonly broker: BrokerId;
   batches: number;
@@ -92,7 +93,10 @@ class ProxiedProduce {
     this.#settled();
   }
 
-  /** No broker accepts a larger batch, and it may not fit into a message to one. */
+  /**
+   * Refuses batches above the cluster's size limit, and returns the rest. No broker would accept
+   * such a batch, and it may be too large to forward.
+   */
   #withoutTooLarge(): readonly TopicProduceData[] {
     const { topicData } = this.#request;
     const { bytes, advice } = this.#context.routing.batchLimit;
@@ -206,7 +210,7 @@ const refused = (
     }),
   );
 
-/** Several batches may be too much for one message between brokers. */
+/** Splits the batches for one broker into messages of about `MESSAGE_BYTES_AIM` at most. */
 function inMessages(topics: readonly TopicProduceData[]): readonly (readonly TopicProduceData[])[] {
   const messages: TopicProduceData[][] = [];
   let room = 0;

@@ -9,10 +9,11 @@
  *     session here           78 79: `shares-of-leaders.ts` gets the records
  *     here                   the others, because every broker can answer them
  *
- * `Routing` keeps here what this broker refuses. The other brokers get the Caller, and check it
- * again: only they check the topics that a pattern matches, and those of 28.
+ * The numbers are API keys. `Routing` does not forward what this broker refuses to authorize. The
+ * other brokers get the Caller and authorize it again; only they check the topics that a pattern
+ * matches, and those of TxnOffsetCommit (28).
  *
- * Nothing is repeated here: errors reach the client, and it tries again.
+ * The proxy never retries: errors reach the client, which does.
  */
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { FetchBudget } from '../../../services/core/fetch-budget.ts';
@@ -37,7 +38,7 @@ export interface ProxyDeps {
   readonly forwarding: Pick<Forwarding, 'ask'>;
 }
 
-/** The APIs for such clients. `direct`: those for clients that connect to each broker. */
+/** Builds the APIs for clients of `kafka.proxy` by wrapping the ordinary ones in `direct`. */
 export function proxiedApis(
   direct: ReadonlyMap<number, KafkaApi>,
   deps: ProxyDeps,

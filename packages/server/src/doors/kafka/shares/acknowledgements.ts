@@ -6,7 +6,7 @@ import type {
 } from '@relevo/kafka/gen/share-acknowledge-request';
 import type { ShareRequest } from '../../../services/queues/share-sessions.ts';
 
-/** By their numbers. */
+/** The acknowledge types, indexed by their numbers in Kafka's protocol. */
 const TYPES = ['gap', 'accept', 'release', 'reject', 'renew'] as const;
 
 export const shareRequestOf = (request: ShareAcknowledgeRequest): ShareRequest => ({
@@ -22,7 +22,7 @@ export const shareRequestOf = (request: ShareAcknowledgeRequest): ShareRequest =
   ),
 });
 
-/** Why they are invalid; undefined: they are valid. */
+/** Returns why the acknowledgement batches are invalid, or undefined if they are valid. */
 function validate(batches: readonly AcknowledgementBatch[], mayRenew: boolean): string | undefined {
   let next = 0;
   for (const { firstOffset, lastOffset, acknowledgeTypes: types } of batches) {
@@ -43,7 +43,7 @@ function validate(batches: readonly AcknowledgementBatch[], mayRenew: boolean): 
   return undefined;
 }
 
-/** Neighbours of the same type become one range. */
+/** Converts a batch to offset ranges, merging adjacent offsets with the same acknowledge type. */
 function rangesOf(batch: AcknowledgementBatch): Acknowledgement[] {
   const types = batch.acknowledgeTypes;
   const ranges: Acknowledgement[] = [];

@@ -27,7 +27,10 @@ export const partitionError = (refusal: Refusal | undefined): PartitionError =>
     ? { errorCode: 0, errorMessage: null }
     : { errorCode: errorNumber(refusal.code), errorMessage: shortened(refusal.message) };
 
-/** Kafka's share consumer throws if a fetch fails with a code that it does not expect. */
+/**
+ * The retriable errors that ShareFetch passes on unchanged. Kafka's share consumer throws if a
+ * fetch fails with a code that it does not expect.
+ */
 const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'CORRUPT_MESSAGE',
   'STORAGE_ERROR',
@@ -35,7 +38,10 @@ const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'UNKNOWN_TOPIC_OR_PARTITION',
 ]);
 
-/** Other errors that pass by themselves make the client look for the leader and try again. */
+/**
+ * A partition's error for ShareFetch. Retriable errors that the client does not expect become
+ * NOT_LEADER_OR_FOLLOWER, which makes it look up the leader and retry.
+ */
 export function fetchError({ code, message }: Refusal): PartitionError {
   const isReplaced = ERRORS[code].retriable && !EXPECTED.has(code);
   return partitionError({ code: isReplaced ? 'NOT_LEADER_OR_FOLLOWER' : code, message });
@@ -56,7 +62,10 @@ interface ByTopic<Data> {
 
 const NO_HINT: LeaderIdAndEpoch = { leaderId: -1, leaderEpoch: -1 };
 
-/** A refused partition names its leader, if that is another broker which the client can reach (KIP-951). */
+/**
+ * Groups the partitions of a response by topic. A refused partition names its leader, if that is
+ * another broker which the client can reach (KIP-951).
+ */
 export function byTopic<Data>(
   { endpoints, brokerId }: ShareApiDeps,
   { caller, client }: KafkaCall,
