@@ -55,17 +55,17 @@ export interface OpenedBatch {
 
 export interface CompactionRules {
   readonly map: OffsetMap;
-  /** The map has the keys of the records from here … */
+  /** The first offset of the records whose keys are in `map`. */
   readonly from: number;
-  /** … up to, but not including, this offset. It may be within a batch. */
+  /** The offset after the last record whose key is in `map`. It may be within a batch. */
   readonly upTo: number;
   readonly nowMs: number;
   readonly deleteRetentionMs: number;
-  /** Whether tombstones may be removed when their time is over. */
+  /** Whether tombstones may be removed once their delete horizon has passed. */
   readonly dropsTombstones: boolean;
   /** Called for each batch with tombstones that a pass from `horizonMs` on can remove. */
   readonly onTombstonesKept: (horizonMs: number) => void;
-  /** Called for each tombstone that is removed because its time is over. */
+  /** Called for each tombstone that is removed because its delete horizon has passed. */
   readonly onTombstoneExpired: (offset: number) => void;
 }
 
@@ -93,20 +93,23 @@ export function* noteKeys(
 
 export interface SomeRecords {
   readonly kind: 'some';
-  /** Room for a header, and the uncompressed records. */
+  /** Space for a batch header, followed by the remaining records, uncompressed. */
   readonly batch: Uint8Array;
   readonly count: number;
   readonly maxTimestamp: number;
-  /** Set if the timestamps are relative to it. */
+  /**
+   * The batch's new delete horizon, if it gets one. The records' timestamps are then relative to
+   * it.
+   */
   readonly deleteHorizonMs: number | undefined;
 }
 
-/** What is left of the records of a batch. */
+/** What compaction has left of the records of a batch. */
 export type LeftRecords = { readonly kind: 'all' | 'none' } | SomeRecords;
 
 /**
- * Memory for the records that are left of a batch. It is used again for the next batch but one, so
- * that these can be compressed meanwhile.
+ * Two alternating buffers for the records that compaction keeps of a batch, so that one batch can
+ * be compressed while the next is prepared.
  */
 export class Scratch {
   #next: Uint8Array = new Uint8Array(0);
@@ -152,7 +155,8 @@ export function* compactRecords(
   }
   if (count === 0) return { kind: 'none' };
   if (hasTombstone && horizonMs !== undefined && !isOver) rules.onTombstonesKept(horizonMs);
-  // Only now are the older records of these keys removed.
+  // This pass removes the older records of the tombstones' keys, so `delete.retention.ms` counts
+  // from now.
   if (hasTombstone && isNew && header.nextOffset <= rules.upTo) {
     const deleteHorizonMs = newHorizon(rules);
     rules.onTombstonesKept(deleteHorizonMs);
@@ -166,8 +170,9 @@ export function* compactRecords(
 }
 
 /**
- * A marker whose transaction has no batches left expires like a tombstone. `isListed`: the index of
- * aborted transactions still has it, and Kafka's consumers need the marker to see where that ends.
+ * Compacts a marker whose transaction has no batches left: it expires like a tombstone. It stays
+ * while `isListed`, that is, while the index of aborted transactions has it, because Kafka's
+ * consumers need the marker to see where that transaction ends.
  */
 export function* compactMarker(
   batch: OpenedBatch,
@@ -178,7 +183,8 @@ export function* compactMarker(
   const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs;
   if (isOver && rules.dropsTombstones && !isListed) return { kind: 'none' };
   const deleteHorizonMs = horizonMs ?? newHorizon(rules);
-  // An overdue marker that is listed must not cause pass after pass.
+  // An expired marker that stays for the index of aborted transactions is not reported, or it would
+  // cause one compaction pass after another.
   if (!isOver || !isListed) rules.onTombstonesKept(deleteHorizonMs);
   if (horizonMs !== undefined) return { kind: 'all' };
   const { recordCount: count, maxTimestamp } = batch.header;
@@ -186,17 +192,26 @@ export function* compactMarker(
   return { kind: 'some', batch: changed, count, maxTimestamp, deleteHorizonMs };
 }
 
-/** Its delta to any timestamp must be exact. */
+/**
+ * The delete horizon for tombstones that are compacted now. It is capped, so that its delta to any
+ * record timestamp is exact.
+ */
 const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
   Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MIN_MS + 2 ** 52);
 
 const horizonOf = ({ attributes, baseTimestamp }: BatchHeader): number | undefined =>
   (attributes & DELETE_HORIZON_BIT) === 0 ? undefined : baseTimestamp;
 
-/** `gone`: a later record has its key. `expired`: a tombstone whose time is over. */
+/**
+ * What compaction does with a record. `gone`: a later record has its key. `expired`: a tombstone
+ * whose time is over.
+ */
 type Outcome = 'gone' | 'expired' | 'stays';
 
-/** `isOver`: tombstones in this batch have stayed long enough. */
+/**
+ * Decides whether the cursor's current record stays. `isOver`: tombstones in this batch have stayed
+ * long enough.
+ */
 function outcomeOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver: boolean): Outcome {
   const { offset, keyAt, keyLength } = cursor;
   if (offset >= upTo) return 'stays';
@@ -220,7 +235,10 @@ function copyRuns(from: Uint8Array, runs: readonly number[], to: Uint8Array): vo
   }
 }
 
-/** Like `SomeRecords.batch`: the records of the runs, with timestamps relative to `baseTimestamp`. */
+/**
+ * Encodes the records within `runs` (pairs of start and end position) with timestamps relative to
+ * `baseTimestamp`. The result begins with space for a header, like `SomeRecords.batch`.
+ */
 export function* withBaseTimestamp(
   batch: OpenedBatch,
   runs: readonly number[],
@@ -244,7 +262,10 @@ export function* withBaseTimestamp(
   return writer.written();
 }
 
-/** The batch with other records. `compressed`: they were compressed like the old ones. */
+/**
+ * Builds a batch from the header of `batch` and the records that are `left`. `compressed`: those
+ * records, compressed with the batch's codec, if it has one.
+ */
 export function withRecords(
   batch: Uint8Array,
   left: SomeRecords,
@@ -264,7 +285,9 @@ export function withRecords(
   return finished(bytes, left.count, left.maxTimestamp, crc32c);
 }
 
-/** Only the header of a batch, for what must stay although all records are gone. */
+/**
+ * Reduces a batch to its header, for a batch that must stay although all its records are removed.
+ */
 export function withoutRecords(
   batch: Uint8Array,
   { attributes, maxTimestamp }: BatchHeader,

@@ -22,24 +22,33 @@ export class CompactedTransactions {
     this.#index = index;
   }
 
-  /** Call it before `isAborted` is asked about these batches. */
+  /**
+   * Looks up the aborted transactions that overlap these batches. Call it before asking `isAborted`
+   * about them.
+   */
   prepare(piece: readonly { readonly header: BatchHeader }[]): void {
     const from = piece[0]?.header.baseOffset ?? 0;
     const to = piece.at(-1)?.header.nextOffset ?? 0;
     this.#filter = new BatchFilter(this.#index.between(from, to));
   }
 
-  /** Whether the index lists the transaction of this batch or marker. */
+  /** Whether the index of aborted transactions lists the transaction of this batch or marker. */
   isAborted(header: BatchHeader): boolean {
     return this.#filter.isAborted(header);
   }
 
-  /** Call it for each batch that stays, in order, from the start of the log on. */
+  /**
+   * Notes which transactions still have a batch after compaction. Call it for each batch that
+   * stays, in order, from the start of the log on.
+   */
   kept({ isTransactional, isControl, producerId }: BatchHeader): void {
     if (isTransactional && !isControl) this.#withBatches.add(producerId);
   }
 
-  /** Call it for each marker. True if a batch of its transaction stays. */
+  /**
+   * Call it for each marker. Returns whether a batch of the marker's transaction stays, so that the
+   * marker must stay too.
+   */
   end({ producerId }: BatchHeader): boolean {
     return this.#withBatches.delete(producerId) && !isMutated('needed-markers-compacted');
   }

@@ -68,15 +68,15 @@ export interface CompactionHost extends ScrubHost {
   roll(): void;
   /** Segments were replaced: running reads must start again. */
   replaced(): void;
-  /** See `LogCheckpoints`. */
+  /** Forgets the aborted transactions below `offset`; see `LogCheckpoints`. */
   dropAbortedBelow(offset: Offset): void;
 }
 
 export interface CompactionTools {
   readonly codecs: CompressionCodecs;
-  /** 16 random bytes, different for each pass. */
+  /** The secret for the digests of record keys: 16 random bytes, different for each pass. */
   readonly secret: Uint8Array;
-  /** The most memory for the offsets of keys. */
+  /** The memory limit for the map from keys to their latest offsets. */
   readonly mapBytes: number;
   readonly nowMs: number;
   /**
@@ -86,29 +86,41 @@ export interface CompactionTools {
   readonly dropsTombstones: boolean;
 }
 
-/** What was done since the last piece. */
+/** The I/O that a compaction pass has done since it last yielded. */
 export interface CompactedPiece {
   readonly bytesRead: number;
   readonly bytesWritten: number;
 }
 
 export type PassEnd =
-  /** `upTo`: the end of the compacted part. Below the end of the dirt if there were too many keys. */
+  /**
+   * The pass is complete. `upTo` is the end of the compacted part, which is lower than planned if
+   * the keys did not all fit into the map.
+   */
   | { readonly kind: 'done'; readonly upTo: Offset; readonly bytes: number; readonly left: number }
   /** The log was truncated, closed or shortened. Segments that were replaced already stay so. */
   | { readonly kind: 'interrupted' }
-  /** The log itself is unchanged. */
+  /** The pass has failed. The failure itself has not changed the log. */
   | { readonly kind: 'failed'; readonly why: string };
 
 /** How a pass hands over its results. */
 interface PassResults {
-  /** Returns the new generation of the log; undefined: nothing was replaced. */
+  /**
+   * Replaces the `old` segments with the compacted file. Returns the log's new generation, or
+   * undefined if nothing was replaced.
+   */
   replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined>;
-  /** `horizonMs`: when the first of the remaining tombstones can go; Infinity: there are none. */
+  /**
+   * Called when the pass is complete. `horizonMs`: when the first of the remaining tombstones can
+   * go; Infinity: there are none.
+   */
   done(horizonMs: number): void;
 }
 
-/** What is written if a batch must stay. A marker always stays whole. */
+/**
+ * What is written for a batch that must stay although its records can go: its header or, for a
+ * marker, the whole batch.
+ */
 interface Remnant {
   readonly header: BatchHeader;
   readonly bytes: Uint8Array;
@@ -149,7 +161,7 @@ export class CompactionPass {
     this.#generation = host.generation();
   }
 
-  /** The share of the map that is in use, from 0 to 1. */
+  /** The share of the map of keys that is in use, from 0 to 1. */
   get mapShare(): number {
     return this.#map.size / this.#map.capacity;
   }
@@ -220,7 +232,7 @@ export class CompactionPass {
     return { kind: 'done', upTo, bytes, left };
   }
 
-  /** The log is as it was when the pass began, except for what the pass did. */
+  /** Whether the log is as it was when the pass began, except for what the pass did. */
   #isCurrent(): boolean {
     const { health } = this.#host;
     return health.state === 'online' && this.#host.generation() === this.#generation;
@@ -232,14 +244,18 @@ export class CompactionPass {
 
   #beginPiece(segment: Segment, piece: readonly { readonly header: BatchHeader }[]): void {
     this.#assertCurrent();
-    // Retention has deleted it, and the index no longer says which of its batches are aborted.
+    // If retention has deleted the segment, the transaction index no longer says which of its
+    // batches are aborted.
     if (segment.isRemoved) throw new Interruption();
     this.#transactions.prepare(piece);
   }
 
   // ------------------------------------------------------------------------------ the keys
 
-  /** Returns the offset up to which all keys are in the map. */
+  /**
+   * Fills the map with the latest offset of each key. Returns the offset up to which all keys are
+   * in the map.
+   */
   async *#noteKeys(segments: readonly Segment[]): Pieces<Offset> {
     const { from, upTo } = this.#dirt;
     let end = from;
@@ -259,7 +275,8 @@ export class CompactionPass {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
-              // A batch with more keys than fit into the map is compacted as far as they do.
+              // The map is full, so the pass ends before this batch. If it is the first batch, it
+              // is compacted as far as its keys fit.
               if (next.value !== undefined) return end > from ? end : next.value;
             }
             end = header.nextOffset;
@@ -312,7 +329,7 @@ export class CompactionPass {
     }
   }
 
-  /** Ignores errors: the next start removes the file too. */
+  /** Removes the temporary file. Ignores disk errors: the next start removes the file too. */
   #discard(file: CompactedFile): void {
     try {
       file.discard();
@@ -329,7 +346,10 @@ export class CompactionPass {
       file.add(bytes);
       this.#transactions.kept(header);
     };
-    /** The last batch, if its records are gone. */
+    /**
+     * The previous batch, if all its records were removed. It is kept after all if it ends a leader
+     * epoch or the segment.
+     */
     let dropped: Remnant | undefined;
     const stored = this.#read(segment, isCompacted);
     try {
@@ -404,7 +424,7 @@ export class CompactionPass {
   }
 
   #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): SegmentBatches {
-    // Retention has deleted it.
+    // Retention may have deleted the segment since the pass began.
     if (segment.isRemoved) throw new Interruption();
     this.#reading = segment;
     const { disk } = this.#host.deps;

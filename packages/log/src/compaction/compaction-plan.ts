@@ -20,9 +20,9 @@ export interface Dirt {
   /** Bytes that were compacted before, and bytes that were not. */
   readonly cleanBytes: number;
   readonly dirtyBytes: number;
-  /** From 0 to 1. */
+  /** The share of `dirtyBytes` in the clean and dirty bytes together, from 0 to 1. */
   readonly dirtyShare: number;
-  /** The time of the first new batch; undefined if nothing is new. */
+  /** The timestamp of the first batch that waits for compaction; undefined if there is none. */
   readonly oldestMs: number | undefined;
   /** The oldest new records have waited for `max.compaction.lag.ms`. */
   readonly isOverdue: boolean;
@@ -34,9 +34,9 @@ export interface Dirt {
 
 export interface CompactionLimits {
   readonly config: LogConfig;
-  /** Everything below was compacted before. */
+  /** Everything below this offset was compacted before. */
   readonly compactedTo: Offset;
-  /** Segments that end above it stay as they are. */
+  /** Segments that end above this offset are not compacted. */
   readonly end: Offset;
   /** When the first tombstone in the compacted part can go. */
   readonly horizonMs: number;
@@ -65,7 +65,8 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
   const isOverdue = oldestMs !== undefined && nowMs - oldestMs >= config.maxCompactionLagMs;
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
   const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
-  // New records wait until they are due. Otherwise their tombstones would cause pass after pass.
+  // A pass that only removes tombstones leaves out the uncompacted records until they are due.
+  // Otherwise their tombstones would cause one pass after another.
   if (areTombstonesDue && !isDue) upTo = from;
   return {
     from,
@@ -85,7 +86,7 @@ function isTooYoung(segment: Segment, { minCompactionLagMs }: LogConfig, nowMs: 
   return segment.endsMs(nowMs) > nowMs - minCompactionLagMs;
 }
 
-/** Small neighbouring segments become one. */
+/** Groups neighbouring segments that are small enough to be compacted into one. */
 export function groupSegments(
   segments: readonly Segment[],
   segmentBytes: number,

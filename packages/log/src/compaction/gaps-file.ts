@@ -55,7 +55,7 @@ export class GapsFile {
     health.assertOnline();
     await files.make('urgent');
     health.assertOnline();
-    // A truncation in the meantime may have kept a young log from getting its own files.
+    // A truncation in the meantime may have kept a journal-backed log from getting its own files.
     files.makeNow();
     this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();
@@ -73,7 +73,7 @@ export class GapsFile {
       if (isDiskError(error, 'FULL')) throw noRoomFor(path, error);
       throw health.fail('could not write compaction-checkpoint', error);
     }
-    // The log was truncated in the meantime.
+    // If a truncation has reset `compactedTo` in the meantime, the file must be written again.
     if (!isCurrent()) await this.#write();
     this.gaps.raise(limits);
   }

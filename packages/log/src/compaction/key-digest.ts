@@ -47,7 +47,8 @@ export class KeyDigest {
     let D = K1 ^ 0x74656462;
     const { digest } = this;
     const length = to - from;
-    // Words of 8 bytes, the last one with the length; then each half of the result.
+    // One step per 8-byte word of the input, the last of which includes the length. Then one step
+    // for each half of the result.
     const last = length >>> 3;
     for (let step = 0; step <= last + 2; step++) {
       let low = 0;

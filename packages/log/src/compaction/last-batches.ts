@@ -26,7 +26,10 @@ export class LastBatches {
     this.#end = end;
   }
 
-  /** Call it for all batches from some offset up to the end, in order. */
+  /**
+   * Tracks the last batches and the last marker of each producer. Call it for all batches from some
+   * offset up to the end, in order.
+   */
   note(batch: Batch): void {
     const { producerId, isControl, lastOffset } = batch;
     // Bounds the maps: the state has a limited number of producers.
@@ -38,11 +41,14 @@ export class LastBatches {
     else if (offsets.push(lastOffset) > REMEMBERED_BATCHES) offsets.shift();
   }
 
-  /** May return true for more batches, if a producer has few new ones. */
+  /**
+   * Whether compaction must keep the batch for the producer state. It may also return true for
+   * older batches, if few of the producer's batches were noted in this pass.
+   */
   has(batch: Batch): boolean {
     const { producerId, isControl, lastOffset } = batch;
     const entry = producerId === NO_PRODUCER_ID ? undefined : this.#producers.entryOf(producerId);
-    // The producer has expired.
+    // Nothing is kept for a batch without a producer, or whose producer has expired.
     if (entry === undefined) return false;
     const { batches, marker } = entry;
     const markerOffset = marker?.offset ?? 0;

@@ -29,7 +29,7 @@ const NO_PACE = { yieldIfDue: (): undefined => undefined };
 
 export class LogCompaction {
   readonly #host: CompactionHost;
-  /** Their records are in the segment before them, but their files still exist. */
+  /** Segments that were merged into a compacted one, but whose files still exist. */
   #leftover: Segment[] = [];
   /** When the first tombstone can go. Undefined: there was no pass since the log was opened. */
   #horizonMs: number | undefined;
@@ -40,25 +40,31 @@ export class LogCompaction {
     this.#host = host;
   }
 
-  /** Compaction, here or on a leader that this log was copied from, may have removed markers below it. */
+  /**
+   * Compaction, here or on a leader that this log was copied from, may have removed markers below
+   * this offset.
+   */
   get markersRemovedBelow(): Offset {
     return this.#host.gapsFile.gaps.markersRemovedBelow;
   }
 
-  /** The same for expired tombstones. */
+  /** Compaction may have removed expired tombstones below this offset. */
   get tombstonesRemovedBelow(): Offset {
     return this.#host.gapsFile.gaps.tombstonesRemovedBelow;
   }
 
-  /** Segments that end above it must keep their batches: after a crash, they must look as they were synced. */
+  /**
+   * Only segments that end at or below this offset may be rewritten with other batches. After a
+   * crash, later ones must look as they were synced.
+   */
   get changeableBelow(): Offset {
     const { syncedSegment, recoveryPoint } = this.#host;
     return Math.min(syncedSegment.offset ?? 0, recoveryPoint.durableOffset) as Offset;
   }
 
   /**
-   * What could be compacted. Compaction stops at the last stable offset.
-   * Throws a LogError if the log is not online.
+   * Finds the part of the log that could be compacted now. Compaction stops at the last stable
+   * offset. Throws a LogError if the log is not online.
    */
   dirt(highWatermark: Offset, nowMs: number): Dirt {
     const { segments, gapsFile, config } = this.#host;
@@ -67,7 +73,8 @@ export class LogCompaction {
     const end = Math.min(stable, this.changeableBelow) as Offset;
     const { compactedTo } = gapsFile.gaps;
     this.#firstLookMs ??= nowMs;
-    // Passes of an earlier run may have left tombstones. By then their time is over.
+    // Passes from before the log was opened may have left tombstones. They have all expired
+    // `delete.retention.ms` after the first call of this method.
     const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
     return this.#host.health.reading(() =>
       findDirt(segments.all, { config: config(), compactedTo, end, horizonMs, nowMs }),
@@ -85,12 +92,14 @@ export class LogCompaction {
     const beginsMs = this.#host.health.reading(() => active.beginsMs(nowMs));
     if (nowMs - beginsMs < maxCompactionLagMs) return;
     this.#host.roll();
-    // Compaction waits until the new segment is synced, and no append may follow. If the sync
-    // fails, the log goes offline and reports it.
+    // Sync now: compaction waits until the new segment is synced, and there may be no further
+    // append that causes a sync. If the sync fails, the log goes offline and reports it.
     this.#host.sync().catch(() => undefined);
   }
 
-  /** Begins a pass over `dirt`. One at a time. */
+  /**
+   * Begins a compaction pass over the part that `dirt` describes. Only one pass may run at a time.
+   */
   begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
     return new CompactionPass(this.#host, dirt, tools, {
       replace: (old, by) => this.replace(old, by),
@@ -118,9 +127,10 @@ export class LogCompaction {
   }
 
   /**
-   * Steps 2 to 4. Returns the new generation of the log; undefined, and nothing is replaced, if the
-   * log was closed, truncated or shortened in the meantime. A repair uses it too: if both try at
-   * once, the second one gets undefined.
+   * Replaces the `old` segments with the new file (steps 2 to 4 at the top of this file), and
+   * returns the log's new generation. Returns undefined and replaces nothing if the log was closed,
+   * truncated or shortened in the meantime. Repairs use it too: the second of two concurrent calls
+   * gets undefined.
    */
   async replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
     if (this.#isReplacing) return undefined;
@@ -150,7 +160,8 @@ export class LogCompaction {
     if (!isCurrent()) return undefined;
 
     const compacted = segments.compacted(first.baseOffset);
-    // If it were open, its space would be freed when it is closed, which blocks.
+    // Close the old file before the rename replaces it. Otherwise a later close would free its
+    // space, which blocks.
     first.close();
     deps.disk.rename(by.path, first.path(LOG_SUFFIX));
     compacted.adoptCompacted(by, end);

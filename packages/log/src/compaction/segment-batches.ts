@@ -25,12 +25,12 @@ export interface StoredBatchView {
 export interface SegmentBatchesOptions extends BatchCheck {
   readonly disk: Disk;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
-  /** The batches that the caller will open. */
+  /** Tells which batches the caller will `open`, so that they can be decompressed ahead. */
   readonly isOpened: (header: BatchHeader) => boolean;
 }
 
 interface Opening {
-  /** The index in the piece. */
+  /** The index of the batch among those that `next` has last returned. */
   readonly at: number;
   readonly batch: Promise<OpenedBatch>;
   readonly hold: Hold;
@@ -52,7 +52,10 @@ export class SegmentBatches {
   #opened: Opening | undefined;
   #ahead: Opening | undefined;
 
-  /** Opens the file by its name, so that readers of the log keep theirs. Throws a DiskError. */
+  /**
+   * Opens its own handle of the segment's file, so that readers of the log are not disturbed.
+   * Throws a DiskError.
+   */
   constructor(segment: Segment, options: SegmentBatchesOptions) {
     this.#segment = segment;
     this.#options = options;
@@ -61,7 +64,7 @@ export class SegmentBatches {
     this.#expected = segment.baseOffset;
   }
 
-  /** The size of the last piece. */
+  /** The size of the batches that `next` has last returned. */
   get pieceBytes(): number {
     return this.#pieceBytes;
   }
@@ -91,8 +94,9 @@ export class SegmentBatches {
   }
 
   /**
-   * The batch with this index in the last piece, decompressed, until the next call. The next one is
-   * decompressed in the meantime: only one, because a small batch may become large.
+   * Decompresses the batch with this index in the last result of `next`. It is valid until the next
+   * call. The following batch is decompressed in the meantime: only one, because a small batch may
+   * become large.
    */
   open(at: number): OpenedBatch | Promise<OpenedBatch> {
     const batch = defined(this.#piece[at], 'a batch of the piece');
@@ -102,7 +106,8 @@ export class SegmentBatches {
     if (batch.header.compression === 'none') return { ...batch, decompressed: undefined };
     this.#opened = ahead ?? this.#decompress(at, batch);
     return this.#opened.batch.then((opened) => {
-      // Not earlier: the next batch could take the memory for which this one waits.
+      // Start on the next batch only now. Earlier, it could take the memory for which this one
+      // waits.
       const next = this.#piece[at + 1];
       if (next !== undefined && next.header.compression !== 'none') {
         if (this.#options.isOpened(next.header)) this.#ahead = this.#decompress(at + 1, next);
@@ -117,7 +122,7 @@ export class SegmentBatches {
     const batch = this.#options.codecs
       .decompress(header.compression, section, DECOMPRESSED_BYTES_MAX, { hold })
       .then((decompressed) => ({ bytes, header, decompressed }));
-    // If nobody asks for it, its error does not matter.
+    // A batch that is decompressed ahead may never be awaited; then its error does not matter.
     batch.catch(() => undefined);
     return { at, batch, hold };
   }

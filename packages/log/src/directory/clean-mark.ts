@@ -15,7 +15,7 @@ export interface LogEnd {
   readonly endOffset: Offset;
 }
 
-/** Whether the file has this end. */
+/** Tells whether the clean-shutdown file lists this end offset for the log. */
 export type CleanMark = (end: LogEnd) => boolean;
 
 export function writeCleanMark(root: string, disk: Disk, ends: readonly LogEnd[]): Promise<void> {
@@ -25,8 +25,8 @@ export function writeCleanMark(root: string, disk: Disk, ends: readonly LogEnd[]
 }
 
 /**
- * Removes the file; undefined: it was not there. The removal is durable before any log is opened, because the file is only
- * valid for one start.
+ * Reads and removes the clean-shutdown file. Returns undefined if it was not there. The removal is
+ * durable before any log is opened, because the file is only valid for one start.
  */
 export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
   const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
@@ -37,7 +37,10 @@ export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
   return (end) => ends.get(keyOf(end)) === end.endOffset;
 }
 
-/** The ends only shorten a wait, so a damaged file just has none. */
+/**
+ * Reads the log end offsets in the clean-shutdown file. A damaged file counts as having none, which
+ * is safe because they only shorten a wait.
+ */
 function endsIn(path: string, disk: Disk): ReadonlyMap<string, unknown> {
   try {
     const content: unknown = JSON.parse(utf8Decode(readHint(disk, path) ?? new Uint8Array()));

@@ -31,7 +31,7 @@ const NAMES_MAX = 5;
 interface Move {
   readonly from: string;
   readonly to: string;
-  /** Set for partition directories. */
+  /** The topic name, if a partition directory is renamed. */
   readonly topic?: string;
 }
 
@@ -79,7 +79,10 @@ function movesOf(disk: Disk, root: string): Move[] {
   return moves;
 }
 
-/** False if it is a partition directory of a topic that has this name. */
+/**
+ * Whether the directory has the quorum's files of layout 1, and is not a partition of a topic named
+ * `__cluster_metadata`.
+ */
 const isOldQuorum = (disk: Disk, directory: string): boolean =>
   disk.exists(directory) &&
   (readTopicId(disk, directory) === QUORUM_LOG_ID ||

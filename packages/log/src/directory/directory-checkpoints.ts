@@ -16,7 +16,7 @@ export class DirectoryCheckpoints {
     this.#parts = parts;
   }
 
-  /** See `LogDirectory.checkpoint`. */
+  /** Raises the recovery points and writes the checkpoint files; see `LogDirectory.checkpoint`. */
   write(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
     const run = (): Promise<void> => this.#checkpoint(highWatermarks, pace);
     const next = this.#checkpointing.then(run, run);
@@ -24,7 +24,10 @@ export class DirectoryCheckpoints {
     return next;
   }
 
-  /** A failure is reported to the caller that started the checkpoint. */
+  /**
+   * Resolves when the pending checkpoints have ended, and never rejects. A failure is reported to
+   * the caller that started the checkpoint.
+   */
   idle(): Promise<void> {
     return this.#checkpointing.catch(() => undefined);
   }
@@ -47,7 +50,7 @@ export class DirectoryCheckpoints {
     for (const { written } of noted) written();
   }
 
-  /** Writes all files, even if one of them fails. */
+  /** Writes `failed-logs` and the offset checkpoints, even if one of them fails. */
   async writeFiles(): Promise<void> {
     const { failedLogs, offsets } = this.#parts;
     const written = await Promise.allSettled([failedLogs.write(), offsets.write()]);
@@ -55,7 +58,10 @@ export class DirectoryCheckpoints {
   }
 }
 
-/** Only a few at a time, because each has open files and pending syncs. */
+/**
+ * Calls `run` for all items, only a few at a time, because each call has open files and pending
+ * syncs.
+ */
 export async function inBatches<Item>(
   items: readonly Item[],
   run: (item: Item) => Promise<void>,

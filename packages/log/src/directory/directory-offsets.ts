@@ -26,7 +26,10 @@ export class DirectoryOffsets {
     this.logStarts = stored(LOG_STARTS_FILE);
   }
 
-  /** Sets all three offsets at once, because a truncation changes all of them. */
+  /**
+   * Sets the log's recovery point, start offset and high watermark at once, because a truncation
+   * changes all of them.
+   */
   note(name: string, log: PartitionLog, highWatermark: Offset | undefined): LogCheckpoint {
     const noted = log.checkpoint();
     this.recoveryPoints.set(name, noted.recoveryPoint);
@@ -37,7 +40,10 @@ export class DirectoryOffsets {
     return noted;
   }
 
-  /** A new log must not inherit the offsets of a deleted one with the same name. */
+  /**
+   * Durably removes a log from the three checkpoints. A new log must not inherit the offsets of a
+   * deleted one with the same name.
+   */
   forget(name: string): void {
     this.recoveryPoints.forget(name);
     this.highWatermarks.forget(name);

@@ -32,7 +32,7 @@ export interface DirectoryOwner {
   readonly brokerId: BrokerId;
   /** Required for a new directory. Default: the cluster id stored in the directory. */
   readonly clusterId?: string | undefined;
-  /** Used for a new directory and for each start. */
+  /** Generates the id of a new data directory, and the id of each start (incarnation). */
   readonly newDirectoryId: () => Uuid;
 }
 
@@ -112,7 +112,10 @@ export function listPartitions(root: string, disk: Disk): PartitionDirectory[] {
   return found;
 }
 
-/** True if the directory cannot be read: the error then appears when its log is opened. */
+/**
+ * Whether the directory has a segment file. True if the directory cannot be read: the error then
+ * appears when its log is opened.
+ */
 function holdsSegments(disk: Disk, directory: string): boolean {
   try {
     return disk.list(directory).some(({ name }) => name.endsWith(LOG_SUFFIX));

@@ -48,23 +48,25 @@ import {
 } from '../files/partition-directory.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 
-/** Exists once any log has had records. */
+/** The file that lists the logs with durable records. It exists once any log has had records. */
 export const DURABLE_LOGS_FILE = 'durable-logs';
 
-/** For an unknown topic id. It matches any. */
+/** Stands for an unknown topic id in `durable-logs`. It matches any id. */
 const UNKNOWN_ID = '-';
 
 /** A log that had durable records and is missing. */
 export interface LostLog {
-  /** `orders-3` */
+  /** The partition name, such as `orders-3`. */
   readonly name: string;
-  /** The name, not the path, under which it can be restored. */
+  /** The directory name, not the path, under which the log can be restored. */
   readonly directory: string;
   readonly topic: string;
   readonly partition: number;
-  /** Undefined if unknown. */
+  /** The log's topic id; undefined if unknown. */
   readonly topicId: Uuid | undefined;
-  /** Everything below was synced, according to the last checkpoint that listed the log. */
+  /**
+   * Everything below this offset was synced, according to the last checkpoint that listed the log.
+   */
   readonly recoveryPoint: Offset | undefined;
 }
 
@@ -72,7 +74,7 @@ interface Note {
   readonly topicId: Uuid | undefined;
   /** The line in the file. */
   readonly line: string;
-  /** Durable once `#durableChanges` reaches this number. */
+  /** The entry is durable once `#durableChanges` reaches this number. */
   readonly change: number;
 }
 
@@ -105,7 +107,8 @@ export class DurableLogs {
     this.#path = `${root}/${DURABLE_LOGS_FILE}`;
     const found = readNotes(disk, root);
     this.#isWritten = found.isWritten;
-    // What came from the recovery points is written with the first change.
+    // Without an intact file, the list was derived from the recovery points. It is written with the
+    // first change.
     if (!found.isWritten && found.notes.size > 0) this.#changes = 1;
     for (const [name, topicId] of found.notes) {
       this.#notes.set(name, { topicId, line: lineOf(name, topicId), change: this.#changes });
@@ -118,7 +121,10 @@ export class DurableLogs {
     return note !== undefined && (note.topicId === undefined || note.topicId === topicId);
   }
 
-  /** The file exists, so a log that it does not list has no durable records. */
+  /**
+   * Whether the file `durable-logs` exists, so that a log that it does not list has no durable
+   * records.
+   */
   get isWritten(): boolean {
     return this.#isWritten;
   }
@@ -143,7 +149,7 @@ export class DurableLogs {
     return this.#commit.request();
   }
 
-  /** Takes effect immediately; durable when this resolves. */
+  /** Removes the log from the list. Takes effect immediately; durable when this resolves. */
   remove(name: string): Promise<void> {
     if (!this.#notes.delete(name)) return Promise.resolve();
     this.#changes++;
@@ -157,7 +163,10 @@ export class DurableLogs {
     return this.#commit.idle();
   }
 
-  /** Call it after the last `note` and `remove`. */
+  /**
+   * Waits for running writes and closes the changes file. Call it after the last `note` and
+   * `remove`.
+   */
   async close(): Promise<void> {
     await this.#commit.idle();
     this.#changesFile?.close();
@@ -205,7 +214,7 @@ export class DurableLogs {
   }
 }
 
-/** Empty if the name is not a partition name. */
+/** The log's line in `durable-logs`. Empty if the name is not a partition name. */
 function lineOf(name: string, topicId: Uuid | undefined): string {
   const parsed = parsePartitionName(name);
   if (parsed === undefined) return '';
@@ -213,8 +222,8 @@ function lineOf(name: string, topicId: Uuid | undefined): string {
 }
 
 /**
- * Returns the logs that are missing from the data directory `root`. Read-only. `journalBacked`: the logs in
- * the journal, which need no directory.
+ * Returns the logs that are missing from the data directory `root`. Read-only. `journalBackedIdOf`
+ * returns the topic id of a log that is only in the journal, and so needs no directory.
  */
 export function lostLogs(
   disk: Disk,
@@ -260,9 +269,9 @@ function isEmpty(disk: Disk, directory: string): boolean {
   }
 }
 
-/** The entry for the log in `directory`; undefined if it is not listed. */
+/** A log's entry in `durable-logs`. `notedLog` returns undefined for a log that is not listed. */
 export interface NotedLog {
-  /** Undefined if unknown. */
+  /** The log's topic id; undefined if unknown. */
   readonly topicId?: Uuid | undefined;
 }
 
@@ -321,7 +330,10 @@ const NOTHING = new Uint8Array(0);
 const readRecoveryPoints = (disk: Disk, root: string): Map<string, Offset> =>
   readOffsets(disk, `${root}/${RECOVERY_POINTS_FILE}`).offsets ?? new Map<string, Offset>();
 
-/** Undefined if the file is missing or damaged. */
+/**
+ * Decodes `durable-logs` into topic ids by partition name. Undefined if the file is missing or
+ * damaged.
+ */
 function decodeNotes(bytes: Uint8Array | undefined): Map<string, Uuid | undefined> | undefined {
   const lines = bytes === undefined ? undefined : decodeCheckpoint(bytes);
   if (lines === undefined) return undefined;

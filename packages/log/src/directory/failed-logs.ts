@@ -49,7 +49,10 @@ export interface FailedLog {
   readonly why: 'failed' | 'other' | 'accepted' | 'cut';
 }
 
-/** By partition name. Undefined if the file is damaged: then any log may have failed. */
+/**
+ * Reads the entries of `failed-logs`, by partition name. Undefined if the file is damaged: then any
+ * log may have failed.
+ */
 export function readFailedLogs(disk: Disk, root: string): Map<string, FailedLog> | undefined {
   const logs = readList(disk, `${root}/${FAILED_LOGS_FILE}`);
   return logs && new Map([...logs, ...draftedFailures(disk, root)]);
@@ -67,13 +70,19 @@ export function writeFailedLogs(
 
 const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
 
-/** A torn draft is ignored: a power cut has also emptied the page cache. */
+/**
+ * The `failed` entries in the temporary file of an unfinished write of `failed-logs`. A torn one is
+ * ignored: the power cut has also emptied the page cache that it warns of.
+ */
 function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
   const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
   return [...(draft ?? [])].filter(([, { why }]) => why === 'failed');
 }
 
-/** An outdated draft would distrust a log that was replaced. Returns whether there was one. */
+/**
+ * Removes the temporary file of `failed-logs`, and returns whether there was one. An outdated one
+ * would mark a log as failed that has since been replaced.
+ */
 function removeDraft(disk: Disk, root: string): boolean {
   const exists = disk.exists(draftPath(root));
   if (exists) disk.remove(draftPath(root));
@@ -165,7 +174,7 @@ export class FailedLogs {
     return log?.topicId === topicId && log.why === 'failed';
   }
 
-  /** Whether the log has a line, whatever the reason. */
+  /** Whether the log is listed in `failed-logs`, whatever the reason. */
   isNoted(name: string, topicId: Uuid): boolean {
     return this.has(name, topicId) || this.#logs.get(name)?.topicId === topicId;
   }
@@ -176,8 +185,8 @@ export class FailedLogs {
   }
 
   /**
-   * Takes effect immediately. The file is written in the background; if that fails, call `write` to
-   * retry.
+   * Lists the log in `failed-logs` with this reason. Takes effect immediately. The file is written
+   * in the background; if that fails, call `write` to retry.
    */
   note(name: string, topicId: Uuid, why: 'failed' | 'other' | 'cut'): void {
     const known = this.#logs.get(name);
@@ -197,8 +206,8 @@ export class FailedLogs {
   }
 
   /**
-   * Removes the line, because the log was replaced or deleted. Takes effect immediately; durable
-   * when this resolves.
+   * Removes a log from `failed-logs`, because it was replaced or deleted. Takes effect immediately;
+   * durable when this resolves.
    */
   remove(name: string): Promise<void> {
     if (!this.#logs.delete(name)) return Promise.resolve();
@@ -207,8 +216,8 @@ export class FailedLogs {
   }
 
   /**
-   * The log is healthy, and the cluster metadata agree. Removes the line, unless it is `failed` or
-   * `cut`.
+   * Call it when the log is healthy and the cluster metadata agree. Removes the log from
+   * `failed-logs`, unless its reason is `failed` or `cut`.
    */
   settled(name: string): void {
     const why = this.#logs.get(name)?.why;
@@ -216,19 +225,24 @@ export class FailedLogs {
     this.removeLater(name);
   }
 
-  /** See `accepted` at the top of this file. */
+  /** Whether an operator has accepted the loss of the log's damaged or missing records. */
   isAccepted(name: string, topicId: Uuid): boolean {
     const log = this.#logs.get(name);
     return log?.topicId === topicId && log.why === 'accepted';
   }
 
-  /** See `cut` at the top of this file. */
+  /**
+   * Whether the log is listed as `cut`: recovery has truncated it, so it may lack synced records.
+   */
   wasTruncated(name: string, topicId: Uuid): boolean {
     const log = this.#logs.get(name);
     return log?.topicId === topicId && log.why === 'cut';
   }
 
-  /** The truncation can do no harm any more. The log keeps a line until `settled`. */
+  /**
+   * Clears the log's `cut` mark, once the truncation by recovery can do no more harm. The log stays
+   * listed until `settled`.
+   */
   clearTruncated(name: string): void {
     const log = this.#logs.get(name);
     if (log?.why !== 'cut') return;
@@ -244,7 +258,9 @@ export class FailedLogs {
     });
   }
 
-  /** Durable when this resolves. Rejects with a DiskError. */
+  /**
+   * Writes pending changes to `failed-logs`. Durable when this resolves. Rejects with a DiskError.
+   */
   write(): Promise<void> {
     return this.isChanged ? this.#commit.request() : this.#commit.idle();
   }
@@ -256,7 +272,7 @@ export class FailedLogs {
     this.#durableChanges = this.#changes;
   }
 
-  /** A step for opening a log: the log is changed only after this is durable. */
+  /** `write` as a step of opening a log, so that the list is durable before the log is changed. */
   writeStep(): Step {
     return { isShort: false, now: () => this.writeNow(), later: () => this.write() };
   }

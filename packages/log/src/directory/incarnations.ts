@@ -20,7 +20,7 @@ import {
 } from '../files/checkpoint-file.ts';
 
 const FILES = ['incarnations', 'incarnations.copy'] as const;
-/** How many starts the files keep. */
+/** How many of the latest broker starts the `incarnations` files keep. */
 const NAMED_MAX = 200;
 
 /** Records a new start durably and returns the latest starts, this one last. */
@@ -44,11 +44,11 @@ export function beginIncarnation(disk: Disk, root: string, id: Uuid): readonly I
 const lastNumber = (starts: readonly Incarnation[]): number =>
   numberOfStart(starts.at(-1) ?? '') ?? 0;
 
-/** Empty if the file is missing or damaged. */
+/** Reads the recorded starts. Empty if the file is missing or damaged. */
 function readIncarnations(disk: Disk, path: string): Incarnation[] {
   const bytes = readHint(disk, path);
   if (bytes === undefined) return [];
-  // Older versions wrote the starts alone.
+  // Older versions wrote only the starts, one per line, without the checkpoint's header and CRC.
   const lines =
     decodeCheckpoint(bytes) ??
     utf8Decode(bytes)

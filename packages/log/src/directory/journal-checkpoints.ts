@@ -7,22 +7,37 @@ import type { FoundLog } from '../journal/journal-reader.ts';
 import { inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
-/** How many young logs get their files per step, and at most after a pause. */
+/**
+ * How many journal-backed logs get their own files per step (one per second). Unused turns add up
+ * to at most `AT_ONCE`.
+ */
 const PER_STEP = 5;
 const AT_ONCE = 100;
-/** Steps that a new log waits, and one whose files could not be created. */
+/**
+ * How many steps (seconds) a new journal-backed log waits for its own files. If they cannot be
+ * created, it waits `RETRY_WAIT` steps.
+ */
 const FIRST_WAIT = 2;
 const RETRY_WAIT = 100;
-/** A log without entries for this many steps is synced, so that a start need not replay it. */
+/**
+ * A log without new journal entries for this many steps (seconds) is synced, so that a start need
+ * not replay it.
+ */
 const IDLE_WAIT = 30;
-/** After this many steps, every log that is still needed should be open. */
+/**
+ * After this many steps (seconds), every log that is still needed should be open. The journal
+ * entries of unopened logs are then replayed anyway.
+ */
 const UNOPENED_WAIT = 300;
-/** Few, because the syncs that producers wait for use the same disk. */
+/**
+ * How many logs sync their journaled records at once. Few, because the syncs that producers wait
+ * for use the same disk.
+ */
 const FLUSHES_AT_A_TIME = 2;
 
 export class JournalCheckpoints {
   readonly #parts: DirectoryParts;
-  /** Young logs, oldest first, with the first step that may create their files. */
+  /** The journal-backed logs, oldest first, with the first step that may create their files. */
   readonly #journalBacked: Map<string, number> = new Map();
   /** Logs from before the start whose replay has failed. */
   readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
@@ -39,7 +54,9 @@ export class JournalCheckpoints {
     this.#journalBacked.set(name, this.#steps + FIRST_WAIT);
   }
 
-  /** If entries may be lost, that is recorded durably first. */
+  /**
+   * Replays a log's journal entries. If some may be lost, `failed-logs` durably records that first.
+   */
   *replay(name: string): Steps<void> {
     const { journal, failedLogs } = this.#parts;
     const mayLack = journal.found.get(name)?.mayLack === true;
@@ -47,7 +64,10 @@ export class JournalCheckpoints {
     yield* journal.replay(name);
   }
 
-  /** Blocking. A log that fails is tried again later, after the others. */
+  /**
+   * Replays the journal entries of up to `max` logs that nobody has opened, blocking. A log whose
+   * replay fails comes last in later calls.
+   */
   replayUnopened(max: number): void {
     const { journal, opening, names } = this.#parts;
     let replayed = 0;
@@ -68,7 +88,10 @@ export class JournalCheckpoints {
     this.#isClosed = true;
   }
 
-  /** See `LogDirectory.flushSome`. */
+  /**
+   * Flushes the logs that are due, and deletes unneeded journal files. Runs every second; see
+   * `LogDirectory.flushSome`.
+   */
   step(isSpaceLow: boolean): void {
     const { journal, logs } = this.#parts;
     if (this.#isClosed) return;

@@ -70,7 +70,7 @@ export interface LogDirectoryOptions extends DirectoryOwner {
   readonly reserveBytes?: number;
   /** How many old segments of all logs are kept open. Default: 256. */
   readonly openSegmentsMax?: number;
-  /** See `Journal`. Default: 32 MiB. */
+  /** The size limit for all journal-backed logs together; see `Journal`. Default: 32 MiB. */
   readonly journalBackedBytesMax?: number | undefined;
 }
 
@@ -89,7 +89,7 @@ export interface OpenLogOptions {
   readonly config: LogConfig;
   readonly nowMs: number;
   readonly onOffline?: (reason: LogError) => void;
-  /** See `PartitionLogDeps`. */
+  /** Decides whether the log stays online when a read finds damage; see `PartitionLogDeps`. */
   readonly continuesAfterDamage?: (damage: LogError) => boolean;
 }
 
@@ -101,13 +101,16 @@ export class LogDirectory {
   readonly incarnations: readonly Incarnation[];
   /** The last shutdown was clean: logs are opened without recovery. */
   readonly wasCleanShutdown: boolean;
-  /** Whether the last shutdown was clean, and was given this end; see `close`. */
+  /**
+   * Tells whether the last shutdown was clean and recorded this end offset for the log; see
+   * `cleanEnds` of `close`.
+   */
   readonly hasCleanEnd: CleanMark;
   /** The partitions found at start-up, opened or not. */
   readonly partitions: readonly PartitionDirectory[];
   /** Logs that had records but no directory at start-up; see `openLog`. */
   readonly lost: readonly LostLog[];
-  /** The owner must call its `check` regularly. */
+  /** Tracks the free space on the disk. The owner must call its `check` regularly. */
   readonly space: FreeSpace;
   readonly names: DirectoryNames;
   readonly #deps: LogDirectoryDeps;
@@ -117,8 +120,9 @@ export class LogDirectory {
   readonly #cache: SegmentCache;
   readonly #writes: WriteCount = new WriteCount();
   /**
-   * Keeps disk threads free for others, above all for the quorum's log. Finishing a log is urgent, so
-   * with thousands of new partitions, the first ones are ready while the last ones still wait.
+   * Limits how many new logs are created or first synced at once, to keep disk threads free, above
+   * all for the quorum's log. Finishing a log has priority, so with thousands of new partitions,
+   * the first ones are ready while the last ones still wait.
    */
   readonly #newLogSlots: Semaphore = new Semaphore(NEW_LOGS_AT_A_TIME);
   readonly #journal: Journal;
@@ -191,7 +195,7 @@ export class LogDirectory {
       else if (stored.mayLack({ ...log, topicId })) this.#failedLogs.note(log.name, topicId, 'cut');
     }
     this.lost = lostLogs(disk, root, (name) => this.#journal.journalBackedId(name));
-    // Include lost logs: an operator may restore them.
+    // Keep the checkpointed offsets of lost logs too: an operator may restore them.
     const found = [...this.partitions, ...this.lost];
     this.#found = new Map(this.partitions.map((each) => [each.name, each]));
     const names = new Set(found.map(({ name }) => name));
@@ -303,7 +307,7 @@ export class LogDirectory {
         directory,
         topic: statedTopic(directoryName, topic),
         makeLater: true,
-        // A log from the journal has no indexes.
+        // A journal-backed log has no index files, so it is recovered even after a clean shutdown.
         cleanShutdown: this.wasCleanShutdown && !isJournalBacked && !acceptsLoss,
         acceptsLoss,
         heldRecords,
@@ -322,7 +326,8 @@ export class LogDirectory {
         syncParent: () => this.#namesSync.request(),
         holdsRecords,
         beginsAt,
-        // The line `accepted` must stay until the log has been opened.
+        // `beforeTruncation` would replace the log's `accepted` line in `failed-logs`, which must
+        // stay until the log has been opened.
         ...(!acceptsLoss && { beforeTruncation }),
         writeFailed,
         ...(onOffline && { onOffline }),
@@ -332,8 +337,8 @@ export class LogDirectory {
     this.#unclean.delete(name);
     this.#logs.set(name, log);
     if (log.logEndOffset > log.localLogStartOffset) {
-      // Only needed after an upgrade from an older version. If it fails, the next append retries
-      // it.
+      // Add the log to `durable-logs`. That is only needed after an upgrade from an older version.
+      // If it fails, the next append retries it.
       holdsRecords().catch((error: unknown) => {
         const facts = { log: name, why: messageOf(error) };
         this.#deps.logger.warn(
@@ -369,7 +374,10 @@ export class LogDirectory {
     this.#failedLogs.note(name, topicId, 'other');
   }
 
-  /** Resolves when the notes so far are durable; see `mustWrite`. Rejects with a DiskError. */
+  /**
+   * Resolves when the changes to `failed-logs` so far are durable; see `mustWrite`. Rejects with a
+   * DiskError.
+   */
   writeNotes(): Promise<void> {
     return this.#failedLogs.write();
   }
@@ -383,8 +391,8 @@ export class LogDirectory {
   }
 
   /**
-   * The cluster metadata say that the log is offline, but this directory has lost that information.
-   * So the log is not trusted any more.
+   * Marks the log as failed, so that it is not trusted any more. Call it if the cluster metadata
+   * say that the log is offline, but this directory has no record of that.
    */
   distrust(name: string, topicId: Uuid): void {
     const isThere =
@@ -393,7 +401,8 @@ export class LogDirectory {
   }
 
   /**
-   * The replica is healthy, and the cluster metadata agree. Removes the line from `noteOffline`.
+   * Call it when the replica is healthy and the cluster metadata agree. Removes what `noteOffline`
+   * has recorded.
    */
   settled(name: string): void {
     this.#failedLogs.settled(name);
@@ -408,8 +417,8 @@ export class LogDirectory {
   }
 
   /**
-   * The log has caught up with the other replicas, or no other replica has more. `wasTruncated` becomes
-   * false.
+   * Call it when the log has caught up with the other replicas, or no other replica has more.
+   * `wasTruncated` becomes false.
    */
   clearTruncated(name: string): void {
     this.#failedLogs.clearTruncated(name);
@@ -420,7 +429,7 @@ export class LogDirectory {
     return this.#durableLogs.has(name, topicId);
   }
 
-  /** Undefined if it is not open. */
+  /** The open log of this partition; undefined if it is not open. */
   log(name: string): PartitionLog | undefined {
     return this.#logs.get(name);
   }
@@ -432,7 +441,10 @@ export class LogDirectory {
     return Math.min(stored, end) as Offset;
   }
 
-  /** The log durably starts there or later. */
+  /**
+   * The local log start offset that is durably checkpointed. Even after a crash, the log starts
+   * there or later.
+   */
   savedStart(name: string): Offset {
     return this.#offsets.logStarts.proof(name) ?? ZERO;
   }
@@ -459,8 +471,8 @@ export class LogDirectory {
   }
 
   /**
-   * From now on the journal takes small appends of all logs, and older programs refuse the
-   * directory. If the disk fails, nothing changes.
+   * Switches the directory to layout 3: the journal then accepts small appends of all logs, and
+   * older versions of Relevo refuse the directory. If the disk fails, nothing changes.
    */
   journalAppends(): void {
     if (this.#properties.layout === JOURNAL_LAYOUT) return;
@@ -475,16 +487,20 @@ export class LogDirectory {
   }
 
   /**
-   * Writes old tails, flushes some logs in the background, and deletes the journal files that none needs. Call it every
-   * second. About a hundred young logs get files soon, thousands only gradually, because that costs
-   * more than writing their records.
+   * Writes appends that have been buffered for some seconds, flushes some logs in the background,
+   * and deletes the journal files that no log needs. Call it every second. About a hundred
+   * journal-backed logs get files soon, thousands only gradually, because that costs more than
+   * writing their records.
    */
   flushSome(pace?: Pace): void {
     void this.#journal.tails.step(this.space.isLow, pace);
     this.#journalCheckpoints.step(this.space.isLow);
   }
 
-  /** There are unwritten changes that are not offsets. */
+  /**
+   * Whether `failed-logs` has unwritten changes, so that a checkpoint is needed even if no offset
+   * has moved.
+   */
   get mustWrite(): boolean {
     return this.#failedLogs.isChanged;
   }
@@ -531,8 +547,8 @@ export class LogDirectory {
   /**
    * Closes all logs and writes the checkpoints. If all logs were closed properly, it also writes
    * the clean-shutdown file, so that the next start needs no recovery. Logs that were found but
-   * never opened do not prevent that after a clean start. Rejects with a DiskError if a file cannot be written.
-   * `cleanEnds`: of the logs that are known to have lost nothing.
+   * never opened do not prevent that after a clean start. Rejects with a DiskError if a file cannot
+   * be written. `cleanEnds`: the end offsets of the logs that are known to have lost nothing.
    */
   async close(highWatermarks: PartitionOffsets, cleanEnds: readonly LogEnd[] = []): Promise<void> {
     this.#closing = true;

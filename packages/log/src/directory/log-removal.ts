@@ -112,7 +112,7 @@ export class LogRemoval {
         : deletedDirectory(path, topicId);
     disk.removeTree(deleted);
     disk.rename(path, deleted);
-    // Before the first await: a new log may get this name in the meantime.
+    // Forget the log before the first await: a new log may get this name in the meantime.
     if (name !== undefined) unclean.delete(name);
     const removed =
       name === undefined ? [] : [durableLogs.remove(name), journal.drop(name, topicId)];
@@ -124,7 +124,7 @@ export class LogRemoval {
 
   async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
     const { opening, names } = this.#parts;
-    // A failure is reported to the caller that opens the log.
+    // Wait until the log has been opened. If that fails, the caller that opens it gets the error.
     if (opening.has(name)) await opening.get(name)?.catch(() => undefined);
     const parsed = parsePartitionName(name);
     if (parsed === undefined || !this.#isOf(name, topicId)) return;
@@ -143,8 +143,8 @@ export class LogRemoval {
     unclean.delete(name);
     if (log !== undefined) {
       logs.delete(name);
-      // Remove it from `durable-logs` only when no sync is running that could add it again. While
-      // it is listed, the name of the directory must show that the log was deleted, not lost.
+      // Remove the log from `durable-logs` only when no sync is running that could add it again.
+      // While it is listed, the name of the directory must show that the log was deleted, not lost.
       try {
         await log.delete(forget);
       } finally {

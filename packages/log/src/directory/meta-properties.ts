@@ -18,7 +18,10 @@ export interface MetaProperties {
   readonly directoryId: Uuid;
 }
 
-/** The layouts of `data-layout.ts`: the newest, that of a new directory, and the oldest. */
+/**
+ * The newest layout version of a data directory (`data-layout.ts`). New directories start with
+ * `NEW_LAYOUT`.
+ */
 export const JOURNAL_LAYOUT = 3;
 export const NEW_LAYOUT = 2;
 const OLDEST_LAYOUT_VERSION = 1;
@@ -27,7 +30,10 @@ export interface FoundProperties extends MetaProperties {
   readonly layout: number;
 }
 
-/** Undefined if there is none. Throws a LogError (`foreign`) if it is invalid. */
+/**
+ * Reads the file `meta.properties`. Undefined if there is none. Throws a LogError (`foreign`) if it
+ * is invalid.
+ */
 export function readMetaProperties(disk: Disk, root: string): FoundProperties | undefined {
   const path = `${root}/${FILE}`;
   const bytes = readFile(disk, path);
@@ -66,7 +72,7 @@ function layoutVersion(text: string | undefined, path: string): number {
   throw new LogError('foreign', message);
 }
 
-/** Durable on return. */
+/** Writes `meta.properties`. Durable on return. */
 export function writeMetaProperties(
   disk: Disk,
   root: string,

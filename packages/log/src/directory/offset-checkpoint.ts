@@ -17,7 +17,7 @@ import {
 import { parsePartitionName } from '../files/file-names.ts';
 import { GroupCommit } from '../files/group-commit.ts';
 
-/** By partition name. */
+/** One offset per partition, by partition name. */
 export type PartitionOffsets = ReadonlyMap<string, Offset>;
 
 export class OffsetCheckpoint {
@@ -26,16 +26,23 @@ export class OffsetCheckpoint {
   readonly #offsets: Map<string, Offset>;
   /** Partitions that may be in the file. */
   readonly #written: Set<string>;
-  /** The offsets that are durably in the file, except those from an older version. */
+  /**
+   * The offsets that are durably in the file, except those that an older version of Relevo wrote.
+   */
   #proofs: ReadonlyMap<string, Offset>;
-  /** Partitions whose offset is from an older version. */
+  /**
+   * Partitions whose offset was written by an older version of Relevo, and so proves nothing about
+   * the log.
+   */
   readonly #unproven: Set<string>;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #changed = false;
   /** Counts calls of `forget`, to detect one during a write. */
   #forgotten = 0;
 
-  /** Ignores a damaged file. Keeps only the partitions in `names`. */
+  /**
+   * Reads the checkpoint at `path`. Ignores a damaged file. Keeps only the partitions in `names`.
+   */
   constructor(disk: Disk, path: string, names: ReadonlySet<string>, logger: Logger) {
     this.#disk = disk;
     this.#path = path;
@@ -73,7 +80,7 @@ export class OffsetCheckpoint {
     this.#changed = true;
   }
 
-  /** Durable on return. */
+  /** Removes the partition's offset from the checkpoint. Durable on return. */
   forget(name: string): void {
     this.#offsets.delete(name);
     if (!this.#written.has(name)) return;
@@ -129,7 +136,10 @@ export class OffsetCheckpoint {
 }
 
 export interface StoredOffsets {
-  /** Empty if there is no file. Undefined if it is damaged or cannot be read. */
+  /**
+   * The offsets by partition name. Empty if there is no file. Undefined if it is damaged or cannot
+   * be read.
+   */
   readonly offsets: Map<string, Offset> | undefined;
   /** Partitions whose offset was written by an older version. */
   readonly unproven: ReadonlySet<string>;

@@ -17,7 +17,9 @@ export interface TopicPartition {
 }
 
 export class DirectoryNames {
-  /** The names that exist or are claimed, by their lower case. */
+  /**
+   * The directory names that exist or are reserved by `claim`, grouped by their lower-case form.
+   */
   readonly #taken: Map<string, Set<string>> = new Map();
   readonly #ignoresCase: boolean;
   #isUsualNeeded: () => boolean = () => false;
@@ -28,7 +30,10 @@ export class DirectoryNames {
     this.#ignoresCase = disk.exists(`${root}/${META_PROPERTIES_FILE.toUpperCase()}`);
   }
 
-  /** The name that the directory has, or would get now. Never that of another partition. */
+  /**
+   * The name that the partition's directory has, or would get now. It is never that of another
+   * partition.
+   */
   of({ topic, partition }: TopicPartition): string {
     const usual = partitionDirectory(topic, partition);
     if (this.#has(usual) || isMutated('directory-names-collide')) return usual;
@@ -37,20 +42,29 @@ export class DirectoryNames {
     return this.#isPortable(usual) || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
   }
 
-  /** The log has no directory yet, and would get another name after `keepUsualWhile`. */
+  /**
+   * Whether the log has no directory yet, and would get its usual, non-portable name only because
+   * the condition of `keepUsualWhile` still holds.
+   */
   isProvisional(log: TopicPartition): boolean {
     const directory = this.of(log);
     return !this.#has(directory) && !this.#isPortable(directory);
   }
 
-  /** Like `of`, and the partition keeps the name until `release`. Call it before creating anything. */
+  /**
+   * Returns the name of the partition's directory, and reserves it until `release`. Call it before
+   * creating anything.
+   */
   claim(log: TopicPartition): string {
     const directory = this.of(log);
     this.#take(directory);
     return directory;
   }
 
-  /** The directory is durably gone, and no open log will create it. */
+  /**
+   * Frees a directory name. Call it when the directory is durably gone, and no open log will create
+   * it.
+   */
   release(directory: string): void {
     const spellings = this.#taken.get(directory.toLowerCase());
     spellings?.delete(directory);
@@ -58,8 +72,8 @@ export class DirectoryNames {
   }
 
   /**
-   * Older brokers only look for the usual names. While one of them may yet run here, a disk that
-   * tells cases apart gets no others.
+   * While `isNeeded` returns true, new directories on a case-sensitive disk always get their usual
+   * names. An older broker that may yet run here looks for no other names.
    */
   keepUsualWhile(isNeeded: () => boolean): void {
     this.#isUsualNeeded = isNeeded;

@@ -17,22 +17,30 @@ export const SNAPSHOT_SUFFIX = '.snapshot';
 export const SYNCED_SUFFIX = '.synced';
 /** Where recovery can start reading; see `recovery-start.ts`. */
 export const RECOVERY_SUFFIX = '.recovery';
-/** Marked for deletion. Leftovers are removed at start-up. */
+/**
+ * The suffix of files and directories that are marked for deletion. Leftovers are removed at
+ * start-up.
+ */
 export const DELETED_SUFFIX = '.deleted';
-/** A directory that is kept so that an operator can inspect it. */
+/** The suffix of a directory that is kept so that an operator can inspect it. */
 export const SET_ASIDE_SUFFIX = '.set-aside';
-/** Still being written. After a crash the content may be incomplete. */
+/**
+ * The suffix of files and directories that are still being written. After a crash the content may
+ * be incomplete.
+ */
 export const TEMPORARY_SUFFIX = '.tmp';
 /**
  * In the data directory: the controller's files. Partition directories end with a hyphen and a
  * number, so no topic can have this directory.
  */
 export const QUORUM_DIRECTORY = 'quorum';
-/** In the data directory: whom it belongs to. */
+/** The file that says which cluster and broker a data directory belongs to. */
 export const META_PROPERTIES_FILE = 'meta.properties';
-/** In the data directory: all logs were closed properly. */
+/** This file exists in the data directory if all logs were closed properly. */
 export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown';
-/** In the data directory: everything below these offsets was synced. */
+/**
+ * The data directory's file with the recovery point of each log: everything below it was synced.
+ */
 export const RECOVERY_POINTS_FILE = 'recovery-point-offset-checkpoint';
 /** In the data directory: high watermarks, limited to what was synced. */
 export const HIGH_WATERMARKS_FILE = 'replication-offset-checkpoint';
@@ -40,9 +48,12 @@ export const HIGH_WATERMARKS_FILE = 'replication-offset-checkpoint';
 export const LOG_STARTS_FILE = 'log-start-offset-checkpoint';
 export const EPOCH_FILE = 'leader-epoch-checkpoint';
 export const METADATA_FILE = 'partition.metadata';
-/** Lowers the recovery point from the data directory's checkpoint; see `recovery-point.ts`. */
+/**
+ * A log's file that, after a truncation, lowers the recovery point from the data directory's
+ * checkpoint; see `recovery-point.ts`.
+ */
 export const TRUNCATION_FILE = 'truncation-checkpoint';
-/** Below which offset compaction may have left gaps; see `gaps.ts`. */
+/** A log's file that says below which offset compaction may have left gaps; see `gaps.ts`. */
 export const COMPACTION_FILE = 'compaction-checkpoint';
 
 const OFFSET_DIGITS = 20;
@@ -50,11 +61,11 @@ const OFFSET_NAME =
   /^(\d{20})(\.log|\.index|\.timeindex|\.txnindex|\.snapshot|\.synced|\.recovery)$/;
 const PARTITION_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN})-(0|[1-9]\\d{0,9})$`);
 
-/** `00000000000000000042.log` */
+/** The name of a file that is numbered by an offset, such as `00000000000000000042.log`. */
 export const offsetFileName = (offset: number, suffix: string): string =>
   String(offset).padStart(OFFSET_DIGITS, '0') + suffix;
 
-/** Parses such a name; undefined for any other. */
+/** Parses a name such as `00000000000000000042.log`. Undefined for any other kind of name. */
 export function parseOffsetFileName(
   name: string,
 ): { readonly offset: Offset; readonly suffix: string } | undefined {
@@ -65,7 +76,7 @@ export function parseOffsetFileName(
   return { offset: offset as Offset, suffix: match[2] ?? '' };
 }
 
-/** The numbers of the files with this suffix, ascending. */
+/** The offsets in the names of the files with this suffix, ascending. */
 export function offsetsOf(disk: Disk, directory: string, suffix: string): Offset[] {
   const offsets: Offset[] = [];
   for (const { name } of disk.list(directory)) {
@@ -82,7 +93,10 @@ export const isLogFile = (name: string): boolean =>
   name.endsWith(TEMPORARY_SUFFIX) ||
   name.endsWith(DELETED_SUFFIX);
 
-/** Topic and partition, or undefined if it is not a partition name. */
+/**
+ * Splits a name such as `orders-3` into topic and partition. Undefined if it is not a partition
+ * name.
+ */
 export function parsePartitionName(
   name: string,
 ): { readonly topic: string; readonly partition: number } | undefined {

@@ -15,23 +15,29 @@ import type { Disk, Logger } from '@relevo/base/ports';
 
 export const RESERVE_BYTES: number = 64 * 2 ** 20;
 /**
- * The shortage ends when this much is free above the reserve, or as much as the largest rejected
- * append needs.
+ * A shortage of disk space ends when this much is free above the reserve, or as much as the largest
+ * rejected append needs.
  */
 export const ROOM_AGAIN_BYTES: number = 2 ** 20;
-/** Only whole segments are deleted, so a lower retention may free nothing. */
+/**
+ * Advice for operators whose disk is full. It does not suggest a lower retention, which may free
+ * nothing because only whole segments are deleted.
+ */
 export const HOW_TO_FREE_SPACE: string =
   'delete topics, empty those that have been read (relevo topic delete-records TOPIC --before latest), ' +
   'remove other files from the disk, or enlarge it';
-/** The share of the reserve that coordinators and markers may use. */
+/** The share of the disk's reserve that coordinators' logs and transaction markers may use. */
 const USABLE_SHARE = 0.5;
-/** The compaction of a coordinator's log may borrow more, because it gives space back. */
+/**
+ * The share of the disk's reserve that the compaction of a coordinator's log may borrow. It is
+ * higher than `USABLE_SHARE`, because compaction gives space back.
+ */
 const BORROWED_SHARE = 0.875;
 
 export interface Fullness {
   /** Even small appends are refused, unless they may use the reserve. */
   readonly isDiskFull: boolean;
-  /** Those are refused too. */
+  /** Even appends that may use the disk's reserve (coordinators' logs, markers) are refused. */
   readonly isReserveUsed: boolean;
 }
 
@@ -87,8 +93,8 @@ export class FreeSpace implements Fullness {
     return this.isShort && this.#freeBytes - keptBytes < ROOM_AGAIN_BYTES;
   }
   /**
-   * Less than twice the reserve is free. What is only kept for convenience should go now, before
-   * appends are refused.
+   * Whether the disk is short of space, or less than twice the reserve is free. Data that is only
+   * kept for convenience should be deleted now, before appends are refused.
    */
   get isLow(): boolean {
     return this.isShort || this.#freeBytes < 2 * this.reserveBytes;
@@ -108,7 +114,7 @@ export class FreeSpace implements Fullness {
       // Free space is unknown: the write itself will show the error.
       if (spare === undefined) return true;
       if (bytes > spare) {
-        // There is no allowance within the reserve: each append measures.
+        // Within the reserve, free space is measured again for every append.
         this.#allowanceBytes = 0;
         if (usesReserve && bytes <= spare + USABLE_SHARE * this.reserveBytes) return true;
         this.exhausted(bytes);
@@ -138,11 +144,14 @@ export class FreeSpace implements Fullness {
     this.#begin(bytes);
   }
 
-  /** Call it every few seconds. A shortage ends only here. */
+  /**
+   * Measures free space, and begins or ends a shortage. Call it every few seconds: nothing else
+   * ends a shortage.
+   */
   check(): void {
     const spare = this.#tryMeasure();
     if (spare === undefined) return;
-    // Other programs write to the disk too.
+    // Other programs write to the disk too, so less may be free than the allowance assumed.
     this.#allowanceBytes = Math.max(0, Math.min(this.#allowanceBytes, spare));
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;
@@ -160,7 +169,10 @@ export class FreeSpace implements Fullness {
     return this.#freeBytes - (isMutated('reserve-used-up') ? 0 : this.reserveBytes);
   }
 
-  /** Undefined if the disk fails: the next append or sync will show the error. */
+  /**
+   * Measures the free bytes above the reserve. Undefined if the disk fails: the next append or sync
+   * will show the error.
+   */
   #tryMeasure(): number | undefined {
     try {
       return this.#measure();

@@ -28,10 +28,12 @@ import type { Disk } from '@relevo/base/ports';
 import { decodeCheckpoint, encodeCheckpoint, readHint } from './checkpoint-file.ts';
 import { COMPACTION_FILE } from './file-names.ts';
 
-/** `Gaps.below` if the file is damaged. */
+/** The value of `Gaps.below` if `compaction-checkpoint` is damaged: gaps are allowed anywhere. */
 export const ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
 
-/** What may be missing in a log. */
+/**
+ * The offsets below which compaction may have removed batches, markers and tombstones from a log.
+ */
 export interface GapLimits {
   readonly below: number;
   readonly markersRemovedBelow: number;
@@ -44,14 +46,17 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
   tombstonesRemovedBelow: Math.max(one.tombstonesRemovedBelow, other.tombstonesRemovedBelow ?? 0),
 });
 
-/** One per log, shared by everything that reads its batches. */
+/**
+ * Where compaction may have left gaps in a log's offsets. There is one per log, shared by
+ * everything that reads its batches.
+ */
 export class Gaps implements GapLimits {
   #below: Offset;
   /** The end of the last pass of compaction. */
   compactedTo: Offset;
   /** Markers may be missing below this offset. Never above `below`. */
   markersRemovedBelow: Offset;
-  /** The same for expired tombstones. */
+  /** Compaction may have removed expired tombstones below this offset. */
   tombstonesRemovedBelow: Offset;
 
   constructor(state: Partial<GapLimits & { compactedTo: number }> = {}) {
@@ -71,7 +76,10 @@ export class Gaps implements GapLimits {
     return base === end || (base > end && next <= this.#below);
   }
 
-  /** Whether `raise` would change nothing. */
+  /**
+   * Whether the current limits are at least as high as `limits`, so that `raise` would change
+   * nothing.
+   */
   covers(limits: Partial<GapLimits>): boolean {
     return (
       (limits.below ?? 0) <= this.#below &&
@@ -87,7 +95,7 @@ export class Gaps implements GapLimits {
     this.tombstonesRemovedBelow = tombstonesRemovedBelow as Offset;
   }
 
-  /** There are no gaps above the end of the log. */
+  /** Lowers the limits to the end of the log, because there are no gaps above it. */
   limitTo(logEnd: Offset): void {
     if (logEnd < this.#below) this.#below = logEnd;
     if (logEnd < this.markersRemovedBelow) this.markersRemovedBelow = logEnd;
@@ -104,7 +112,9 @@ export const encodeGaps = (limits: GapLimits, compactedTo: Offset): Uint8Array =
     `tombstones removed below ${limits.tombstonesRemovedBelow}`,
   ]);
 
-/** If the file is damaged, anything may be missing anywhere. */
+/**
+ * Reads a log's `compaction-checkpoint`. If the file is damaged, anything may be missing anywhere.
+ */
 export function readGaps(disk: Disk, directory: string): Gaps {
   const path = `${directory}/${COMPACTION_FILE}`;
   if (!disk.exists(path)) return new Gaps();

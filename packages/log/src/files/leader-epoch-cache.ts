@@ -37,11 +37,11 @@ export class LeaderEpochCache {
     return cache;
   }
 
-  /** From entries that did not come from the file, in order. */
+  /** Builds a cache from ordered entries that did not come from `leader-epoch-checkpoint`. */
   static of(entries: readonly EpochEntry[]): LeaderEpochCache {
     const cache = new LeaderEpochCache();
     for (const { epoch, startOffset } of entries) cache.begin(epoch, startOffset);
-    // The file may lack some of them.
+    // Mark the cache as changed, because the checkpoint file may lack some of these entries.
     cache.#version++;
     return cache;
   }
@@ -60,7 +60,7 @@ export class LeaderEpochCache {
     return this.#entries;
   }
 
-  /** -1 if there is none. */
+  /** The latest leader epoch; -1 if there is none. */
   get latestEpoch(): LeaderEpoch {
     return this.#entries.at(-1)?.epoch ?? NO_LEADER_EPOCH;
   }

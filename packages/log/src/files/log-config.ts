@@ -48,7 +48,10 @@ export interface LogConfig {
    * clock are rejected. Default: no limit.
    */
   readonly timestampBeforeMaxMs?: number;
-  /** The log of a coordinator, which may use a part of the disk's reserve. Default: false. */
+  /**
+   * Whether this is the log of a coordinator, which may use a part of the disk's reserve. Default:
+   * false.
+   */
   readonly usesReserve?: boolean;
 }
 

@@ -89,6 +89,6 @@ export const cannotOpen = (directory: string, cause: DiskError): LogError => {
   return new LogError(kind, `cannot open the log in ${directory}: ${cause.message}`, { cause });
 };
 
-/** For a write that failed without any effect and can be retried. */
+/** The `diskFull` error for a write that failed without any effect and can be retried. */
 export const noRoomFor = (path: string, cause: unknown): LogError =>
   new LogError('diskFull', `no room for ${path}: ${messageOf(cause)}`, { cause });

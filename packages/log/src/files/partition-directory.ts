@@ -24,7 +24,10 @@ import { DELETED_SUFFIX, SET_ASIDE_SUFFIX, parsePartitionName } from './file-nam
 import { readMetadata } from './partition-metadata.ts';
 import type { PartitionMetadata } from './partition-metadata.ts';
 
-/** 180 + 11 (partition) + 23 (topic id) + 14 (time) + 10 (suffix) is less than 255. */
+/**
+ * The longest topic name that appears in full in a directory name. With 11 characters for the
+ * partition, 23 for the topic id, 14 for a time and 10 for a suffix, the name stays below 255.
+ */
 export const ORDINARY_TOPIC_MAX = 180;
 const BEGINNING_CHARS = 100;
 const LONG_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN}~([0-9a-f]{64}))-(0|[1-9]\\d{0,9})$`);
@@ -41,7 +44,10 @@ export function partitionDirectory(topic: string, partition: number): string {
   return `${topic.slice(0, BEGINNING_CHARS)}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
 
-/** The other possible name. It is unique even if case is ignored, and is not a device's. */
+/**
+ * The directory name with a digest of the topic, used where the usual name is not portable. It is
+ * unique even if case is ignored, and is never a Windows device name.
+ */
 export function digestDirectory(topic: string, partition: number): string {
   const beginning = `${isDeviceName(topic) ? '_' : ''}${topic.slice(0, BEGINNING_CHARS)}`;
   return `${beginning}${SEPARATOR}${digestOf(topic)}-${partition}`;
@@ -49,7 +55,7 @@ export function digestDirectory(topic: string, partition: number): string {
 
 const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
 
-/** Windows takes `nul.1-0` for the device `nul`, with an extension. */
+/** Whether Windows takes the name for a device: `nul.1-0` is the device `nul` with an extension. */
 export const isDeviceName = (name: string): boolean => DEVICE.test(name);
 
 /** The topic name for `partition.metadata`. Undefined if the name of the directory contains it. */
@@ -76,25 +82,28 @@ export const isPartitionDirectory = (name: string): boolean =>
 
 /** A partition directory found on disk. */
 export interface PartitionDirectory {
-  /** `orders-3`, with the full topic name. */
+  /** The partition name, such as `orders-3`, with the full topic name. */
   readonly name: string;
   /** The name of the directory, not its path. */
   readonly directory: string;
   readonly topic: string;
   readonly partition: number;
-  /** Undefined if it has no valid metadata. */
+  /** The topic id from `partition.metadata`. Undefined if that file is missing or damaged. */
   readonly topicId: Uuid | undefined;
 }
 
 /** A directory without an open log. */
 export interface Leftover {
-  /** Its name, not its path. */
+  /** The name of the directory, not its path. */
   readonly directory: string;
-  /** Undefined if unknown. */
+  /** The log's topic id; undefined if unknown. */
   readonly topicId: Uuid | undefined;
   /** The partition name. Undefined if the directory was set aside. */
   readonly name: string | undefined;
-  /** A crash interrupted its creation: nothing in it was ever synced, not even the metadata. */
+  /**
+   * A crash interrupted the directory's creation: nothing in it was ever synced, not even the
+   * metadata.
+   */
   readonly isIncomplete: boolean;
 }
 
@@ -123,7 +132,10 @@ export function identifyPartition(
   return { name, directory, topic: topic ?? long[1] ?? '', partition, topicId };
 }
 
-/** Read errors count as missing metadata here. They are reported when the log is opened. */
+/**
+ * Reads a directory's `partition.metadata`. Read errors count as missing metadata here. They are
+ * reported when the log is opened.
+ */
 export function metadataIn(disk: Disk, directory: string): PartitionMetadata {
   try {
     return readMetadata(disk, directory);

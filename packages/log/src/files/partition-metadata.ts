@@ -16,9 +16,12 @@ const FORMAT = new RegExp(
 );
 
 export interface PartitionMetadata {
-  /** Undefined if the metadata is missing or damaged. */
+  /** The topic id from `partition.metadata`. Undefined if that file is missing or damaged. */
   readonly topicId: Uuid | undefined;
-  /** Undefined if the directory name contains it, or if the metadata is missing or damaged. */
+  /**
+   * The topic name. Undefined if the directory name contains it, or if the metadata is missing or
+   * damaged.
+   */
   readonly topic: string | undefined;
 }
 
@@ -32,7 +35,10 @@ export function readMetadata(disk: Disk, directory: string): PartitionMetadata {
 export const readTopicId = (disk: Disk, directory: string): Uuid | undefined =>
   readMetadata(disk, directory).topicId;
 
-/** For a new directory. After a crash an incomplete file counts as missing. */
+/**
+ * Writes `partition.metadata` into a new directory. After a crash an incomplete file counts as
+ * missing.
+ */
 export function writeTopicId(disk: Disk, directory: string, topicId: Uuid, topic?: string): void {
   writeFile(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));
 }
@@ -47,7 +53,7 @@ export function replaceMetadataNow(
   replaceFileNow(disk, `${directory}/${METADATA_FILE}`, encodeMetadata(topicId, topic));
 }
 
-/** `topic`: only if the directory name does not contain it. */
+/** Encodes `partition.metadata`. Pass `topic` only if the directory name does not contain it. */
 export const encodeMetadata = (topicId: Uuid, topic: string | undefined): Uint8Array =>
   utf8Encode(`version: 0\ntopic_id: ${topicId}${topic === undefined ? '' : `\ntopic: ${topic}\n`}`);
 

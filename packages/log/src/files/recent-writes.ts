@@ -7,7 +7,7 @@ import type { Offset } from '@relevo/base/ids';
 
 /** Data counts as recent until this many more bytes are written to all logs. */
 const RECENT_BYTES = 128 * 2 ** 20;
-/** Granularity of the marks. */
+/** A log notes its current offset at most once per this many bytes written to all logs. */
 const MARK_BYTES = 4 * 2 ** 20;
 
 export class WriteCount {
@@ -21,7 +21,9 @@ interface Mark {
 
 export class RecentWrites {
   readonly #count: WriteCount;
-  /** Oldest first. */
+  /**
+   * Offsets of this log, each with the broker's count of written bytes at its append. Oldest first.
+   */
   #marks: Mark[] = [];
 
   constructor(count: WriteCount) {

@@ -35,7 +35,7 @@ export interface RecoveryStart {
   readonly offset: Offset;
   /** Base offset of the segment with the last record below `offset`. */
   readonly baseOffset: Offset;
-  /** Where that record's batch ends in the segment. */
+  /** The byte position in the segment at which the last batch below `offset` ends. */
   readonly position: number;
   /** Epochs that start below `offset`. */
   readonly epochs: readonly EpochEntry[];
@@ -48,7 +48,9 @@ export interface RecoveryStart {
 export const lastEpochOf = ({ epochs }: RecoveryStart): LeaderEpoch =>
   epochs.at(-1)?.epoch ?? NO_LEADER_EPOCH;
 
-/** Copies the indexes, because they may grow before the file is written. */
+/**
+ * Encodes a `.recovery` file. Copies the indexes, because they may grow before the file is written.
+ */
 export function encodeRecoveryStart(start: RecoveryStart, crc32c: Crc32c): Uint8Array {
   const { baseOffset, position, epochs, offsetIndex, timeIndex } = start;
   const bytes = FIXED_BYTES + epochs.length * EPOCH_BYTES + offsetIndex.length + timeIndex.length;
@@ -61,7 +63,7 @@ export function encodeRecoveryStart(start: RecoveryStart, crc32c: Crc32c): Uint8
   return writer.finish();
 }
 
-/** Undefined if the bytes are damaged or have another version. */
+/** Decodes a `.recovery` file. Undefined if the bytes are damaged or have another version. */
 export function decodeRecoveryStart(
   offset: Offset,
   bytes: Uint8Array,
@@ -93,7 +95,7 @@ export interface RecoveryStartsDeps {
   readonly logger: Logger;
 }
 
-/** The recovery starts of one log. */
+/** The `.recovery` files of one log: points from which crash recovery can start reading. */
 export class RecoveryStarts {
   readonly #directory: string;
   readonly #deps: RecoveryStartsDeps;
@@ -111,7 +113,7 @@ export class RecoveryStarts {
   }
 
   /**
-   * Writes a recovery start durably and asynchronously; one call at a time. `isCurrent` is called
+   * Writes a `.recovery` file durably and asynchronously; one call at a time. `isCurrent` is called
    * before the final rename: if the log was truncated in the meantime, the file is not used. A disk
    * error is only logged, because recovery then just reads more. Resolves with the size of the
    * file.
@@ -144,7 +146,10 @@ export class RecoveryStarts {
     return bytes.length;
   }
 
-  /** Keeps the latest one up to `safe`, which is used after a crash, and all later ones. */
+  /**
+   * Deletes old `.recovery` files. Keeps the latest one up to `safe`, which is used after a crash,
+   * and all later ones.
+   */
   prune(safe: Offset): void {
     for (;;) {
       const [oldest, next] = this.#offsets;
@@ -155,8 +160,8 @@ export class RecoveryStarts {
   }
 
   /**
-   * Deletes recovery starts above `end`, because the log was truncated there or may be. True if
-   * files were deleted; these may come back until the directory is synced.
+   * Deletes the `.recovery` files above `end`, because the log was truncated there or may be. True
+   * if files were deleted; these may come back until the directory is synced.
    */
   truncateTo(end: Offset): boolean {
     let hasRemoved = false;
@@ -168,7 +173,10 @@ export class RecoveryStarts {
     return hasRemoved;
   }
 
-  /** Deletes those with a position in the segments from `base` to `end`: these are replaced. */
+  /**
+   * Deletes the `.recovery` files that point into the segments from `base` to `end`, because those
+   * segments are being replaced.
+   */
   forget(base: Offset, end: Offset): void {
     const isIn = (at: Offset): boolean => at > base && at <= end;
     for (const at of this.#offsets.filter(isIn)) this.#deps.disk.remove(this.#path(at));
@@ -179,7 +187,7 @@ export class RecoveryStarts {
     for (const at of this.#offsets.splice(0)) this.#deps.disk.remove(this.#path(at));
   }
 
-  /** The latest valid one up to `recoveryPoint`. */
+  /** Reads the latest valid `.recovery` file at or below `recoveryPoint`, if there is one. */
   *load(recoveryPoint: Offset): Steps<RecoveryStart | undefined> {
     const { disk, crc32c, logger } = this.#deps;
     const upTo = isMutated('recovery-start-not-durable') ? Infinity : recoveryPoint;

@@ -10,7 +10,7 @@ import { isDiskError } from './log-error.ts';
 import { syncFileNow } from './checkpoint-file.ts';
 
 export interface Step {
-  /** Cheaper to run blocking than on a disk thread. */
+  /** Whether the step is cheaper to run blocking than on a disk thread. */
   readonly isShort: boolean;
   now(): void;
   later(): Promise<void>;
@@ -20,7 +20,10 @@ export type Steps<Result> = Generator<Step, Result, void>;
 
 /** Decides when long work must yield to the event loop. */
 export interface Pace {
-  /** Undefined: continue without a pause. Throws or rejects to abort the work. */
+  /**
+   * Returns a promise to await if the work must pause now, and otherwise undefined. Throws or
+   * rejects to abort the work.
+   */
   yieldIfDue(): Promise<void> | undefined;
 }
 

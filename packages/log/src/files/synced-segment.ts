@@ -13,7 +13,7 @@ export class SyncedSegment {
   readonly #directory: string;
   #offset: Offset | undefined;
 
-  /** `offset`: the number of the existing file. */
+  /** `offset`: the N of the existing `N.synced` file, if there is one. */
   constructor(disk: Disk, directory: string, offset: Offset | undefined) {
     this.#disk = disk;
     this.#directory = directory;
@@ -26,14 +26,17 @@ export class SyncedSegment {
   }
 
   /**
-   * The log must reach this offset for the file to be true: its number plus one. 0 if there is no
-   * file.
+   * The end offset that the log must have for its `N.synced` file to be true: N + 1. It is 0 if
+   * there is no such file.
    */
   get needs(): number {
     return this.#offset === undefined ? 0 : this.#offset + 1;
   }
 
-  /** The newest segment, with base offset `base`, and all before it are durable. */
+  /**
+   * Records in an `N.synced` file that the newest segment, with base offset `base`, and all before
+   * it are durable.
+   */
   reached(base: Offset): void {
     const before = this.#offset;
     if (before !== undefined && before >= base) return;
@@ -47,7 +50,10 @@ export class SyncedSegment {
     }
   }
 
-  /** Everything from `end` on was removed. */
+  /**
+   * Call it when everything from `end` on is removed. Deletes `N.synced` if its segment is
+   * affected.
+   */
   truncatedTo(end: number): void {
     if (this.#offset === undefined || this.#offset < end) return;
     this.#disk.remove(this.#path(this.#offset));
@@ -55,8 +61,8 @@ export class SyncedSegment {
   }
 
   /**
-   * Call it before segments below `base` are deleted. Removes a file that belongs to one of them,
-   * durably. There is such a file if no newer segment was synced yet.
+   * Call it before segments below `base` are deleted. Removes an `N.synced` file that belongs to
+   * one of them, durably. There is such a file if no newer segment was synced yet.
    */
   beforeDeletingBelow(base: Offset): void {
     if (this.#offset === undefined || this.#offset >= base) return;

@@ -6,7 +6,7 @@
  *     crc32c         u32   of everything after this field
  *     length before  u32   length of the previous entry; 0 for the first in a file
  *     log before     u32   crc32c of the key of the previous entry
- *     kind           u8    1: records of a young log, 2: release, 3: a copy of an append
+ *     kind           u8    1: records of a journal-backed log, 2: release, 3: a copy of an append
  *     key length     u16
  *     position       u32   position of the records in their segment
  *     key                  `topic-id topic partition`
@@ -46,7 +46,7 @@ const ENTRY_OVERHEAD = HEADER_BYTES + 1;
 const SECTOR_BYTES = 512;
 
 export interface LogKey {
-  /** `orders-3` */
+  /** The partition name, such as `orders-3`. */
   readonly name: string;
   readonly topic: string;
   readonly partition: number;
@@ -65,7 +65,7 @@ export function encodeKey({ topicId, topic, partition }: LogKey): EncodedKey {
 
 export interface Entry {
   readonly kind: 'journalBacked' | 'release' | 'append';
-  /** Only in an append. */
+  /** The base offset of the segment with the records. Only set in entries of kind `append`. */
   readonly segment?: Offset | undefined;
   readonly position: number;
   readonly records: Uint8Array;
@@ -85,7 +85,7 @@ export class EntryWriter {
     this.#crc32c = crc32c;
   }
 
-  /** The bytes since the last `take`. */
+  /** The number of bytes that were encoded since the last `take`. */
   get length(): number {
     return this.#length;
   }
@@ -118,7 +118,9 @@ export class EntryWriter {
     this.#logBefore = key.crc;
   }
 
-  /** The result is valid until the next `add`. */
+  /**
+   * Returns the encoded entries and empties the writer. The result is valid until the next `add`.
+   */
   take(): Uint8Array {
     const taken = this.#bytes.subarray(0, this.#length);
     this.#length = 0;
@@ -126,12 +128,12 @@ export class EntryWriter {
   }
 }
 
-/** A gap in a file, without a valid entry. */
+/** A byte range of a journal file without a valid entry: torn by a power cut, or damaged. */
 export interface BadPlace {
   readonly isTorn: boolean;
-  /** `crc32c` of the key of the log it belonged to. Undefined if it may be any log. */
+  /** `crc32c` of the key of the log whose entry was here. Undefined if it may be any log. */
   readonly key: number | undefined;
-  /** The entry that seems to begin there. Any part of it may be wrong. */
+  /** The entry that seems to begin in the invalid range. Any part of it may be wrong. */
   readonly remains?: { readonly log: LogKey; readonly entry: Entry } | undefined;
 }
 

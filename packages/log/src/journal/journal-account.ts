@@ -14,15 +14,21 @@ import type { AppendEnd, FoundLog } from './journal-reader.ts';
 
 export class JournalAccount {
   readonly log: LogKey;
-  /** Counted up by the owner of the journal, and reset by each entry. */
+  /** For how many steps of `JournalCheckpoints` (one per second) the log has added no entry. */
   idleSteps = 0;
-  /** The tail of a closed log, if it could not be written. It is replayed when the log is opened. */
+  /**
+   * The buffered appends that could not be written when the log was closed. They are replayed when
+   * it is opened again.
+   */
   leftOver: Entry | undefined;
   readonly #files: JournalFiles;
-  /** Those with live entries, by name. */
+  /** The accounts of all logs with entries that a restart would replay, by partition name. */
   readonly #accounts: Map<string, JournalAccount>;
   #key: EncodedKey | undefined;
-  /** File numbers: of the oldest needed entry, the first one since `flushBegins`, and the last one. */
+  /**
+   * The number of the journal file with the log's oldest needed entry. The next two fields are the
+   * files of its first entry since `flushBegins`, and of its last entry.
+   */
   #neededFrom = Infinity;
   #neededAfterFlush = Infinity;
   #lastFile = 0;
@@ -37,7 +43,10 @@ export class JournalAccount {
     this.#accounts = accounts;
   }
 
-  /** The number of the oldest file with a needed entry; Infinity: there is none. */
+  /**
+   * The number of the oldest journal file with records that are not durable in the log's own files
+   * yet; Infinity if there is none.
+   */
   get neededFrom(): number {
     return this.#neededFrom;
   }
@@ -50,12 +59,15 @@ export class JournalAccount {
   get isLive(): boolean {
     return this.#lastFile >= this.#files.oldestNumber;
   }
-  /** Undefined: no copy of an append is live. */
+  /** Where the log's last journaled append ends. Undefined if a restart would replay no append. */
   get lastAppend(): AppendEnd | undefined {
     return this.isLive ? this.#lastAppend : undefined;
   }
 
-  /** Released entries count as live here: their release may be only in the page cache. */
+  /**
+   * Takes over what the journal had for this log at start-up. Released entries still count as
+   * replayable, because their release may be only in the page cache.
+   */
   adopt({ neededFrom, lastFile, lastAppend }: FoundLog): void {
     this.#neededFrom = neededFrom;
     this.#lastFile = lastFile;
@@ -64,9 +76,9 @@ export class JournalAccount {
   }
 
   /**
-   * Records of a young log, which follow `before`. They have no other place, so they are written at
-   * once. A new file gets the whole log, because the end of the last one may not be synced. Throws a
-   * DiskError.
+   * Adds records of a journal-backed log, whose content so far is `before`. No other file has them,
+   * so they are written at once. A new journal file gets the whole log, because the end of the
+   * previous file may not be synced. Throws a DiskError.
    */
   write(before: Uint8Array, records: Uint8Array): void {
     if (this.#files.active().number === this.#lastFile)
@@ -74,7 +86,10 @@ export class JournalAccount {
     else this.#add({ kind: 'journalBacked', position: 0, records: concatBytes([before, records]) });
   }
 
-  /** Copies what was appended to a segment. False: the segment itself must be synced. */
+  /**
+   * Copies an append to the journal. Returns false if that fails: then the segment itself must be
+   * synced.
+   */
   copy(segment: Offset, position: number, records: Uint8Array): boolean {
     try {
       this.#add({ kind: 'append', segment, position, records });
@@ -98,7 +113,9 @@ export class JournalAccount {
     for (const { file, end } of this.#unsynced.splice(0)) file.syncNowTo(end);
   }
 
-  /** A sync of the log's own files begins. It covers all entries so far. */
+  /**
+   * Call it when a sync of the log's own files begins. That sync covers all journal entries so far.
+   */
   flushBegins(): void {
     this.#neededAfterFlush = Infinity;
     this.#unsynced = [];
@@ -108,7 +125,11 @@ export class JournalAccount {
     this.#neededFrom = this.#neededAfterFlush;
   }
 
-  /** No entry so far is needed, or may be replayed. Durable when this resolves; rejects with a DiskError. `retries`: once, in the next file. */
+  /**
+   * Cancels all journal entries of the log so far, so that they are never replayed. Durable when
+   * this resolves; rejects with a DiskError. With `retries`, an I/O error is retried once, in the
+   * next journal file.
+   */
   async release(retries = true): Promise<void> {
     const entries = this.#entries;
     const attempt = async (): Promise<void> => {
@@ -129,7 +150,10 @@ export class JournalAccount {
     this.#lastFile = 0;
   }
 
-  /** For entries that do no harm if they are replayed. */
+  /**
+   * Cancels the log's entries in the background and ignores disk errors. Use it only for entries
+   * that do no harm if they are replayed.
+   */
   releaseLater(): void {
     this.release(false).catch((error: unknown) => {
       if (!(error instanceof DiskError)) throw error;
@@ -148,7 +172,8 @@ export class JournalAccount {
   #add(entry: Entry): void {
     const file = this.#files.active();
     if (this.#lastFile !== file.number) this.#accounts.set(this.log.name, this);
-    // Before the write: one that fails may still leave the entry.
+    // Update the account before the write, because a failed write may still leave the entry in the
+    // file.
     this.#lastFile = file.number;
     this.#entries++;
     const { segment, position, records } = entry;

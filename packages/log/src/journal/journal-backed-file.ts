@@ -1,22 +1,25 @@
 /**
- * The first segment of a young log, as a `DiskFile`. Its bytes are in memory, and the journal of
- * the data directory makes them durable. When the log gets its own file with the
- * same bytes, that one is used instead.
+ * The first segment of a journal-backed log, as a `DiskFile`. Its bytes are in memory, and the
+ * journal of the data directory makes them durable. When the log gets its own file with the same
+ * bytes, that one is used instead.
  */
 import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
 import type { JournalAccount } from './journal-account.ts';
 import type { JournalFiles } from './journal-files.ts';
 
-/** If the first append is larger, the log gets its own files immediately. */
+/**
+ * If a log's first append is larger than this, the log gets its own files immediately instead of
+ * starting in the journal.
+ */
 const FIRST_BYTES_MAX = 64 * 2 ** 10;
-/** Above this size a log gets its own files soon. */
+/** Above this size a journal-backed log gets its own files soon. */
 export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
 /** Maximum size of a log until its own files exist. */
 const LOG_BYTES_MAX = 2 ** 20;
 const NOTHING = new Uint8Array(0);
 
-/** Limits the size of all young logs together. */
+/** Limits the size of all journal-backed logs together. */
 export class JournalBackedMemory {
   usedBytes = 0;
   readonly #bytesMax: number;
@@ -27,7 +30,10 @@ export class JournalBackedMemory {
     this.#bytesMax = bytesMax;
   }
 
-  /** Whether a young log may grow by this many bytes. Without `file`: whether a new log may begin with them. */
+  /**
+   * Whether a journal-backed log may grow by this many bytes. Without `file`: whether a new log may
+   * begin with them.
+   */
   acceptsNow(bytes: number, file: JournalBackedFile | undefined): boolean {
     if (!this.#files.hasRoom) return false;
     const used = this.usedBytes + bytes;

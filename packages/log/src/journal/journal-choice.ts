@@ -5,9 +5,16 @@
  */
 import type { WriteCount } from '../files/recent-writes.ts';
 
-/** Writing this much again costs about as much as a write or a sync of the segment. */
+/**
+ * The limit for the average batch that goes through the journal, and for all appends between two
+ * syncs while no other log is written to. Writing this much twice costs about as much as a write or
+ * a sync of the segment.
+ */
 const SMALL_BYTES = 48 * 2 ** 10;
-/** The limit for a round of small batches, while other logs share the sync. */
+/**
+ * The most bytes of small batches that a log sends through the journal between two syncs, while
+ * other logs share the journal's sync.
+ */
 const SHARED_BYTES_MAX = 256 * 2 ** 10;
 
 export class JournalChoice {

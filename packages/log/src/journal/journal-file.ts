@@ -11,7 +11,7 @@ import { GroupCommit } from '../files/group-commit.ts';
 import { EntryWriter } from './entries.ts';
 import type { EncodedKey, Entry } from './entries.ts';
 
-/** More than this is written without waiting for a sync. */
+/** Buffered entries are written without waiting for a sync once they exceed this size. */
 const BUFFER_BYTES = 2 ** 20;
 
 export class JournalFile {
@@ -27,7 +27,10 @@ export class JournalFile {
   #lastSync: Promise<void> = Promise.resolve();
   #lastSyncBytes = 0;
   #failure: DiskError | undefined;
-  /** What was written before a failed write can still be synced. After a failed sync, nothing can. */
+  /**
+   * How many bytes of the file can still be durable after a failure: after a failed write, those
+   * written before it; after a failed sync, only those already synced.
+   */
   #syncableBytes = Infinity;
 
   /** Creates the file. Throws a DiskError. */
@@ -48,7 +51,7 @@ export class JournalFile {
     return this.#failure;
   }
 
-  /** Throws a DiskError. */
+  /** Adds an entry to the buffer, and writes the buffer if it is full. Throws a DiskError. */
   append(key: EncodedKey, entry: Entry): void {
     assert(this.#failure === undefined, 'a failed journal file gets no entries');
     this.#entries.add(key, entry);
@@ -62,7 +65,10 @@ export class JournalFile {
     this.#check(end);
   }
 
-  /** No entry follows. Later files must not overtake this one, or a killed process would leave a gap. */
+  /**
+   * Writes the buffered entries when the file gets no more. A later file must not be written first,
+   * or a killed process would leave a gap in the journal.
+   */
   seal(): void {
     this.#write();
   }
@@ -87,7 +93,7 @@ export class JournalFile {
     }
   }
 
-  /** Waits for a running sync. */
+  /** Closes the file once a running sync has ended. */
   async close(): Promise<void> {
     await this.#commit.idle();
     this.#file.close();

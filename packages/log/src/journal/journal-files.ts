@@ -11,9 +11,14 @@ import type { StoredFile } from './journal-reader.ts';
 import { RetainedFiles } from './retained-files.ts';
 import type { OfflineLog } from './retained-files.ts';
 
-/** With the bytes of so many full files, the journal takes no more appends. */
+/**
+ * The journal accepts no more appends while its sealed files have the size of this many full ones.
+ */
 const FULL_FILES_MAX = 4;
-/** The same for files of any size: each failure leaves one. */
+/**
+ * The journal accepts no more appends while it has this many sealed files, of any size. Each failed
+ * write or sync leaves one.
+ */
 const FILES_MAX = 32;
 
 export interface JournalFilesDeps {
@@ -28,10 +33,16 @@ export interface JournalFilesDeps {
 
 export class JournalFiles {
   readonly #deps: JournalFilesDeps;
-  /** Oldest first. A file stays here until its deletion is durable. */
+  /**
+   * The files that get no more entries, oldest first. A file stays here until its deletion is
+   * durable.
+   */
   readonly #sealed: StoredFile[];
   readonly #trimming: GroupCommit = new GroupCommit(() => this.#trim());
-  /** What the next trim compacts. */
+  /**
+   * Asks the next trim to rewrite the files numbered below `below`, keeping only what the `offline`
+   * logs need.
+   */
   #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
   #retained: RetainedFiles | undefined;
   /** The size of the sealed files, without those that are retained for offline logs. */
@@ -48,11 +59,14 @@ export class JournalFiles {
     this.#activeNumber = (found.at(-1)?.number ?? 0) + 1;
   }
 
-  /** The files before it are durably gone. */
+  /** The number of the oldest journal file. All earlier files are durably deleted. */
   get oldestNumber(): number {
     return this.#sealed[0]?.number ?? this.#activeNumber;
   }
-  /** The files before it should be deleted now; 0: there is no hurry. */
+  /**
+   * Journal files with a lower number should be deleted now, because too much has piled up. It is 0
+   * if there is no hurry.
+   */
   get overdueBelow(): number {
     const isOverdue =
       this.#sealedBytes >= this.#deps.fileBytes || this.#sealedCount >= FILES_MAX / 2;
@@ -67,7 +81,10 @@ export class JournalFiles {
     return this.#acceptsAppends && this.hasRoom;
   }
 
-  /** Older programs cannot read what is written from now on. */
+  /**
+   * Lets logs with files of their own copy appends to the journal. Older versions of Relevo cannot
+   * read the journal files that are written from now on.
+   */
   allowAppends(): void {
     this.#seal();
     this.#acceptsAppends = true;
@@ -77,7 +94,8 @@ export class JournalFiles {
   active(): JournalFile {
     const { disk, root, crc32c, fileBytes } = this.#deps;
     const active = this.#active;
-    // A journal of size 0 still gets the releases of what an earlier start has left.
+    // With a size limit of 0 the journal is off, and a file is never full: it still gets the
+    // releases that cancel entries from an earlier start.
     const isFull = fileBytes > 0 && (active?.sizeBytes ?? 0) >= fileBytes;
     if (active !== undefined && active.failure === undefined && !isFull) return active;
     this.#seal();
@@ -91,7 +109,10 @@ export class JournalFiles {
     return this.#trimming.request();
   }
 
-  /** Like `trim`, but also frees what only `offline` holds up. The other logs need the files from `neededFrom` on. */
+  /**
+   * Deletes unneeded files like `trim`, and shrinks the files that only the `offline` logs need.
+   * The other logs need the files from number `neededFrom` on.
+   */
   trimAround(offline: readonly OfflineLog[], neededFrom: number): Promise<void> {
     if (neededFrom > this.#activeNumber) this.#seal();
     this.#toCompact = { offline, below: Math.min(neededFrom, this.#activeNumber) };

@@ -1,4 +1,6 @@
-/** Reads the journal: which entries of each log are live, and which logs may have lost some. */
+/**
+ * Reads the journal: which entries of each log must be replayed, and which logs may have lost some.
+ */
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';
@@ -26,22 +28,22 @@ export interface StoredFile {
 
 export interface AppendEnd {
   readonly segment: Offset;
-  /** A position in it. */
+  /** The byte position in the segment at which the append ends. */
   readonly end: number;
 }
 
 export interface FoundLog extends LogKey {
-  /** The live ones, in the order of the log. */
+  /** The entries to replay, in the order of the log. */
   entries: Entry[];
-  /** It has no directory: its entries are all of it. */
+  /** Whether the log has no directory, so that its journal entries are its whole content. */
   isJournalBacked: boolean;
   /** Entries are missing, not because of a power cut, and the log's own files lack their records too. */
   isDamaged: boolean;
-  /** Where the records end that damaged entries may have had. */
+  /** For each range of records that damaged entries may have held: where it ends in its segment. */
   gaps: AppendEnd[];
   /** Entries may be missing, because of a power cut or because the disk lost synced data. */
   mayLack: boolean;
-  /** See `JournalAccount`. */
+  /** The number of the oldest journal file that the log needs; see `JournalAccount`. */
   neededFrom: number;
   lastFile: number;
   lastAppend: AppendEnd | undefined;
@@ -73,14 +75,18 @@ export function readJournal(root: string, deps: ReaderDeps): JournalReader {
   }
   for (const log of reader.logs.values()) {
     const directory = (): string => `${root}/${names.of(log)}`;
-    // A directory only gets its name when it has the whole young log.
+    // If the directory exists, the entries are obsolete: it only gets its name once it has all
+    // records of the journal-backed log.
     if (log.isJournalBacked && disk.exists(directory())) release(log);
     log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
   }
   return reader;
 }
 
-/** Recovery judges a segment that is missing or cannot be read. */
+/**
+ * Whether the segment's file ends before position `end`. False if it is missing or cannot be read:
+ * recovery judges those cases.
+ */
 function endsBefore(
   disk: Disk,
   directory: string,
@@ -101,13 +107,18 @@ function endsBefore(
 
 export class JournalReader {
   readonly files: StoredFile[] = [];
-  /** By name. Also those whose entries are all released. */
+  /**
+   * The logs that appear in the journal, by partition name, including those whose entries are all
+   * released.
+   */
   readonly logs: Map<string, FoundLog> = new Map();
   readonly #crc32c: Crc32c;
   readonly #logger: Logger | undefined;
   /** A power cut has removed unsynced entries. */
   #isTorn = false;
-  /** The logs of damaged entries; see `BadPlace`. */
+  /**
+   * The key CRCs of the logs with damaged entries. Undefined stands for any log; see `BadPlace`.
+   */
   readonly #damaged: Set<number | undefined> = new Set();
 
   constructor(crc32c: Crc32c, logger?: Logger) {
@@ -115,7 +126,10 @@ export class JournalReader {
     this.#logger = logger;
   }
 
-  /** Call it in the order of the numbers. `bytes`: undefined if the file cannot be read. */
+  /**
+   * Reads one journal file. Call it in the order of the file numbers. `bytes`: undefined if the
+   * file cannot be read.
+   */
   read(number: number, path: string, bytes: Uint8Array | undefined): void {
     this.files.push({ number, path, sizeBytes: bytes?.length ?? 0 });
     if (bytes === undefined) return this.#bad({ isTorn: false, key: undefined }, path);
@@ -156,7 +170,8 @@ export class JournalReader {
     const isJournalBacked = kind === 'journalBacked';
     const isWholeLog = isJournalBacked && position === 0;
     if (log?.topicId !== key.topicId || log.isJournalBacked !== isJournalBacked || isWholeLog) {
-      // If the log of a damaged first entry is known, `durable-logs` shows that it is missing.
+      // The first entry of a journal-backed log is missing, and damage that may belong to any log
+      // explains it. If the damaged entry's log is known, `durable-logs` shows that it is missing.
       const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
       const numbers = {
         neededFrom: Math.min(file, log?.neededFrom ?? file),
@@ -192,7 +207,10 @@ export class JournalReader {
     } else replaceFrom(log.entries, entry);
   }
 
-  /** No later entry may show the gap that a damaged one leaves, so an empty one marks its end. It must replace nothing. */
+  /**
+   * Adds an empty entry where a damaged append seems to end, because there may be no later entry
+   * that reveals the missing records. The empty entry must not replace a valid one.
+   */
   #remains({ isTorn, remains }: BadPlace, file: number): void {
     if (isTorn || remains === undefined) return;
     const { log: key, entry } = remains;
@@ -240,7 +258,7 @@ function release(log: FoundLog): void {
   log.isJournalBacked = log.isDamaged = log.mayLack = false;
 }
 
-/** An entry replaces everything from its place on. */
+/** Adds `entry` to a log's entries, and removes what they had from its segment and position on. */
 function replaceFrom(entries: Entry[], entry: Entry): void {
   const { segment = 0, position } = entry;
   for (let last = entries.at(-1); last !== undefined; last = entries.at(-1)) {

@@ -15,9 +15,12 @@ import { completeSegments, replay } from './replay.ts';
 import { Tails } from './tails.ts';
 import { JournalBackedMemory } from './journal-backed-file.ts';
 
-/** Default of `bytesMax`, and the largest size of a file. */
+/**
+ * The default size limit for all journal-backed logs together, and the largest size of a journal
+ * file.
+ */
 export const JOURNAL_BYTES: number = 32 * 2 ** 20;
-/** The memory of all tails together. */
+/** The memory limit for the buffered appends (`TailedFile`) of all logs together. */
 const TAILS_BYTES_MAX = 24 * 2 ** 20;
 
 export interface JournalDeps extends ReaderDeps {
@@ -33,7 +36,10 @@ export class Journal {
   readonly #accounts: Map<string, JournalAccount> = new Map();
   readonly #found: Map<string, FoundLog> = new Map();
 
-  /** `bytesMax`: the size of all young logs together, and of a file. 0: no log uses the journal. */
+  /**
+   * `bytesMax` limits the size of all journal-backed logs together, and of one journal file. With
+   * 0, no log uses the journal.
+   */
   constructor(stored: JournalReader, deps: JournalDeps, bytesMax: number = JOURNAL_BYTES) {
     this.#deps = deps;
     this.files = new JournalFiles(stored.files, {
@@ -55,7 +61,10 @@ export class Journal {
     return this.#found;
   }
 
-  /** The topic id of such a log, if it has no directory. */
+  /**
+   * The topic id of a log that was found only in the journal at start-up, and is not replayed yet.
+   * Undefined for any other log.
+   */
   journalBackedId(name: string): Uuid | undefined {
     const log = this.#found.get(name);
     return log?.isJournalBacked === true ? log.topicId : undefined;
@@ -67,13 +76,16 @@ export class Journal {
     return new JournalAccount(key, this.files, this.#accounts);
   }
 
-  /** The accounts with live entries. */
+  /** The accounts of the logs with entries that a restart would replay. */
   live(): JournalAccount[] {
     for (const [name, { isLive }] of this.#accounts) if (!isLive) this.#accounts.delete(name);
     return [...this.#accounts.values()];
   }
 
-  /** Completes the files of a log that is not open. Throws a DiskError, or a LogError if the log is damaged. */
+  /**
+   * Writes the journaled records of a log that is not open to its own files. Throws a DiskError, or
+   * a LogError if the log is damaged.
+   */
   *replay(name: string): Steps<void> {
     const account = this.#accounts.get(name);
     if (account?.leftOver !== undefined) {
@@ -95,8 +107,9 @@ export class Journal {
   }
 
   /**
-   * Writes what is left of the tail of a failed or damaged log, before it is set aside. A disk error
-   * is only logged, because it must not hold up the new copy.
+   * Writes the remaining buffered or journaled appends of a failed or damaged log to its segments,
+   * before the log is set aside. A disk error is only logged, because it must not hold up the new
+   * copy.
    */
   *salvage(name: string): Steps<void> {
     const account = this.#accounts.get(name);
@@ -113,8 +126,8 @@ export class Journal {
   }
 
   /**
-   * The log was deleted or set aside, so no entry may bring it back. Takes effect immediately;
-   * durable when this resolves. Default of `topicId`: any.
+   * Cancels the entries of a log that was deleted or set aside, so that no replay brings it back.
+   * Takes effect immediately; durable when this resolves. Default of `topicId`: any.
    */
   async drop(name: string, topicId?: Uuid): Promise<void> {
     const account = this.#accounts.get(name);
@@ -124,7 +137,7 @@ export class Journal {
     await account.release();
   }
 
-  /** Leaves only what the next start needs. */
+  /** Closes the journal, leaving only the files and entries that the next start needs. */
   async close(): Promise<void> {
     await this.files.trim();
     for (const account of this.live()) if (account.neededFrom === Infinity) account.releaseLater();

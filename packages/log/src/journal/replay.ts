@@ -50,7 +50,7 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
       yield syncDirectoryStep(disk, aside);
       disk.rename(aside, directory);
     } catch (error) {
-      // The log may be deleted before the next attempt.
+      // Clean up now, because the log may be deleted before the next attempt.
       disk.removeTree(aside);
       throw error;
     }
@@ -58,7 +58,10 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
   yield syncDirectoryStep(disk, root);
 }
 
-/** A missing segment is skipped: recovery knows whether it was deleted or lost. */
+/**
+ * Writes a log's journaled appends to its segment files, and syncs them. A missing segment is
+ * skipped: recovery knows whether it was deleted or lost.
+ */
 export function* completeSegments(
   log: LogKey & Pick<FoundLog, 'entries'>,
   { disk, root, names }: Target,
@@ -103,8 +106,9 @@ function runsOf(entries: readonly Entry[]): Run[] {
 }
 
 /**
- * A power cut leaves zeros or a short file. Other bytes are never replaced, because the entry may be
- * the wrong one. Equal bytes are written again: after a failed sync, only the page cache has them.
+ * Writes journal entries into a segment where a power cut has left zeros or a short file. Bytes
+ * that differ otherwise are never replaced, because the entry may be what is wrong. Equal bytes are
+ * written again: after a failed sync, only the page cache has them.
  */
 function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   const stored = new Uint8Array(end - position);
@@ -121,7 +125,10 @@ function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   for (const run of runsOf(entries.filter(fits))) file.write(recordsOf(run.entries), run.position);
 }
 
-/** How many bytes are equal at the start, in whole words. After a kill, nearly all are. */
+/**
+ * The length of the common prefix of two arrays, in bytes, compared four at a time. After a killed
+ * process, nearly all replayed bytes equal those in the segment.
+ */
 function equalWords(one: Uint8Array, other: Uint8Array, length: number): number {
   const a = new DataView(one.buffer, one.byteOffset);
   const b = new DataView(other.buffer, other.byteOffset);

@@ -13,20 +13,25 @@ import type { StoredFile } from './journal-reader.ts';
 
 export interface OfflineLog {
   readonly log: LogKey;
-  /** The number of the last file with one of its entries. */
+  /** The number of the last journal file with an entry of the log. */
   readonly lastFile: number;
 }
 
 const NOTHING = new Uint8Array(0);
 
 export class RetainedFiles {
-  /** The files up to this number have only what must stay. */
+  /**
+   * The journal files up to this number were already reduced to what must stay for offline logs.
+   */
   compactedTo = 0;
   readonly #disk: Disk;
   readonly #crc32c: Crc32c;
   readonly #offline: ReadonlySet<string>;
   readonly #lastFile: number;
-  /** The other logs with entries in whole files that no retained release cancels. */
+  /**
+   * The logs that are not offline, but have entries in files that were kept whole. The next release
+   * of each must be kept too, to cancel those entries.
+   */
   #unreleased: ReadonlySet<string> = new Set();
 
   constructor(offline: readonly OfflineLog[], disk: Disk, crc32c: Crc32c) {
@@ -43,8 +48,9 @@ export class RetainedFiles {
   }
 
   /**
-   * Rewrites the next file durably. Only offline logs may still need it. Returns its new size; 0: it
-   * is deleted. `isOwn`: this process wrote it. Rejects with a DiskError, and can then be repeated.
+   * Durably rewrites the next journal file with only the entries that must stay. Only offline logs
+   * may still need the file. Returns its new size, or 0 if it was deleted. `isOwn`: this process
+   * wrote it. Rejects with a DiskError, and can then be repeated.
    */
   async compact({ number, path }: StoredFile, isOwn: boolean): Promise<number> {
     const disk = this.#disk;
@@ -63,7 +69,8 @@ export class RetainedFiles {
   #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
     const writer = new EntryWriter(this.#crc32c);
     const unreleased = new Set(this.#unreleased);
-    // The releases in a whole file do not count, because it may not be synced.
+    // The outcome if the file is kept whole. Its releases do not count then, because the file may
+    // not be synced.
     const whole = { stays: false, unreleased: new Set(unreleased) };
     scanEntries(bytes, this.#crc32c, {
       entry: (log, entry) => {
@@ -74,7 +81,8 @@ export class RetainedFiles {
         if (!isOffline) whole.unreleased.add(id);
       },
       bad: ({ isTorn, remains }) => {
-        // Otherwise each later power cut would add a file. `failed-logs` has the logs that it may have hit.
+        // A torn file after the last entry of the offline logs is not kept whole, or each later
+        // power cut would add a file. `failed-logs` lists the logs that the power cut may have hit.
         whole.stays ||= !isTorn || number <= this.#lastFile;
         if (remains !== undefined) whole.unreleased.add(idOf(remains.log));
       },

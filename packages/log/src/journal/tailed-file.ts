@@ -11,12 +11,12 @@ import type { Tail, Tails } from './tails.ts';
 const TAIL_BYTES_MAX = 256 * 2 ** 10;
 const NOTHING = new Uint8Array(0);
 
-/** The log of a tail. */
+/** The log whose appends a `TailedFile` buffers in memory. */
 export interface TailOwner {
   readonly tails: Tails;
-  /** Writes the tail, and handles a failure. */
+  /** Called when the buffered appends are due. Must write them, and handle a failure. */
   expired(): void;
-  /** The file was closed without these bytes. */
+  /** Called if the file is closed with buffered records that could not be written. */
   leftOver(position: number, records: Uint8Array): void;
 }
 
@@ -26,7 +26,9 @@ export class TailedFile implements DiskFile, Tail {
   readonly #file: DiskFile;
   readonly #owner: TailOwner;
   #buffer: Uint8Array = NOTHING;
-  /** The tail is the first `#length` bytes of the buffer, and belongs at this position. */
+  /**
+   * The file position of the buffered appends, which are the first `#length` bytes of `#buffer`.
+   */
   #from = 0;
   #length = 0;
 
@@ -40,7 +42,7 @@ export class TailedFile implements DiskFile, Tail {
     return this.#length > 0;
   }
 
-  /** Like `write` at the end of the file, but into the tail if there is memory for it. */
+  /** Appends to the buffer in memory, or to the file if there is no memory for the bytes. */
   collect(bytes: Uint8Array, position: number): void {
     if (!this.#makeRoom(this.#length + bytes.length)) this.writeTail();
     if (!this.#makeRoom(bytes.length)) return this.#file.write(bytes, position);
@@ -104,7 +106,7 @@ export class TailedFile implements DiskFile, Tail {
     this.#file.datasyncNow();
   }
 
-  /** Needs no room on the disk. */
+  /** Truncates the file and the buffered appends. It writes nothing, so it works on a full disk. */
   truncate(size: number): void {
     const stored = this.#storedOf(0, size);
     this.#file.truncate(stored);
@@ -118,7 +120,7 @@ export class TailedFile implements DiskFile, Tail {
     this.#file.close();
   }
 
-  /** How many bytes of a range lie before the tail. */
+  /** How many bytes of a range are in the file itself, before the buffered appends. */
   #storedOf(position: number, length: number): number {
     return this.hasTail ? Math.max(0, Math.min(length, this.#from - position)) : length;
   }

@@ -1,18 +1,26 @@
-/** The tails of all logs of a data directory: their shared memory budget, and when they are due. */
+/**
+ * The tails (appends that are buffered in memory) of all logs of a data directory: their shared
+ * memory budget, and when they are due.
+ */
 import type { Pace } from '../files/steps.ts';
 
-/** With a step per second, a tail is written within 5 s. */
+/**
+ * Buffered appends are written after this many calls of `Tails.step`. With one call per second,
+ * that is within 5 s.
+ */
 const AGE_STEPS_MAX = 4;
 
 export interface Tail {
-  /** Counts the steps since it was last written. */
+  /** The number of calls of `Tails.step` since the buffered appends were last written. */
   ageSteps: number;
-  /** Writes it and frees its memory. If the disk is full, it stays. */
+  /**
+   * Writes the buffered appends and frees their memory. If the disk is full, they stay buffered.
+   */
   expire(): void;
 }
 
 export class Tails {
-  /** The disk space that the tails will need. */
+  /** The disk space that the buffered appends of all logs will need. */
   unwrittenBytes = 0;
   readonly #reserved: Map<Tail, number> = new Map();
   #spareBytes: number;
@@ -35,7 +43,7 @@ export class Tails {
     this.#reserved.delete(tail);
   }
 
-  /** Writes the tails that are old, or all of them if disk space is low. */
+  /** Writes the buffered appends that are old, or all of them if disk space is low. */
   async step(isSpaceLow: boolean, pace?: Pace): Promise<void> {
     const isDue = (tail: Tail): boolean => ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
     for (const tail of [...this.#reserved.keys()].filter(isDue)) {

@@ -14,7 +14,10 @@ export class ContiguousRecords {
     this.#to = nextOffset;
   }
 
-  /** Where the run begins in a log that ends at `endOffset`, which a truncation may have moved. */
+  /**
+   * The offset from which every offset is known to be a non-transactional record, in a log that
+   * ends at `endOffset`. A truncation may have moved that end.
+   */
   startFor(endOffset: number): number {
     return endOffset > this.#to ? endOffset : Math.min(this.#from, endOffset);
   }

@@ -18,7 +18,7 @@ export class EpochFile {
   readonly #epochs: LeaderEpochCache;
   readonly #health: LogHealth;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
-  /** The version in the file. Initially that of the epochs read from it. */
+  /** The `version` of the epoch cache that the file has. A cache read from the file starts at 0. */
   #version = 0;
 
   constructor(disk: Disk, directory: string, epochs: LeaderEpochCache, health: LogHealth) {

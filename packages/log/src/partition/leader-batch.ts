@@ -19,13 +19,13 @@ import { LogError } from '../files/log-error.ts';
 interface Place {
   readonly baseOffset: Offset;
   readonly leaderEpoch: LeaderEpoch;
-  /** Of the log. */
+  /** The latest leader epoch in the log. */
   readonly latestEpoch: number;
-  /** Default: `maxMessageBytes`. */
+  /** The size limit for this batch. Default: the log's `maxMessageBytes`. */
   readonly maxBytes: number | undefined;
 }
 
-/** What a log with this configuration takes from a producer now. */
+/** The limits that a producer's batch must meet now, in a log with this configuration. */
 export const recordLimitsOf = (
   config: LogConfig,
   wallMs: number,
@@ -56,7 +56,7 @@ export function prepareBatch(
     const message = `leader epoch ${leaderEpoch} is older than the latest, ${latestEpoch}`;
     throw new LogError('oldLeaderEpoch', message);
   }
-  // No setting may keep a transaction from ending.
+  // Control batches are exempt from the size limit: no setting may keep a transaction from ending.
   if (batch.length > maxBytes && (int16At(batch, ATTRIBUTES_AT) & CONTROL_BIT) === 0) {
     const message = `the batch has ${batch.length} bytes, max.message.bytes is ${maxBytes}`;
     throw new LogError('tooLarge', message);

@@ -12,7 +12,7 @@ import type { LogParts } from './log-parts.ts';
 
 const ZERO = 0 as Offset;
 /**
- * A new recovery start is written when the segment has grown by this much, or by an eighth of its
+ * A new `.recovery` file is written when the segment has grown by this much, or by an eighth of its
  * maximum size if that is less, and at least by an eighth of its current size.
  */
 const START_BYTES = 8 * 2 ** 20;
@@ -20,9 +20,9 @@ const START_SHARE = 1 / 8;
 
 export class LogCheckpoints {
   readonly #log: LogParts;
-  /** The highest one that the owner has reported. */
+  /** The highest high watermark that the log's owner has reported. */
   #highWatermark: Offset = ZERO;
-  /** Position of the last recovery start. It may not be written yet. */
+  /** The segment and byte position of the latest `.recovery` file, which may not be written yet. */
   #start: { readonly baseOffset: Offset; readonly position: number } | undefined;
   #isWritingStart = false;
 
@@ -30,21 +30,25 @@ export class LogCheckpoints {
     this.#log = log;
   }
 
-  /** See `PartitionLog.advanceRecoveryPoint`. */
+  /**
+   * Raises the recovery point, at most to the high watermark; see
+   * `PartitionLog.advanceRecoveryPoint`.
+   */
   async advance(highWatermark: Offset): Promise<void> {
     const { health, recoveryPoint, durability, commit, segments, epochFile } = this.#log;
     health.assertOnline();
     this.noteHighWatermark(highWatermark);
-    // Later appends may have epochs that are not in the file yet.
+    // Fix the target before waiting: later appends may have epochs that are not in the epoch file
+    // yet.
     const upTo = Math.min(highWatermark, this.#log.endOffset) as Offset;
     const generation = this.#log.generation;
     if (upTo <= recoveryPoint.offset) return;
     if (durability.end < upTo) await commit.request();
-    // Not needed with one segment: after a crash its epochs come from the batches or a recovery
-    // start.
+    // A log with one segment needs no epoch file: after a crash, its epochs come from the batches
+    // or a `.recovery` file.
     if (segments.all.length > 1) await epochFile.write();
     // The log was truncated in the meantime: what replaced the removed part is neither synced nor
-    // in the file.
+    // in the epoch file.
     if (generation !== this.#log.generation) return;
     recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
     if (this.#isStartDue()) await this.#writeStart();
@@ -96,8 +100,8 @@ export class LogCheckpoints {
   }
 
   /**
-   * Keeps what is needed for a truncation to the high watermark or a recovery from the recovery
-   * point.
+   * Deletes old producer snapshots, `.recovery` files and transaction indexes. Keeps what is needed
+   * for a truncation to the high watermark or a recovery from the recovery point.
    */
   prune(): void {
     const { recoveryPoint, segments, snapshots, starts } = this.#log;
@@ -107,7 +111,10 @@ export class LogCheckpoints {
     this.dropAbortedBelow(segments.first.baseOffset);
   }
 
-  /** The log durably has no aborted records below `offset`. Throws a DiskError. */
+  /**
+   * Forgets the aborted transactions below `offset`, and deletes their index files. Call it when
+   * their records are durably gone. Throws a DiskError.
+   */
   dropAbortedBelow(offset: Offset): void {
     const { aborted } = this.#log.producers.transactions;
     aborted.dropBelow(offset);
@@ -121,14 +128,17 @@ export class LogCheckpoints {
     this.dropAbortedBelow(segments.first.baseOffset);
   }
 
-  /** The log was truncated and now ends at `end`. */
+  /** Call it when the log is truncated to `end`. Drops the `.recovery` files above that offset. */
   truncatedTo(end: Offset): void {
     this.#highWatermark = Math.min(this.#highWatermark, end) as Offset;
     this.#start = undefined;
     this.#log.starts.truncateTo(end);
   }
 
-  /** The log was emptied. */
+  /**
+   * Call it when the log is emptied. Drops the producer state, its snapshots and the `.recovery`
+   * files.
+   */
   emptied(): void {
     this.#log.snapshots.clear();
     this.#log.producers.clear();
@@ -152,7 +162,7 @@ export class LogCheckpoints {
   }
 
   /**
-   * Writes a recovery start for the current end of the log. It is used once the recovery point
+   * Writes a `.recovery` file for the current end of the log. It is used once the recovery point
    * reaches that offset.
    */
   async #writeStart(): Promise<void> {

@@ -110,12 +110,18 @@ export class LogParts {
     this.journalChoice = new JournalChoice(writes);
   }
 
-  /** The file of the active segment lacks its last appends; see `TailedFile`. */
+  /**
+   * Whether the last appends are still buffered in memory, and not in the active segment's file;
+   * see `TailedFile`.
+   */
   get hasTail(): boolean {
     return this.segments.all.at(-1)?.tailed?.hasTail === true;
   }
 
-  /** Throws a LogError: `diskFull` if the tail stays for later, or `offline`. */
+  /**
+   * Writes the appends that are buffered in memory to the active segment's file. Throws a LogError:
+   * `diskFull`, and they stay buffered for later, or `offline`.
+   */
   writeTail(): void {
     this.health.assertWritable();
     try {
@@ -127,7 +133,10 @@ export class LogParts {
     }
   }
 
-  /** Like `writeTail`, but throws nothing. A failure is reported, and a tail without room stays. */
+  /**
+   * Writes the buffered appends like `writeTail`, but throws no LogError. On a full disk they stay
+   * buffered; any other failure takes the log offline.
+   */
   tryWriteTail(): void {
     try {
       this.writeTail();
@@ -136,7 +145,7 @@ export class LogParts {
     }
   }
 
-  /** See `PartitionLog.flush`. */
+  /** Makes the journaled records durable in the log's own files; see `PartitionLog.flush`. */
   async flush(): Promise<void> {
     if (this.health.state !== 'online') return;
     try {
@@ -159,7 +168,7 @@ export class LogParts {
       if (error instanceof LogError && error.kind === 'diskFull') throw error;
       throw this.health.fail('a sync failed', error, 'sync');
     }
-    // Not needed for the first segment: it is only missed if its records are.
+    // The first segment needs no `N.synced` file: its loss only matters if records are missing too.
     if (active !== first && generation === this.generation) {
       this.syncedSegment.reached(active.baseOffset);
     }
@@ -198,7 +207,10 @@ export class LogParts {
     };
   }
 
-  /** Writes damaged files again from memory. Rejects like `EpochFile.write`. */
+  /**
+   * Rewrites `partition.metadata` and the epoch file from memory if they are damaged. Rejects like
+   * `EpochFile.write`.
+   */
   async #repairSmallFiles({ directory, topicId, topic }: PartitionLogOptions): Promise<void> {
     const { disk, logger } = this.deps;
     const repaired = (name: string): void =>

@@ -68,7 +68,9 @@ export class LogRetention {
     return count;
   }
 
-  /** Without room for a new segment, the old ones must go all the more. */
+  /**
+   * Starts a new segment. A full disk is ignored, so that retention still deletes the old segments.
+   */
   #roll(): void {
     try {
       this.#writer.roll();
@@ -109,7 +111,8 @@ export class LogRetention {
 
   async #removeWhenKnown(start: Offset, beginsAt: (start: Offset) => Promise<void>): Promise<void> {
     const { directory, deps, health, generation } = this.#log;
-    // A later segment may not be durable yet. Without the ones before it, a power cut could leave none.
+    // Keep the current active segment. One that is started during the wait may not be durable, so a
+    // power cut could otherwise leave no segment at all.
     const durable = this.#log.segments.active.baseOffset;
     this.#isWaiting = true;
     try {
@@ -119,7 +122,7 @@ export class LogRetention {
         this.#remove(Math.min(start, durable) as Offset);
       }
     } catch (error) {
-      // The next pass tries again. A LogError was already reported.
+      // The next run of retention tries again. A LogError was already reported.
       const facts = { directory, why: messageOf(error) };
       if (!(error instanceof LogError))
         deps.logger.warn('could not delete old segments yet; will retry', facts);

@@ -46,10 +46,11 @@ export class LogTruncation {
       this.#repair.beforeTruncatingTo(offset);
       this.#compaction.beforeTruncatingTo(offset);
       const end = log.segments.endBelow(offset, log.deps.crc32c);
-      // The file that permits synced records to be missing is in the log's directory, so that must
-      // exist.
+      // A truncation below the recovery point writes `truncation-checkpoint`, so the log's
+      // directory must exist.
       if (end < log.recoveryPoint.offset) log.files.makeNow();
-      // The next append may go to a file of the same name, before any sync.
+      // Cancel the log's journal entries now: the next append may go to a segment file of the same
+      // name before any sync, and old entries must not be replayed into it.
       if (end <= log.segments.active.baseOffset) log.durability.releaseJournaledNow();
       log.recoveryPoint.lower(end, log.syncedSegment.needs);
       log.syncedSegment.truncatedTo(end);

@@ -68,7 +68,10 @@ export class PartitionLog {
   readonly repair: LogRepair;
   readonly producers: LogProducers;
   readonly transactions: Omit<TransactionState, 'clear' | 'note' | 'restore'>;
-  /** See `RecoveryOptions.acceptsLoss`. */
+  /**
+   * Whether the log was opened after an operator accepted the loss of its damaged or missing
+   * records; see `RecoveryOptions.acceptsLoss`.
+   */
   readonly acceptsLoss: boolean;
   readonly #parts: LogParts;
   readonly #writer: SegmentWriter;
@@ -144,24 +147,35 @@ export class PartitionLog {
   get logEndOffset(): Offset {
     return this.#parts.endOffset;
   }
-  /** Everything below is durable. With `flushMode: 'os'` it only has to survive the process. */
+  /**
+   * Everything below this offset is durable. With `flushMode: 'os'` it only has to survive the
+   * process.
+   */
   get syncedEndOffset(): Offset {
     const parts = this.#parts;
-    // A tail can be left from before the mode has changed.
+    // In mode `os` written records count as synced, but appends from before a change of the mode
+    // may still be buffered in memory.
     const isWritten =
       parts.config.flushMode === 'os' && (!parts.hasTail || isMutated('tail-acknowledged'));
     return isWritten ? parts.endOffset : parts.durability.end;
   }
-  /** The log is new: its sync waits for other new logs, so a slow one does not mean a slow disk. */
+  /**
+   * Whether the log has no durable directory of its own yet. Its sync may wait for other new logs,
+   * so a slow sync does not mean a slow disk.
+   */
   get isJournalBacked(): boolean {
     return !this.#parts.files.isMade || this.#parts.durability.isJournalBacked;
   }
-  /** It is young: its records are only in the journal. */
+  /**
+   * Whether the log is journal-backed: it has no files yet, and only the journal stores its
+   * records.
+   */
   get isInJournal(): boolean {
     return this.#parts.files.isJournalBacked;
   }
   /**
-   * For the data directory's checkpoint: after a crash, everything below is used without checks.
+   * The offset below which everything is used without checks after a crash. It is stored in the
+   * data directory's checkpoint.
    */
   get recoveryPoint(): Offset {
     return this.#parts.recoveryPoint.offset;
@@ -204,7 +218,10 @@ export class PartitionLog {
     return this.#parts.gapsFile.gaps.below;
   }
 
-  /** From here on, each offset is known to be a record outside of transactions. */
+  /**
+   * From this offset on, each offset is known to be a non-transactional record, so a difference of
+   * offsets is a count of records.
+   */
   get contiguousFrom(): number {
     return Math.max(this.gapsBelow, this.#writer.contiguous.startFor(this.#parts.endOffset));
   }
@@ -252,7 +269,10 @@ export class PartitionLog {
     return this.#parts.files.make(priority);
   }
 
-  /** Syncs the records that rely on the journal in the log's own files. Errors are ignored: it will be tried again. */
+  /**
+   * Makes the records that so far rely on the journal durable in the log's own files. A LogError is
+   * ignored, because the flush will be tried again.
+   */
   flush(): Promise<void> {
     return this.#parts.flush();
   }
@@ -379,8 +399,9 @@ export class PartitionLog {
   }
 
   /**
-   * Reads the batch with `offset`, or the one after its gap. It opens the file by name, so it notices
-   * a removed or replaced one. A young log must `flush` first. Rejects like `read`.
+   * Reads the batch with `offset`, or the one after its gap. It opens the file by name, so it
+   * notices a removed or replaced one. A journal-backed log must `flush` first. Rejects like
+   * `read`.
    */
   readStored(offset: Offset): Promise<Uint8Array> {
     return this.#reads.readStored(offset);
@@ -513,12 +534,16 @@ export class PartitionLog {
   }
 }
 
-/** A log begins without needed entries, and without live ones for places that it may write to. */
+/**
+ * Settles a log's journal entries while it is opened. Afterwards no record relies on the journal,
+ * and no entry can be replayed at a position that the log may still write to.
+ */
 function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
   const last = account.lastAppend;
   if (last === undefined) return;
   const segment = segments.find((each) => each.baseOffset === last.segment && each.sizeBytes > 0);
-  // Only if the log has gone offline, and is opened again without a restart.
+  // Records still rely on the journal only if the log went offline, and is opened again without a
+  // restart.
   const isNeeded = account.neededFrom < Infinity;
   if (isNeeded && segment !== undefined) yield syncStep(segment.file());
   if (isNeeded || (segment?.sizeBytes ?? 0) < last.end)

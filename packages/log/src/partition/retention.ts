@@ -4,18 +4,23 @@ import { scanBatches } from '../segment/batch-scan.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { Segment } from '../segment/segment.ts';
 
-/** A smaller segment is not ended because of `retention.bytes`. */
+/** `retention.bytes` does not roll an active segment that is smaller than this. */
 const ROLLED_BYTES_MIN = 2 ** 20;
 
 export interface RetentionLimits {
   readonly config: LogConfig;
   readonly nowMs: number;
-  /** Segments that end above it are kept. */
+  /** Segments that end above the high watermark are kept. */
   readonly highWatermark: Offset;
   readonly localLogStartOffset: Offset;
-  /** Undefined: nobody needs to read records before they are deleted. */
+  /**
+   * Keeps records beyond the limits for those who must still read them. Undefined if nobody must.
+   */
   readonly hold: RetentionHold | undefined;
-  /** The limits are those for a local copy, which a timestamp in the future must not keep on the disk. */
+  /**
+   * Whether these are the local retention limits of a tiered topic. Then a timestamp in the future
+   * does not keep a segment on the disk.
+   */
   readonly isLocal?: boolean;
 }
 
@@ -25,17 +30,20 @@ export type RetentionConfig = Pick<LogConfig, 'retentionMs' | 'retentionBytes'>;
 export interface RetentionHold {
   /** Records from this offset on are needed. */
   readonly from: Offset;
-  /** At most so much is kept. */
+  /** The hold keeps at most this many bytes beyond the retention limits. */
   readonly bytesMax: number;
-  /** Records that are older than this are deleted all the same. */
+  /** Records that are older than this are deleted despite the hold. */
   readonly ageMaxMs: number;
-  /** Segments that exceed the retention size are deleted all the same. Default: false. */
+  /** Segments that exceed the retention size are deleted despite the hold. Default: false. */
   readonly yieldsToSize?: boolean;
-  /** Called with the size of the segments that are kept only because of this. */
+  /** Called with the size of the segments that are kept only because of this hold. */
   readonly kept: (bytes: number) => void;
 }
 
-/** Only whole segments are deleted, and never the active one. So it must end before its records can go. */
+/**
+ * Whether retention needs the active segment to be rolled. Only whole segments are deleted, and
+ * never the active one.
+ */
 export function isDueToRoll(active: Segment, limits: RetentionLimits): boolean {
   const { config, highWatermark, localLogStartOffset } = limits;
   const { retentionBytes } = config;
@@ -105,7 +113,10 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
   return count;
 }
 
-/** How many of these are kept. If the limits do not allow all, the oldest go first. */
+/**
+ * How many of the segments that are due for deletion the hold keeps. If its limits do not allow
+ * all, the oldest are deleted first.
+ */
 function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): number {
   const { hold, nowMs, localLogStartOffset } = limits;
   if (hold === undefined) return 0;

@@ -59,7 +59,8 @@ export class SegmentWriter {
     let at = 0;
     for (const header of headers) {
       segment.note(header);
-      // If there is a gap before the batch, the removed ones had the same epoch (`gaps.ts`).
+      // An epoch starts at the previous log end, not at the batch: batches that compaction has
+      // removed in between had the same epoch (`gaps.ts`).
       log.epochs.begin(header.partitionLeaderEpoch, log.endOffset);
       this.contiguous.note(header);
       log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
@@ -114,7 +115,10 @@ export class SegmentWriter {
     });
   }
 
-  /** `timestamp`: the latest one of the first batch. */
+  /**
+   * Starts a new segment if the active one is full, too old, or has a truncation that is not
+   * durable yet. `timestamp`: the latest one of the first batch to append.
+   */
   #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number, nowMs: number): void {
     const { segments, files, durability } = this.#log;
     const segment = segments.active;
@@ -126,8 +130,8 @@ export class SegmentWriter {
       first > NO_TIMESTAMP
         ? timestamp - first
         : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
-    // Not a problem in the journal: its entries are checked in order, so old data cannot be
-    // mistaken for new.
+    // A journal-backed log may grow before its truncation is durable: journal entries are checked
+    // in order, so old data cannot be mistaken for new.
     const mayGrow = files.isJournalBacked || !durability.isTruncationPending(segment);
     if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
   }
@@ -136,7 +140,8 @@ export class SegmentWriter {
     const { health, durability, deps } = this.#log;
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
     deps.space?.exhausted(bytes);
-    // It was the tail that found no room, so the file has nothing of these bytes.
+    // The write of earlier, buffered appends failed, so the file has no part of this append to
+    // remove.
     if (this.#log.hasTail) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();

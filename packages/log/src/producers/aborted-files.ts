@@ -13,7 +13,7 @@ import { isDiskError } from '../files/log-error.ts';
 import { readHintSteps } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 
-/** What a snapshot says about one file. */
+/** What a producer snapshot records about one `.txnindex` file. */
 export interface ListedIndex {
   readonly baseOffset: Offset;
   /** The offset of the last marker. */
@@ -35,7 +35,10 @@ export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedInde
     return { baseOffset, lastOffset, count, crc: crc32c(part.encoded()) };
   });
 
-/** The listed entries of a file. Undefined if it is missing, too short or damaged. */
+/**
+ * The entries of a `.txnindex` file that a producer snapshot lists. Undefined if the file is
+ * missing, too short or damaged.
+ */
 export function listedPart(
   { baseOffset, count, crc }: ListedIndex,
   bytes: Uint8Array | undefined,
@@ -48,7 +51,10 @@ export function listedPart(
   return crc32c(part.encoded()) === crc ? part : undefined;
 }
 
-/** The entries of all files of a log, as they are stored and without checks. For `relevo log dump`. */
+/**
+ * The entries of all `.txnindex` files of a log, as they are stored and without checks. For
+ * `relevo log dump`.
+ */
 export function* storedAborts(
   disk: Disk,
   directory: string,
@@ -63,7 +69,7 @@ export function* storedAborts(
 export class AbortedFiles {
   readonly #directory: string;
   readonly #deps: AbortedFilesDeps;
-  /** The numbers of the existing files. */
+  /** The base offsets of the existing `.txnindex` files. */
   #bases: readonly Offset[];
 
   constructor(directory: string, bases: readonly Offset[], deps: AbortedFilesDeps) {
@@ -73,8 +79,9 @@ export class AbortedFiles {
   }
 
   /**
-   * Undefined if a file does not match: the index must be rebuilt. Files for offsets below
-   * `neededFrom` may be missing, because retention and compaction delete them.
+   * Reads the `.txnindex` files that a producer snapshot lists. Undefined if a file does not match:
+   * the index must be rebuilt. Files for offsets below `neededFrom` may be missing, because
+   * retention and compaction delete them.
    */
   *read(listed: readonly ListedIndex[], neededFrom: number): Steps<AbortedPart[] | undefined> {
     const { disk, crc32c, logger } = this.#deps;
@@ -92,7 +99,10 @@ export class AbortedFiles {
     return parts;
   }
 
-  /** Writes the changed parts and returns their paths, for a sync. Skips them if the disk is full. */
+  /**
+   * Writes the changed `.txnindex` files and returns their paths, for a sync. Skips them if the
+   * disk is full.
+   */
   write(index: AbortedIndex): string[] {
     this.removeUnused(index);
     const paths: string[] = [];
@@ -111,7 +121,7 @@ export class AbortedFiles {
     return paths;
   }
 
-  /** Deletes the files of parts that the index no longer has. */
+  /** Deletes the `.txnindex` files of segments for which the index has no entries any more. */
   removeUnused({ parts }: AbortedIndex): void {
     if (this.#bases.length === 0) return;
     const used = new Set(parts.map(({ baseOffset }) => baseOffset));

@@ -21,10 +21,10 @@ export interface AbortedEntry extends AbortedTransaction {
   readonly lastStableOffset: number;
 }
 
-/** The entries of one segment. */
+/** The aborted transactions whose markers are in one segment. */
 export class AbortedPart {
   readonly baseOffset: Offset;
-  /** Its file has exactly these entries. */
+  /** Whether the segment's `.txnindex` file has exactly these entries. */
   isSaved = false;
   #bytes: Uint8Array;
   #count: number;
@@ -93,7 +93,7 @@ export class AbortedPart {
 export class AbortedIndex {
   #parts: AbortedPart[] = [];
 
-  /** Oldest first. None is empty. */
+  /** The aborted transactions, in one part per segment, oldest first. No part is empty. */
   get parts(): readonly AbortedPart[] {
     return this.#parts;
   }
@@ -102,7 +102,7 @@ export class AbortedIndex {
     this.#parts = [...parts];
   }
 
-  /** `segment`: the base offset of the segment with the marker. */
+  /** Adds an aborted transaction. `segment`: the base offset of the segment with the marker. */
   add(entry: AbortedEntry, segment: Offset): void {
     let part = this.#parts.at(-1);
     if (part === undefined || part.baseOffset < segment) {
@@ -112,7 +112,7 @@ export class AbortedIndex {
     part.add(entry);
   }
 
-  /** The transactions that overlap the offsets from `from` to `to - 1`. */
+  /** The aborted transactions that overlap the offsets from `from` to `to - 1`. */
   between(from: number, to: number): readonly AbortedTransaction[] {
     const first = this.#parts.findLastIndex(({ lastOffset }) => lastOffset < from) + 1;
     if (first === this.#parts.length || from >= to) return NONE_ABORTED;
@@ -127,7 +127,10 @@ export class AbortedIndex {
     return found;
   }
 
-  /** The log has no aborted records below `offset` any more. Only whole parts are dropped. */
+  /**
+   * Drops the entries of segments whose abort markers are all below `offset`. Call it when the log
+   * has no aborted records below that offset any more.
+   */
   dropBelow(offset: Offset): void {
     this.#parts = this.#parts.filter(({ lastOffset }) => lastOffset >= offset);
   }

@@ -58,7 +58,10 @@ export type ProducerKind =
 export interface ProducerFacts {
   readonly kind: ProducerKind;
   readonly isIdIssued: boolean;
-  /** Undefined if the producer has never written to the log, or has expired. */
+  /**
+   * The log's state for the producer. Undefined if the producer has never written to the log, or
+   * has expired.
+   */
   readonly entry: ProducerEntry | undefined;
   /** Whether the leader has passed this very batch to `ProducerState.admit`. */
   readonly isAdmitted: boolean;
@@ -101,7 +104,10 @@ const NEW: BatchDecision = { kind: 'new' };
 const RESUMED: BatchDecision = { kind: 'resumed' };
 const refused = (reason: RefusalReason): BatchDecision => ({ kind: 'refused', reason });
 
-/** Applies the table at the head of this file. Leave out `restore` if the log was never restored. */
+/**
+ * Decides whether a batch is new, a repeat or refused, by the table at the head of this file. Leave
+ * out `restore` if the log was never restored.
+ */
 export function decideBatch(
   batch: ProducerBatchHeader,
   producer: ProducerFacts,
@@ -157,7 +163,10 @@ function decideBySequence(
   return refused(wasUsed ? 'oldRepeat' : 'gap');
 }
 
-/** `usual` is the decision that would apply without the restore. */
+/**
+ * Decides about a batch whose producer may have written to the log before it was restored. `usual`
+ * is the decision that would apply without the restore.
+ */
 function decideAfterRestore(
   { baseSequence, isTransactional }: ProducerBatchHeader,
   kind: ProducerKind,
@@ -166,8 +175,8 @@ function decideAfterRestore(
   usual: BatchDecision,
 ): BatchDecision {
   const wasUsed = isRepeated(usual);
-  // Only a possible repeat needs the object store, so that writes go on while the store is down.
-  // Otherwise, a batch below the local log counts as one from before the restore.
+  // Only a possible repeat needs the object store, so that writes go on while the object store is
+  // down. Otherwise, a batch below the local log counts as one from before the restore.
   const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
     wasUsed && lastOffset >= log.logStartOffset && lastOffset < log.localLogStartOffset;
   const before = remembered.findLast((known) =>

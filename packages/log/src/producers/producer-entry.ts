@@ -15,7 +15,10 @@ export interface ProducerBatch {
 export interface ProducerEntry {
   readonly producerId: ProducerId;
   readonly epoch: ProducerEpoch;
-  /** Oldest first, up to five. Only those of this epoch that have sequence numbers. */
+  /**
+   * The producer's last batches, up to five, oldest first. Only batches of this epoch that have
+   * sequence numbers count.
+   */
   readonly batches: ProducerBatch[];
   marker?: LastMarker | undefined;
   /** When this replica received the last batch, on the monotonic clock. */

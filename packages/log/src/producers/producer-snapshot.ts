@@ -38,12 +38,18 @@ const VERSION = 1;
 const CRC_AT = 2;
 const BODY_AT = 6;
 const TAIL_MARK = 0x524c5632;
-/** Written by older versions, with times that are not used any more. */
+/**
+ * The mark with which older versions began Relevo's part of a snapshot. That format has times that
+ * are not used any more.
+ */
 const OLD_TAIL_MARK = 0x524c5631;
-/** Entries between two pauses: about a millisecond. */
+/**
+ * How many producers are processed between two yields to the event loop: about a millisecond of
+ * work.
+ */
 const PAUSE_ENTRIES = 2_000;
 
-/** In place of an offset, a sequence number or a timestamp. */
+/** Stored in place of a missing offset, sequence number or timestamp. */
 const NONE = -1;
 
 export interface Snapshot {
@@ -52,20 +58,23 @@ export interface Snapshot {
   readonly indexes: readonly ListedIndex[];
 }
 
-/** Only the producers, which are equal on all replicas. */
+/**
+ * Encodes a snapshot with only the producers, which are equal on all replicas. Ended transactions
+ * and index files are left out.
+ */
 export const encodeSnapshot = (entries: readonly SnapshotEntry[], crc32c: Crc32c): Uint8Array =>
   runNow(encodeSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
 
 /** At most this many producers are in `snapshotBelow`: a few megabytes, which fit into one message. */
 const HANDED_ON_MAX = 20_000;
 
-/** The producers with batches below `offset`. Empty if there are none. */
+/** An encoded snapshot of the producers with batches below `offset`. Empty if there are none. */
 export function snapshotBelow(state: ProducerState, offset: Offset, crc32c: Crc32c): Uint8Array {
   const entries = state.entriesBelow(offset).slice(-HANDED_ON_MAX);
   return entries.length === 0 ? new Uint8Array(0) : encodeSnapshot(entries, crc32c);
 }
 
-/** The entries may not change meanwhile. */
+/** Encodes a snapshot in steps. Its entries must not change until that is done. */
 export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<Uint8Array> {
   const { entries } = snapshot;
   const writer = new ByteWriter(64 + entries.length * 256);
@@ -86,7 +95,9 @@ export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<
   return writer.finish();
 }
 
-/** Undefined if the bytes are damaged or have another version. */
+/**
+ * Decodes the producers of a snapshot. Undefined if the bytes are damaged or have another version.
+ */
 export const decodeSnapshot = (
   bytes: Uint8Array,
   crc32c: Crc32c,
@@ -139,7 +150,10 @@ function writeEntry(writer: ByteWriter, entry: SnapshotEntry): void {
   writer.int32(marker?.coordinatorEpoch ?? NO_COORDINATOR_EPOCH).int64(openFrom ?? NONE);
 }
 
-/** Writes nothing for a log without transactions, so older versions can read its snapshots. */
+/**
+ * Writes the snapshot's section on transactions. Writes nothing for a log without transactions, so
+ * older versions can read its snapshots.
+ */
 function* writeTransactions(
   writer: ByteWriter,
   { entries, ended, indexes }: Snapshot,

@@ -24,7 +24,7 @@ export interface SnapshotDeps {
   readonly logger: Logger;
 }
 
-/** The numbers of the existing files, ascending. */
+/** The offsets in the names of a log's `.snapshot` and `.txnindex` files, ascending. */
 export interface SnapshotFiles {
   readonly snapshots: readonly Offset[];
   readonly indexes: readonly Offset[];
@@ -87,8 +87,9 @@ export class ProducerSnapshots {
   }
 
   /**
-   * Keeps the latest snapshot below `safe`, which `load` may need after a crash, and all later ones.
-   * One at `safe` may not be synced yet: it is written after everything below it was.
+   * Deletes old snapshots. Keeps the latest snapshot below `safe`, which `load` may need after a
+   * crash, and all later ones. One at `safe` may not be synced yet: it is written after everything
+   * below it was.
    */
   prune(safe: Offset): void {
     for (;;) {
@@ -126,7 +127,8 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        // Below the snapshot only transactions are replayed. That may be the whole log.
+        // Below the snapshot only transactions are replayed, possibly for the whole log, so only
+        // the CRCs of markers are checked there.
         segment.nextOffset > replay.producers ? { crc32c } : { markerCrc32c: crc32c },
       );
     }
@@ -161,7 +163,8 @@ export class ProducerSnapshots {
     const { transactions } = state;
     yield* state.restoreSteps(entries, ended);
     const parts = yield* this.indexFiles.read(indexes, Math.max(baseOffset, gaps.compactedTo));
-    // Retention or compaction may have removed the marker of a transaction that was open then.
+    // Retention or compaction may have removed the marker of a transaction that was open at the
+    // snapshot.
     const mayLackMarkers =
       transactions.open.size > 0 && at < Math.max(baseOffset, gaps.markersRemovedBelow);
     if (parts === undefined || mayLackMarkers) {

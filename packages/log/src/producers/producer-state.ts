@@ -36,12 +36,15 @@ export const PRODUCERS_MAX = 50_000;
 /** Maximum number of open transactions per partition. Their producers cannot be removed. */
 const OPEN_TRANSACTIONS_MAX = 20_000;
 
-/** Entries between two pauses of a restore: about a millisecond. */
+/**
+ * How many producers are processed between two yields to the event loop: about a millisecond of
+ * work.
+ */
 const PAUSE_ENTRIES = 5_000;
 
 /** A producer as a snapshot stores it. */
 export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
-  /** The first offset of its open transaction. */
+  /** The first offset of the producer's open transaction. */
   readonly openFrom?: Offset | undefined;
 }
 
@@ -62,7 +65,10 @@ export type LogProducers = Pick<
 /** From which offsets on the batches must be replayed after a snapshot was restored. */
 export interface ReplayStart {
   readonly producers: Offset;
-  /** Lower than `producers` if the transactions must be rebuilt. */
+  /**
+   * The offset from which batches are replayed into the transaction state. Lower than `producers`
+   * if the transactions must be rebuilt.
+   */
   readonly transactions: Offset;
 }
 
@@ -72,7 +78,7 @@ export class ProducerState {
   readonly transactions: TransactionState = new TransactionState();
   readonly #expirationMs: number;
   readonly #monotonicMs: () => number;
-  /** Least recently appended first, so in the order of `receivedMs`. */
+  /** The producers, least recently appended first, so in the order of `receivedMs`. */
   readonly #entries: Map<ProducerId, ProducerEntry> = new Map();
   #admitted: ProducerBatchHeader | undefined;
 
@@ -104,12 +110,15 @@ export class ProducerState {
     });
   }
 
-  /** Undefined: the producer is unknown or has expired. */
+  /** The state of a producer; undefined if it is unknown or has expired. */
   entryOf(producerId: number): ProducerEntry | undefined {
     return this.#live(producerId as ProducerId, this.#monotonicMs());
   }
 
-  /** Whether it has an open transaction at this epoch. Throws a LogError if the epoch is old. */
+  /**
+   * Whether the producer has an open transaction at this epoch. Throws a LogError if the epoch is
+   * old.
+   */
   isInTransaction(producerId: number, epoch: number): boolean {
     const entry = this.entryOf(producerId);
     if (entry === undefined) return false;
@@ -117,12 +126,15 @@ export class ProducerState {
     return epoch === entry.epoch && this.transactions.open.has(entry.producerId);
   }
 
-  /** Whether it has appended something and has not expired. */
+  /** Whether the producer has appended something and has not expired. */
   knows(producerId: ProducerId): boolean {
     return this.#live(producerId, this.#monotonicMs()) !== undefined;
   }
 
-  /** From a snapshot; in the order that `entries` gave. */
+  /**
+   * Replaces the state with the producers of a snapshot, which must come least recently appended
+   * first.
+   */
   restore(entries: readonly SnapshotEntry[]): void {
     runNow(this.restoreSteps(entries, []));
   }
@@ -184,7 +196,8 @@ export class ProducerState {
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
     if (marker.transactionVersion >= EPOCH_BUMP_VERSION && !isMutated('late-marker-ends-next')) {
-      // An open transaction at the marker's epoch is the next one, and must stay open.
+      // This marker has bumped the epoch. So an open transaction at the marker's epoch is the
+      // producer's next transaction, and must stay open.
       if (isSame) return repeatOf(last);
       throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
     }
@@ -208,7 +221,10 @@ export class ProducerState {
       : new LogError('inTransaction', `${what}: end it before you write without a transaction`);
   }
 
-  /** The log holds every producer to the strictest rules. The leader makes exceptions through `admit`. */
+  /**
+   * Decides whether a batch is new, by the strictest rules (those for the SDK) whoever its producer
+   * is. The leader makes exceptions through `admit`.
+   */
   #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchDecision {
     return decideBatch(batch, {
       kind: 'sdk',
@@ -235,7 +251,10 @@ export class ProducerState {
     );
   }
 
-  /** False: the batch repeats one that was appended. `check` reports other errors. */
+  /**
+   * Whether the batch does not repeat one that was appended. It may still be invalid, which `check`
+   * reports.
+   */
   isNew(batch: ProducerBatchHeader): boolean {
     return !isRepeated(this.#decide(batch, this.entryOf(batch.producerId)));
   }
@@ -264,7 +283,8 @@ export class ProducerState {
       };
     } else if (hasSequence(batch)) {
       const { baseSequence: firstSequence, lastSequence, baseOffset, lastOffset } = batch;
-      // An admitted producer has gone back. Its next batches must not be taken for repeats.
+      // A batch that `admit` has let in may go back to an earlier sequence. Then forget the older
+      // batches, so that the producer's next ones are not taken for repeats.
       const last = entry.batches.at(-1);
       if (last !== undefined && !isSequenceBefore(last.lastSequence, firstSequence))
         entry.batches.length = 0;
@@ -314,7 +334,10 @@ export class ProducerState {
     return entry.receivedMs < nowMs - this.#expirationMs;
   }
 
-  /** Expired entries come first. */
+  /**
+   * Removes expired producers, and the longest silent ones above `PRODUCERS_MAX`. Both come first
+   * in the map. Producers with an open transaction stay.
+   */
   #evict(nowMs: number): void {
     for (const [producerId, entry] of this.#entries) {
       if (this.#entries.size <= PRODUCERS_MAX && !this.#isSilent(entry, nowMs)) return;

@@ -14,7 +14,7 @@ import type { Marker } from '../segment/markers.ts';
 
 export interface OpenTransaction {
   readonly firstOffset: Offset;
-  /** When this replica appended or loaded its first batch, on the monotonic clock. */
+  /** When this replica appended or loaded the transaction's first batch, on the monotonic clock. */
   readonly receivedMs: number;
 }
 
@@ -25,7 +25,7 @@ export interface EndedTransaction {
 
 /** What the state needs to know about a marker in the log. */
 export interface StoredMarker extends Marker {
-  /** The base offset of its segment. */
+  /** The base offset of the segment with the marker. */
   readonly segment: Offset;
 }
 
@@ -38,17 +38,23 @@ const NONE_OPEN: ReadonlyMap<ProducerId, OpenTransaction> = new Map();
 
 export class TransactionState {
   readonly aborted: AbortedIndex = new AbortedIndex();
-  /** Undefined until the first transaction, because most logs have none. */
+  /**
+   * The open transactions by producer. Undefined until the first transaction, because most logs
+   * have none.
+   */
   #open: Map<ProducerId, OpenTransaction> | undefined;
-  /** Both offsets ascend: a transaction that lies within another one is left out. */
+  /**
+   * Ended transactions that are not stable yet. Their first offsets and marker offsets both ascend,
+   * because a transaction that lies within another one is left out.
+   */
   #ended: EndedTransaction[] = [];
 
-  /** In the order of their first offsets. */
+  /** The open transactions by producer, in the order of their first offsets. */
   get open(): ReadonlyMap<ProducerId, OpenTransaction> {
     return this.#open ?? NONE_OPEN;
   }
 
-  /** Those whose markers are not known to be committed. */
+  /** The ended transactions whose markers are not known to be below the high watermark. */
   get ended(): readonly EndedTransaction[] {
     return this.#ended;
   }

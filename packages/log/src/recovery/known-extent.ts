@@ -24,25 +24,27 @@ import type { Offset } from '@relevo/base/ids';
 import type { Truncation } from './recovery-point.ts';
 
 export interface ExtentFacts {
-  /** From the data directory's checkpoints. Undefined if unknown. */
+  /** The log start offset from the data directory's checkpoints. Undefined if unknown. */
   readonly logStart: Offset | undefined;
   readonly recoveryPoint: Offset | undefined;
   readonly highWatermark: Offset | undefined;
-  /** The highest N of N.synced. */
+  /**
+   * The highest N of the log's `N.synced` files: segment N exists, and all before it was synced.
+   */
   readonly syncedSegment: Offset | undefined;
-  /** In progress, or done but not in the checkpoints yet. */
+  /** A truncation that is in progress, or done but not in the checkpoints yet. */
   readonly truncation: Truncation | undefined;
 }
 
 export interface KnownExtent {
-  /** The log starts there or before. Undefined if unknown. */
+  /** The log starts at this offset or before. Undefined if unknown. */
   readonly start: Offset | undefined;
   /**
-   * Everything below was synced, with its indexes, epochs and producer state. It is not checked
-   * again.
+   * Everything below this offset was synced, with its indexes, epochs and producer state. It is not
+   * checked again.
    */
   readonly recoveryPoint: Offset;
-  /** Everything below was synced and must exist. */
+  /** Everything below this offset was synced and must exist. */
   readonly syncedEnd: Offset;
   /** The segment with this base offset must exist. */
   readonly segment: Offset | undefined;

@@ -43,7 +43,8 @@ export class RecoveryPoint {
     this.#offset = found.recoveryPoint;
     this.#isLowered = found.truncation !== undefined;
     this.#isEmptied = found.truncation?.isEmptied === true;
-    // The file is ignored after a clean shutdown, but not after a crash.
+    // `truncation-checkpoint` is ignored after a clean shutdown, but not after a crash. So while it
+    // exists, the recovery point that was found does not count as durable.
     this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
   }
 
@@ -64,9 +65,9 @@ export class RecoveryPoint {
   }
 
   /**
-   * Call it before everything from `offset` on is removed. Durable on return. `known`: the end of
-   * the log according to files other than the checkpoints. Throws a LogError `diskFull` and changes
-   * nothing, or a DiskError.
+   * Lowers the recovery point for a truncation. Call it before everything from `offset` on is
+   * removed. Durable on return. `known`: the end of the log according to files other than the
+   * checkpoints. Throws a LogError `diskFull` and changes nothing, or a DiskError.
    */
   lower(offset: Offset, known: number): void {
     if (offset < Math.max(this.#offset, known)) this.#lower(offset, this.#isEmptied);
@@ -94,7 +95,7 @@ export class RecoveryPoint {
   }
 
   /**
-   * The checkpoints now durably contain `offset`, as of the given `lowerings`. Deletes the
+   * Call it when the checkpoints durably contain `offset`, as of the given `lowerings`. Deletes the
    * truncation file, unless there was another truncation since.
    */
   written(offset: Offset, lowerings: number): void {
@@ -114,13 +115,13 @@ export class RecoveryPoint {
 
 /** What may be missing because of a truncation that is not in the checkpoints yet. */
 export interface Truncation {
-  /** Everything from this offset on. */
+  /** Everything from this offset on may be missing. */
   readonly to: Offset;
   /** The log was emptied and may start at any offset. */
   readonly isEmptied: boolean;
 }
 
-/** Reads the file. If it is damaged, everything may be missing. */
+/** Reads a log's `truncation-checkpoint`. If it is damaged, everything may be missing. */
 export function readTruncation(disk: Disk, directory: string): Truncation {
   const [first = '', ...more] =
     decodeCheckpoint(readHint(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];

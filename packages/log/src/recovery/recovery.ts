@@ -58,14 +58,16 @@ export interface RecoveryDeps {
   readonly crc32c: Crc32c;
   readonly logger: Logger;
   readonly cache: SegmentCache;
-  /** For the expiration of producers. Default: they never expire. */
+  /** The clock by which idempotent producers expire. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
-  /** See `PartitionLogDeps`. */
+  /**
+   * Called before recovery truncates invalid data, to record that durably; see `PartitionLogDeps`.
+   */
   readonly beforeTruncation?: () => Step;
 }
 
 export interface RecoveredLog {
-  /** In order, at least one. The last one is active. */
+  /** The log's segments in order, at least one. The last one is active. */
   readonly segments: Segment[];
   readonly epochs: LeaderEpochCache;
   readonly producers: ProducerState;
@@ -75,12 +77,15 @@ export interface RecoveredLog {
   readonly hasNoFiles: boolean;
   /** Everything in the log is synced, including the directory entries. */
   readonly isDurable: boolean;
-  /** From the data directory's checkpoint, lowered by truncations. */
+  /** The recovery point from the data directory's checkpoint, lowered by truncations. */
   readonly recoveryPoint: Offset;
   readonly startOffset: Offset;
-  /** From `truncation-checkpoint`. */
+  /** The truncation that `truncation-checkpoint` records, if that file exists. */
   readonly truncation: Truncation | undefined;
-  /** See `synced-segment.ts`. */
+  /**
+   * The base offset of the segment that an `N.synced` file proves to exist; see
+   * `synced-segment.ts`.
+   */
   readonly syncedSegment: Offset | undefined;
   readonly gaps: Gaps;
 }
@@ -112,9 +117,9 @@ class Recovery {
   #known: KnownExtent;
   #truncation: Truncation | undefined;
   #gaps: Gaps = new Gaps();
-  /** Recovery starts were deleted. */
+  /** Whether `.recovery` files were deleted, so that the directory must be synced. */
   #hasDropped = false;
-  /** From the names of `N.synced` files, ascending. */
+  /** The offsets in the names of `N.synced` files, ascending. */
   #syncedSegments: Offset[] = [];
 
   constructor(options: RecoveryOptions, deps: RecoveryDeps) {
@@ -145,7 +150,8 @@ class Recovery {
     this.#known = this.#extent();
     const found = readTopicId(disk, directory);
     if (found !== undefined && found !== topicId) {
-      // The data directory has this log listed with the expected topic id, so the file is damaged.
+      // If `durable-logs` lists this log with the expected topic id, `partition.metadata` is
+      // damaged. Otherwise the directory belongs to another topic.
       const says = `partition.metadata has topic id ${found} instead of ${topicId}`;
       if (heldRecords === true) throw corrupt(directory, says);
       const message = `${directory} belongs to topic id ${found}, not ${topicId}: move it away`;
@@ -220,8 +226,8 @@ class Recovery {
   }
 
   /**
-   * The metadata or the only segment is missing. So the directory was created but never synced, and
-   * nothing in it was acknowledged.
+   * Creates the log anew when its metadata or its only segment is missing: the directory was never
+   * synced, so nothing in it was acknowledged. Throws if the log is known to have had records.
    */
   *#startAgain(bases: readonly Offset[]): Steps<RecoveredLog> {
     const { directory } = this.#options;
@@ -239,7 +245,7 @@ class Recovery {
     disk.remove(`${directory}/${METADATA_FILE}`);
     this.#snapshots.clear();
     this.#starts.clear();
-    // They must not come back after new records are appended.
+    // The removed files must not come back after new records are appended.
     disk.syncDirectoryNow(directory);
     return this.#create();
   }
@@ -300,7 +306,9 @@ class Recovery {
 
   // ------------------------------------------------------------------------ after a clean shutdown
 
-  /** Undefined if the log is not as a clean shutdown leaves it. */
+  /**
+   * Opens the log without scanning it. Undefined if the log is not as a clean shutdown leaves it.
+   */
   *#openClosed(bases: readonly Offset[]): Steps<RecoveredLog | undefined> {
     // The checkpoint was written after all logs were closed, so it includes all truncations.
     const { directory, recoveryPoint } = this.#options;
@@ -393,12 +401,13 @@ class Recovery {
   }
 
   /**
-   * Uses the latest recovery start in `segment`, the first one to read. False if there is none: the
-   * whole segment must be read.
+   * Uses the latest `.recovery` file to skip ahead in `segment`, the first segment to read. False
+   * if there is none: the whole segment must be read.
    */
   *#resume(segment: Segment, recoveryPoint: Offset): Steps<boolean> {
     const start = yield* this.#starts.load(recoveryPoint);
-    // Later ones are not reliable: those records may be truncated and replaced.
+    // `.recovery` files above the recovery point are not reliable: their records may be truncated
+    // and replaced.
     this.#hasDropped = this.#starts.truncateTo(recoveryPoint);
     if (start === undefined || start.baseOffset !== segment.baseOffset) return false;
     if (!(yield* segment.resumeAt(start))) {
@@ -414,7 +423,8 @@ class Recovery {
   }
 
   /**
-   * Same as when a segment is sealed: retention may delete the segment before the next snapshot.
+   * Writes a producer snapshot at the end of a recovered segment, as a roll does: retention may
+   * delete the segment before the next snapshot.
    */
   *#snapshotAt(end: Offset): Steps<void> {
     if (end < this.#replay.producers) return;
@@ -494,7 +504,7 @@ class Recovery {
     for (const segment of kept.slice(firstScanned)) {
       const isCut = segment.file().size() > segment.sizeBytes;
       if (isCut) segment.cutTail();
-      // Even without new records: a killed process may have truncated or created the file.
+      // Sync even without new records: a killed process may have truncated or created the file.
       yield syncStep(segment.file());
       changed ||= isCut || segment.nextOffset > recoveryPoint || segment.sizeBytes === 0;
       if (segment === kept.at(-1)) continue;

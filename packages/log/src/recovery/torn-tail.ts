@@ -30,14 +30,20 @@ import { PAUSE, runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 
 const SECTOR_BYTES = 512;
-/** A batch cannot have this many zeros in a row in its header or records. It may have fewer. */
+/**
+ * This many zeros in a row are taken for a lost sector. Shorter runs can occur in the header or
+ * records of a valid batch.
+ */
 const TELLING_ZEROS = 16;
 const WINDOW_BYTES = 2 ** 20;
 /** Bytes searched for a batch between two pauses: about a millisecond. */
 const SEARCHED_BYTES = 2 ** 18;
 /** Sectors checked for zeros between two pauses. */
 const PAUSE_SECTORS = 1_000;
-/** More than any version has allowed: the highest limit was 64 MiB plus the header. */
+/**
+ * A length above this cannot be that of a real batch: the highest limit of any version was 64 MiB
+ * plus the header.
+ */
 const PLAUSIBLE_BATCH_BYTES_MAX = 2 ** 27;
 /** Offsets in a segment are 31-bit numbers relative to its base offset. */
 const SEGMENT_OFFSETS_MAX = 2 ** 31;

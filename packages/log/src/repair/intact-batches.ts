@@ -30,7 +30,7 @@ export interface Boundary {
 interface IntactBatch {
   readonly batch: Uint8Array;
   readonly end: Boundary;
-  /** Damaged bytes were skipped directly before it. */
+  /** Damaged bytes were skipped directly before this batch. */
   readonly followsDamage: boolean;
 }
 
@@ -94,7 +94,10 @@ export class IntactBatches {
     return this.end;
   }
 
-  /** The CRC does not cover the base offset, so what follows the batch must confirm it. */
+  /**
+   * Whether an intact batch starts at `found`. The CRC does not cover the base offset, so what
+   * follows the batch must confirm that offset.
+   */
   async #isConfirmed(found: Boundary): Promise<boolean> {
     const batch = await this.at(found);
     if (batch === undefined) return false;
@@ -104,7 +107,10 @@ export class IntactBatches {
     return this.#segment.gaps.allow(offset, baseOffsetAt(next, 0), nextOffsetAt(next, 0));
   }
 
-  /** Unchecked bytes; fewer at the end of the segment. Later calls do not change them. */
+  /**
+   * Reads bytes of the segment without checks, fewer than wanted at its end. The result stays valid
+   * after later calls.
+   */
   async bytes(position: number, wanted: number): Promise<Uint8Array> {
     const rest = this.end.position - position;
     const length = Math.min(wanted, rest);

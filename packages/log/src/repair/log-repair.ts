@@ -29,12 +29,15 @@ import type { CopyEnd, CopyStop } from './segment-copy.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
-/** Bytes in an answer to a peer, unless one batch is larger. */
+/** The size limit for an answer to a peer that repairs its log, unless one batch is larger. */
 const ANSWER_BYTES = 2 ** 18;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 export type RepairOutcome =
-  /** `fetched` is empty if the batches could be read here after all. */
+  /**
+   * The segment was replaced. `fetched` has the offsets that came from peers; it is empty if the
+   * batches could be read locally after all.
+   */
   | { readonly kind: 'repaired'; readonly fetched: readonly OffsetRange[]; readonly bytes: number }
   /** No peer has returned some of the records: see `LogRepair.missing`. Nothing was replaced. */
   | { readonly kind: 'incomplete' }
@@ -73,7 +76,7 @@ export class LogRepair {
     this.#reads = reads;
   }
 
-  /** The log calls this when a read of the segment has failed. */
+  /** Marks a segment as damaged. The log calls this when a read of the segment has failed. */
   note(segment: Segment): void {
     this.#damaged ??= new Map();
     if (!this.#damaged.has(segment)) this.#damaged.set(segment, undefined);
@@ -96,14 +99,20 @@ export class LogRepair {
       .sort(byStart);
   }
 
-  /** Throws within a damaged segment: a truncation takes the new end and the producers from unchecked headers. */
+  /**
+   * Throws if `offset` is within a damaged segment, because a truncation takes the new end and the
+   * producer state from unchecked headers.
+   */
   beforeTruncatingTo(offset: Offset): void {
     const segment = this.#host.segments.of(offset);
     if (offset <= segment.baseOffset || this.#damaged?.has(segment) !== true) return;
     throw new LogError('corrupt', `${segment.path(LOG_SUFFIX)} is damaged and not yet repaired`);
   }
 
-  /** Step 1: no more records go into a damaged file. Rejects with a LogError. */
+  /**
+   * The first step of a repair: rolls the active segment if it is damaged, so that it gets no more
+   * records, and syncs the log. Rejects with a LogError.
+   */
   async seal(): Promise<void> {
     this.#host.health.assertOnline();
     const { active } = this.#host.segments;
@@ -130,7 +139,7 @@ export class LogRepair {
     }
   }
 
-  /** For a peer that repairs its log: the batches from `from` on. Rejects like a read. */
+  /** Returns the batches from `wanted` on, for a peer that repairs its log. Rejects like a read. */
   async read(wanted: Offset): Promise<ReplicaBatches> {
     const { start, end: upTo } = this.#host.range();
     const from = Math.min(Math.max(wanted, start), upTo) as Offset;
@@ -146,14 +155,18 @@ export class LogRepair {
       found = await this.#readPastDamage(from);
     }
     const { below: gapsBelow, markersRemovedBelow, tombstonesRemovedBelow } = gaps;
-    // During the read, a compaction may have raised it, or a repair may have lowered it.
+    // Report the lower value: during the read, a compaction may have raised `compactedTo`, or a
+    // repair may have lowered it.
     const compactedTo = Math.min(compactedBefore, gaps.compactedTo);
     const logStartOffset = this.#host.range().start;
     const compaction = { logStartOffset, compactedTo, markersRemovedBelow, tombstonesRemovedBelow };
     return { ...found, gapsBelow, compaction };
   }
 
-  /** A normal read also fails if a header before the batch is damaged. */
+  /**
+   * Searches a damaged segment for the batch at `from`, and returns it or the end of the damage. A
+   * normal read also fails if a header before the batch is damaged.
+   */
   async #readPastDamage(from: Offset): Promise<Found> {
     const segment = this.#host.segments.of(from);
     const own = new IntactBatches(segment, this.#check);
@@ -176,7 +189,10 @@ export class LogRepair {
     return { crc32c: this.#host.deps.crc32c, epochAt: (offset) => this.#host.epochAt(offset) };
   }
 
-  /** Asks only where the last attempt has stopped, so that a segment is not copied again and again in vain. */
+  /**
+   * Whether the batch at which the last repair stopped is still unavailable. Asking only for that
+   * batch avoids copying the segment again and again in vain.
+   */
   async #isStillMissing(segment: Segment, peers: readonly RepairPeer[]): Promise<boolean> {
     const missing = this.#damaged?.get(segment);
     if (missing?.generation !== this.#host.generation()) return false;
@@ -234,7 +250,10 @@ export class LogRepair {
     }
   }
 
-  /** Makes `compaction-checkpoint` true for the old file and for the new one. */
+  /**
+   * Updates `compaction-checkpoint` so that it holds for both the damaged segment and its
+   * replacement with batches from peers.
+   */
   async #makeReadyFor({ limits, compactedToMax }: PeerRange): Promise<void> {
     const { gapsFile } = this.#host;
     await gapsFile.allow(limits);

@@ -18,6 +18,6 @@ export function addRange(ranges: OffsetRange[], from: Offset, to: Offset): void 
   } else if (to > last.to) ranges[ranges.length - 1] = { from: last.from, to };
 }
 
-/** For example `3, 20 to 39`. */
+/** Formats offset ranges for a message, for example `3, 20 to 39`. */
 export const rangesText = (ranges: readonly OffsetRange[]): string =>
   ranges.map(({ from, to }) => (to === from + 1 ? `${from}` : `${from} to ${to - 1}`)).join(', ');

@@ -20,7 +20,10 @@ export class OpenTransactions {
     this.#check = check;
   }
 
-  /** Whether the latest batch of an open transaction is one that this log may have removed. */
+  /**
+   * Whether the latest batch of an open transaction came from a peer, and may be one that this
+   * log's compaction had removed.
+   */
   get hasOneOfPeers(): boolean {
     return this.#ofPeers.size > 0;
   }
@@ -55,7 +58,10 @@ export class OpenTransactions {
   }
 }
 
-/** Returns the producer; undefined: the batch is not part of a transaction. */
+/**
+ * Records the batch in `latest`, and returns its producer id. Undefined if the batch is not part of
+ * a transaction.
+ */
 function noteIn(latest: Latest, batch: Uint8Array): number | undefined {
   const { isTransactional, isControl, producerId, baseOffset } = readBatchHeader(batch);
   if (!isTransactional) return undefined;

@@ -26,7 +26,7 @@ import type { BatchCheck } from '../segment/stored-batch.ts';
 
 const CRC_END = CRC_AT + 4;
 
-/** What a replica has removed. See `Gaps`. */
+/** What retention and compaction have removed from a replica's log. See `Gaps`. */
 export interface CompactionState {
   readonly logStartOffset: number;
   readonly compactedTo: number;
@@ -34,23 +34,31 @@ export interface CompactionState {
   readonly tombstonesRemovedBelow: number;
 }
 
-/** What a replica has from an offset on. */
+/** A replica's answer when a repair asks for its batches from an offset on. */
 export interface ReplicaBatches {
-  /** Whole batches. Empty if it has none there, or if they are damaged. */
+  /**
+   * Whole batches from the requested offset on. Empty if the replica has none there, or if they are
+   * damaged.
+   */
   readonly batches: Uint8Array;
-  /** Its log may be compacted below this offset. */
+  /** The replica's log may be compacted below this offset. */
   readonly gapsBelow: number;
-  /** Its records are damaged from the offset up to this one; 0: they are not. */
+  /**
+   * The replica's records are damaged from the requested offset up to this one; 0 if they are not.
+   */
   readonly damagedTo: number;
-  /** Undefined: its version does not tell. */
+  /**
+   * What the replica has removed from its log. Undefined if its version of Relevo does not report
+   * that.
+   */
   readonly compaction: CompactionState | undefined;
 }
 
 /** Another replica of the partition. */
 export interface RepairPeer {
-  /** It has all committed records, so the whole log could be copied from it. */
+  /** Whether the peer has all committed records, so that the whole log could be copied from it. */
   readonly isInSync: boolean;
-  /** Undefined: it does not answer. */
+  /** Asks the peer for its batches from `from` on. Undefined if it does not answer. */
   read(from: Offset): Promise<ReplicaBatches | undefined>;
 }
 
@@ -59,7 +67,7 @@ export class PeerBatches {
   readonly #own: IntactBatches;
   readonly #gaps: Gaps;
   readonly #check: BatchCheck;
-  /** What is left of the last useful answer. */
+  /** The batches of a peer's last useful answer that have not been used yet. */
   #rest: ReplicaBatches | undefined;
 
   constructor(peers: readonly RepairPeer[], own: IntactBatches, gaps: Gaps, check: BatchCheck) {
@@ -69,7 +77,10 @@ export class PeerBatches {
     this.#check = check;
   }
 
-  /** The batch that belongs there. `differs`: a peer has other batches. */
+  /**
+   * Gets the batch that this log had at `place` from a peer. Returns `differs` if peers have only
+   * other batches there, and `none` if no peer returns any.
+   */
   async at(place: Boundary): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#rest && (await this.#take(this.#rest, place));
     if (known !== undefined) return known;
@@ -123,7 +134,10 @@ export class PeerBatches {
   }
 }
 
-/** The first batches, as long as they are valid and have the leader epochs of this log. */
+/**
+ * Yields the batches in a peer's `bytes`, as long as they are valid and have the leader epochs of
+ * this log.
+ */
 export function* agreeingBatches(
   bytes: Uint8Array,
   check: BatchCheck,

@@ -38,9 +38,12 @@ interface Answer {
 }
 
 export class PeerRange {
-  /** What the log's `compaction-checkpoint` must allow before it gets the batches. */
+  /** What the log's `compaction-checkpoint` must allow before the log gets the peers' batches. */
   limits: GapLimits = higherLimits(new Gaps(), {});
-  /** The next compaction must begin here or earlier: the batches may have outdated records. */
+  /**
+   * The next compaction must begin at this offset or earlier: the peers' batches may have outdated
+   * records.
+   */
   compactedToMax: number = Infinity;
   readonly #end: Offset;
   readonly #own: Gaps;
@@ -55,7 +58,10 @@ export class PeerRange {
     this.#check = check;
   }
 
-  /** The batch that continues the log at `from`. `differs`: an in-sync peer has one, but it is refused. */
+  /**
+   * Gets a peer's batch that continues the log at `from`. `differs`: an in-sync peer has one, but
+   * it is refused.
+   */
   async at(from: Offset, peers: readonly RepairPeer[]): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#answer?.offset === from ? await this.#take(this.#answer) : undefined;
     if (known !== undefined) return known;
@@ -100,7 +106,10 @@ export class PeerRange {
     return batch;
   }
 
-  /** The rules about tombstones and aborts. */
+  /**
+   * Whether the peer's batch can enter this log without bringing back a deleted key or exposing
+   * aborted records. The rules are at the top of this file.
+   */
   #fits(peer: CompactionState, from: Offset, header: BatchHeader): boolean {
     const own = this.#own;
     const { isTransactional, isControl, recordCount, nextOffset: to } = header;
@@ -126,7 +135,10 @@ export class PeerRange {
     return true;
   }
 
-  /** A segment must end where the next one starts (`gaps.ts`), but the peer has a gap there. */
+  /**
+   * Builds an empty batch for the segment's last offset, where the peer has a gap. A segment must
+   * end where the next one starts (`gaps.ts`).
+   */
   #emptyLastBatch(timestampMs: number): Uint8Array {
     const { crc32c, epochAt } = this.#check;
     const baseOffset = (this.#end - 1) as Offset;

@@ -17,13 +17,13 @@ import type { BatchCheck } from '../segment/stored-batch.ts';
 
 export interface SegmentCopyOptions {
   readonly segment: Segment;
-  /** The segments before it. */
+  /** The segments before the damaged one. */
   readonly earlier: readonly Segment[];
   readonly peers: readonly RepairPeer[];
   readonly file: CompactedFile;
   readonly check: BatchCheck;
   readonly space: FreeSpace | undefined;
-  /** False: the log has changed since the repair began. */
+  /** Returns false if the log has changed since the repair began. */
   readonly isCurrent: () => boolean;
   /** Whether the segment may get other batches than it had. */
   readonly isChangeable: () => boolean;
@@ -35,7 +35,7 @@ export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLa
 export interface CopyStop {
   /** The first damaged batch that was not replaced. */
   readonly place: Boundary;
-  /** Set if peers gave other batches from there on, but only up to `offset`. */
+  /** Set if peers gave other batches than this log had from `place` on, but only up to `offset`. */
   readonly inRange?: { readonly range: PeerRange; readonly offset: Offset };
 }
 
@@ -45,7 +45,10 @@ export class SegmentCopy {
   fetchedBytes = 0;
   stop: CopyStop | undefined;
   readonly missing: OffsetRange[] = [];
-  /** Set if the file may have other batches than the segment had. */
+  /**
+   * The source of batches from peers that have compacted differently. Set if the new file may have
+   * other batches than the segment had.
+   */
   range: PeerRange | undefined;
   readonly #options: SegmentCopyOptions;
   readonly #own: IntactBatches;
@@ -60,7 +63,10 @@ export class SegmentCopy {
     this.#open = new OpenTransactions(earlier, check);
   }
 
-  /** After a batch that nobody has, it only looks for what else is missing. */
+  /**
+   * Fills the new file with the segment's batches. After a batch that no replica has, it stops
+   * writing and only finds out what else is missing.
+   */
   async run(): Promise<CopyEnd> {
     const { segment, isCurrent } = this.#options;
     const { end } = this.#own;
@@ -126,12 +132,18 @@ export class SegmentCopy {
     return this.#needsMarker(this.#own.end.offset) ? 'differs' : this.#own.end;
   }
 
-  /** A batch of a transaction has come back, and this log may have removed its marker from `offset` on. */
+  /**
+   * Whether a peer has supplied a batch of an open transaction whose marker, at `offset` or later,
+   * this log may have removed.
+   */
   #needsMarker(offset: Offset): boolean {
     return this.#open.hasOneOfPeers && this.#options.segment.gaps.markersRemovedBelow > offset;
   }
 
-  /** The repair has begun with room for the size of the old file. */
+  /**
+   * Whether the new file has room for the batch. Disk space up to the size of the old file was
+   * checked when the repair began.
+   */
   #hasRoomFor({ length }: Uint8Array): boolean {
     const { segment, file, space } = this.#options;
     const size = file.sizeBytes + length;

@@ -18,7 +18,10 @@ const CRC_WINDOW_BYTES = 2 ** 20;
 /** For batches above this size only the header is read. */
 const SKIPPED_BATCH_BYTES = 16_384;
 const HEADER_WINDOW_BYTES = 512;
-/** Work between two pauses of a scan: takes less than a millisecond. */
+/**
+ * A scan pauses after this many checked bytes or `PAUSE_BATCHES` batches, which take less than a
+ * millisecond.
+ */
 const PAUSE_BYTES = 2 ** 16;
 const PAUSE_BATCHES = 500;
 

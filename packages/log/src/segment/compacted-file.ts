@@ -9,15 +9,15 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import { overwrite } from '../files/checkpoint-file.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
 
-/** Small batches are written together. */
+/** Size of the write buffer, which collects small batches into one write. */
 const BUFFER_BYTES = 2 ** 18;
 /**
- * Synced this often. A file system like ext4 writes this file too when another log is synced, so
- * appends would have to wait.
+ * The new file is synced whenever this many bytes were added. A file system like ext4 also writes
+ * this file when another log is synced, so appends would have to wait for a large backlog.
  */
 const SYNC_BYTES = 2 ** 20;
 
-/** Positions in a segment are stored as 31-bit numbers. */
+/** The largest possible segment, in bytes. Positions in a segment are stored as 31-bit numbers. */
 export const SIZE_MAX: number = 2 ** 31 - 1;
 
 export interface CompactedFileOptions {
@@ -25,7 +25,7 @@ export interface CompactedFileOptions {
   readonly path: string;
   readonly baseOffset: Offset;
   readonly indexIntervalBytes: number;
-  /** The size of the segments that it replaces. */
+  /** The size of the segments that the new file replaces. */
   readonly replacedBytes: number;
 }
 
@@ -45,11 +45,14 @@ export class CompactedFile {
   #unsyncedBytes = 0;
   #syncing: Promise<void> = Promise.resolve();
   #firstTimestamp: number | undefined;
-  /** Set by `backdate`. */
+  /** The modification time that `backdate` has given the file, if it was called. */
   writtenMs: number | undefined;
-  /** How much larger batches may become: new timestamps may need more bytes. */
+  /**
+   * By how many bytes the rewritten batches may still grow before the file could exceed `SIZE_MAX`.
+   * A batch can grow because its new timestamp deltas may need more bytes.
+   */
   #room: number;
-  /** Batches behind one that is being compressed. */
+  /** The batch that is being compressed, and the later ones that must be written after it. */
   #waiting: Waiting[] = [];
 
   constructor(options: CompactedFileOptions) {
@@ -77,7 +80,7 @@ export class CompactedFile {
 
   /** Like `add`, for a batch that was changed, and may still be being compressed. */
   async addChanged(original: Uint8Array, result: Uint8Array | Promise<Uint8Array>): Promise<void> {
-    // Only one is compressed at a time.
+    // Only one batch is compressed at a time.
     if (this.#waiting.length > 0) await this.settle();
     if (result instanceof Promise) {
       this.#waiting.push({ original, result });
@@ -97,7 +100,8 @@ export class CompactedFile {
 
   #appendChanged(original: Uint8Array, result: Uint8Array): void {
     const growth = result.length - original.length;
-    // The original is as good, only larger than necessary.
+    // The rewritten batch could make the file too large. The original batch is just as valid; it
+    // only keeps more records than necessary.
     if (growth > this.#room) {
       this.#append(original);
       return;
@@ -126,7 +130,10 @@ export class CompactedFile {
     this.#buffered = 0;
   }
 
-  /** Call it after the last batch: records without timestamps must not become younger. */
+  /**
+   * Sets the file's modification time, so that records without timestamps do not look newer to
+   * retention. Call it after the last batch.
+   */
   backdate(writtenMs: number): void {
     this.#flush();
     this.writtenMs = writtenMs;
@@ -139,12 +146,15 @@ export class CompactedFile {
     await this.#startSync();
   }
 
-  /** Starts a sync if much was written, and waits for the one before. */
+  /**
+   * Once `SYNC_BYTES` are unsynced, waits for the previous sync and starts another in the
+   * background.
+   */
   async syncSome(): Promise<void> {
     if (this.#unsyncedBytes < SYNC_BYTES) return;
     await this.#syncing;
     this.#syncing = this.#startSync();
-    // The next call reports an error.
+    // If this sync fails, the next `sync` or `syncSome` that awaits it reports the error.
     this.#syncing.catch(() => undefined);
   }
 

@@ -18,7 +18,9 @@ import type { JournalAccount } from '../journal/journal-account.ts';
 
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
-  /** See `LogParts.writeTail`. */
+  /**
+   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
+   */
   readonly writeTail?: (() => void) | undefined;
   /** Runs after the first sync, before any offset counts as synced. */
   readonly beforeFirst?: (() => Promise<void>) | undefined;
@@ -35,7 +37,9 @@ export class Durability {
   readonly #directory: string;
   readonly #segments: Set<Segment> = new Set();
   readonly #files: Set<string> = new Set();
-  /** Renamed for deletion. Their files are deleted when the rename is durable. */
+  /**
+   * Segments that were renamed for deletion. Their files are deleted when the rename is durable.
+   */
   #removed: Segment[] = [];
   #namesChanged = false;
   #parentChanged = false;
@@ -43,16 +47,22 @@ export class Durability {
   #isNew = false;
   #firstSegmentIsDurable = true;
   #end: Offset;
-  /** Everything below is durable when the current run ends. */
+  /** Everything below this offset will be durable when the current `run` ends. */
   #runEnd: Offset;
-  /** Truncated since the last run began. */
+  /** Segments that were truncated since the last `run` began. */
   readonly #truncated: Set<Segment> = new Set();
-  /** Truncated before the current run, which makes the truncation durable. */
+  /** Segments whose truncation the current `run` is making durable. */
   readonly #truncatedInRun: Set<Segment> = new Set();
-  /** The segment with appends that rely on the journal, and the one for which the current run ends that. */
+  /**
+   * The segment with appends that only the journal makes durable. It moves to `#flushing` while a
+   * `run` syncs the segment's own file.
+   */
   #journaled: Segment | undefined;
   #flushing: Segment | undefined;
-  /** The next run releases the log's entries in the journal. It gets no new ones until then. */
+  /**
+   * Whether the next `run` must release (cancel) the log's entries in the journal. The log adds no
+   * new entries until then.
+   */
   #mustRelease = false;
 
   readonly #deps: DurabilityDeps;
@@ -71,12 +81,15 @@ export class Durability {
     return this.#end;
   }
 
-  /** The log is new: its next sync waits for a slot. */
+  /**
+   * Whether the log's directory is new and not durable yet, so that its next sync waits for one of
+   * the `newLogSlots`.
+   */
   get isJournalBacked(): boolean {
     return this.#isNew;
   }
 
-  /** The next run must sync files of the log. */
+  /** Whether the next `run` must sync the log's own files, and not only the journal. */
   get hasWork(): boolean {
     return (
       this.#segments.size > 0 || this.#files.size > 0 || this.#namesChanged || this.#mustRelease
@@ -84,20 +97,23 @@ export class Durability {
   }
 
   /**
-   * Nothing may be appended to the segment while its truncation is not durable: a power cut could
-   * undo the truncation and mix old sectors with newly appended ones.
+   * Whether the segment has a truncation that is not durable yet. Nothing may be appended to it
+   * then: a power cut could undo the truncation and mix old sectors with newly appended ones.
    */
   isTruncationPending(segment: Segment): boolean {
     return this.#truncated.has(segment) || this.#truncatedInRun.has(segment);
   }
 
-  /** An entry in the journal is enough to make the next append durable. */
+  /** Whether an entry in the journal is enough to make the next append durable. */
   get mayJournal(): boolean {
     const isSettled = !this.hasWork || isMutated('journal-before-release');
     return !this.#isNew && isSettled && this.#deps.journal?.acceptsAppends === true;
   }
 
-  /** `bytes` are now at the end of the segment. */
+  /**
+   * Records that `bytes` were appended to the segment. With `usesJournal` they are copied to the
+   * journal; otherwise, or if that fails, the next `run` syncs the segment.
+   */
   appended(segment: Segment, bytes: Uint8Array, usesJournal: boolean): void {
     const journal = usesJournal ? this.#deps.journal : undefined;
     if (journal?.copy(segment.baseOffset, segment.sizeBytes - bytes.length, bytes) === true)
@@ -105,17 +121,26 @@ export class Durability {
     else this.#segments.add(segment);
   }
 
-  /** After the next run, the log needs none of the entries that it has in the journal now. */
+  /**
+   * Makes the next `run` sync the segment that relies on the journal. After that, the log needs
+   * none of its current journal entries.
+   */
   flushJournaled(): void {
     if (this.#journaled !== undefined) this.#segments.add(this.#journaled);
   }
 
-  /** After the next run, a start replays no earlier append. Only then may other bytes take its place. */
+  /**
+   * Makes the next `run` cancel the log's journal entries, so that a restart does not replay them.
+   * Only then may other bytes take the place of those appends in a segment.
+   */
   releaseJournaled(): void {
     this.#mustRelease ||= this.#deps.journal?.lastAppend !== undefined;
   }
 
-  /** The same at once, blocking. Throws a DiskError, or a LogError (`diskFull`). */
+  /**
+   * Syncs the journaled appends in their segments and cancels their journal entries, blocking.
+   * Throws a DiskError, or a LogError (`diskFull`).
+   */
   releaseJournaledNow(): void {
     const { journal } = this.#deps;
     if (journal?.lastAppend === undefined) return;
@@ -132,7 +157,7 @@ export class Durability {
     }
   }
 
-  /** A file in the log's directory was replaced. */
+  /** Records that a file in the log's directory was replaced, so that the next `run` syncs it. */
   replaced(path: string): void {
     this.#files.add(path);
     this.#namesChanged = true;
@@ -142,7 +167,7 @@ export class Durability {
     this.#namesChanged = true;
   }
 
-  /** The directory and its metadata are new. */
+  /** Records that the log's directory and its metadata file were created and must be synced. */
   created(): void {
     this.replaced(`${this.#directory}/${METADATA_FILE}`);
     this.#parentChanged = true;
@@ -150,7 +175,10 @@ export class Durability {
     this.#firstSegmentIsDurable = false;
   }
 
-  /** The directory's content is durable, but not its name. */
+  /**
+   * Records that the log's directory was renamed into place. Its content is durable, but its new
+   * name must still be synced.
+   */
   named(): void {
     this.#namesChanged = true;
     this.#parentChanged = true;
@@ -158,8 +186,8 @@ export class Durability {
   }
 
   /**
-   * Must be called before a second segment is created. If only the second one survived a power cut,
-   * the log would seem to start there.
+   * Makes the name of the first segment durable, blocking. Call it before a second segment is
+   * created. If only the second one survived a power cut, the log would seem to start there.
    */
   makeFirstSegmentDurable(): void {
     if (this.#firstSegmentIsDurable) return;
@@ -185,7 +213,7 @@ export class Durability {
     if (end < this.#runEnd) this.#runEnd = end;
   }
 
-  /** The log was emptied and now starts at `start`. Durable on return. */
+  /** Records that the log was emptied and now starts at `start`. Durable on return. */
   restart(start: Offset): void {
     if (this.#isNew) {
       syncFileNow(this.#disk, `${this.#directory}/${METADATA_FILE}`);
@@ -202,9 +230,9 @@ export class Durability {
 
   /**
    * Makes all changes reported so far durable. `logEnd` is the current end of the log. Rejects with
-   * a LogError (`diskFull`) if there was no room for the tail, or for an entry in a file of the
-   * data directory; it can then be called again. After any other rejection it is unknown what is on the
-   * disk.
+   * a LogError (`diskFull`) if there was no room for the buffered appends, or for an entry in a
+   * file of the data directory; it can then be called again. After any other rejection it is
+   * unknown what is on the disk.
    */
   async run(logEnd: Offset): Promise<void> {
     this.#runEnd = logEnd;
@@ -214,7 +242,8 @@ export class Durability {
         await this.#deps.journal?.sync();
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
-        // The segment has the same bytes. A later run must sync it too, if this one finds no room.
+        // The journal's sync failed, so sync the segment, which has the same bytes. The segment
+        // stays marked for a later run in case this run finds the disk full.
         this.flushJournaled();
         syncsFiles = !isMutated('journal-failure-ignored');
       }
@@ -307,13 +336,16 @@ export class Durability {
         file.close();
       }
     } catch (error) {
-      // It was removed in the meantime, so there is nothing to sync.
+      // The file was removed in the meantime, so there is nothing to sync.
       if (!isDiskError(error, 'NOT_FOUND')) throw error;
     }
   }
 }
 
-/** Async, so that an error while opening the file is a rejection too. */
+/**
+ * Syncs the segment's file. The function is async so that an error while opening the file is a
+ * rejection too.
+ */
 async function syncSegment(segment: Segment): Promise<void> {
   await segment.file().datasync();
 }

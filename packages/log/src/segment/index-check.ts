@@ -13,12 +13,15 @@ export class IndexCheck {
   readonly rebuilt: SegmentIndexes;
   readonly #stored: SegmentIndexes | undefined;
   #problem: string | undefined;
-  /** Positions of the next entries to check. */
+  /** The numbers of the next entries to check in the stored offset index and time index. */
   #offsetAt = 0;
   #timeAt = 0;
   #latest: number = NO_TIMESTAMP;
 
-  /** `stored`: undefined if they are missing or invalid. */
+  /**
+   * `stored`: the indexes from the files; undefined if those are missing or invalid. `empty`: new
+   * indexes, which become `rebuilt`.
+   */
   constructor(stored: SegmentIndexes | undefined, empty: SegmentIndexes) {
     this.#stored = stored;
     this.rebuilt = empty;
@@ -63,7 +66,10 @@ export class IndexCheck {
   }
 }
 
-/** An index that was written with a larger `index.interval.bytes` has fewer entries too, but at other positions. */
+/**
+ * Whether the stored index has lost its last entries. An index that was written with a larger
+ * `index.interval.bytes` has fewer entries too, but at other positions.
+ */
 function isShortened(stored: OffsetIndex, rebuilt: OffsetIndex): boolean {
   if (stored.entries >= rebuilt.entries) return false;
   const last = stored.entries - 1;

@@ -2,13 +2,13 @@
  * Creates and deletes the files of a log. A new log has no files until its first records, so an
  * unused partition costs no disk space. The first records go to the journal, if there is one:
  *
- *     unmade ──(first records)──> young ──(its turn, or it has grown)──> made
- *        └──────────────(no journal, or the journal is full)──────────────^
+ *     unmade ──(first records)──> journal-backed ──(its turn, or it has grown)──> made
+ *        └──────────────────(no journal, or the journal is full)───────────────────^
  *
  * Files are created without blocking the event loop, a few logs at a time. An append that cannot
- * wait creates them immediately, blocking. The files of a young log are created in a temporary
- * directory, which is renamed when it durably contains the whole log. Without a journal, both ways
- * may create the same file: each keeps what it finds.
+ * wait creates them immediately, blocking. The files of a journal-backed log are created in a
+ * temporary directory, which is renamed when it durably contains the whole log. Without a journal,
+ * the asynchronous and the blocking way may create the same file: each keeps what it finds.
  */
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -34,15 +34,18 @@ import { JournalBackedFile } from '../journal/journal-backed-file.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
- * How many rounds of new appends are synced asynchronously while the files of a young log are
- * created. After that the sync blocks.
+ * How many rounds of new appends are synced asynchronously while the files of a journal-backed log
+ * are created. After that the sync blocks.
  */
 const CATCH_UP_ROUNDS = 3;
 
 export interface LogFilesDeps {
   readonly directory: string;
   readonly topicId: Uuid;
-  /** Set if the directory name does not contain the whole topic name. */
+  /**
+   * The topic name for `partition.metadata`. Set only if the directory name does not contain all of
+   * it.
+   */
   readonly topic: string | undefined;
   readonly deps: Pick<PartitionLogDeps, 'disk' | 'space' | 'newLogSlots' | 'journal'>;
   readonly segments: SegmentList;
@@ -65,11 +68,18 @@ export class LogFiles {
   readonly #host: LogFilesDeps;
   #isMade: boolean;
   #making: Promise<void> | undefined;
-  /** Undefined in the states unmade and made. */
+  /**
+   * The in-memory first segment while the log is journal-backed. Undefined before the first append,
+   * and once the log has its own files.
+   */
   #journalBacked: JournalBackedFile | undefined;
-  /** It has its own file now, but the name of the directory is not durable yet. */
+  /**
+   * Whether the log has moved from the journal to its own directory, whose name is not durable yet.
+   */
   #isUnsettled = false;
-  /** The directory may exist already, although not all files do. */
+  /**
+   * Whether creation of the files has begun: the directory may exist, although not all files do.
+   */
   #isBegun = false;
   #isClosed = false;
 
@@ -82,7 +92,7 @@ export class LogFiles {
     return this.#isMade;
   }
 
-  /** Its records are only in the journal. */
+  /** Whether the log has records but no files yet, so that only the journal stores the records. */
   get isJournalBacked(): boolean {
     return this.#journalBacked !== undefined;
   }
@@ -90,12 +100,16 @@ export class LogFiles {
   /** Whether this many bytes can be appended without creating files first. */
   acceptsNow(bytes: number): boolean {
     if (this.#isMade) return true;
-    // If there is a directory, the entries of a young log are ignored.
+    // A log whose directory may exist must not become journal-backed: a restart that finds the
+    // directory ignores such journal entries.
     const memory = this.#isBegun ? undefined : this.#host.deps.journal?.journalBackedMemory;
     return memory?.acceptsNow(bytes, this.#journalBacked) ?? false;
   }
 
-  /** Call it before each append, with its size. Throws like `makeNow`. */
+  /**
+   * Makes sure that an append of this size has a place, in the journal or in the log's own files.
+   * Call it before each append. Throws like `makeNow`.
+   */
   prepare(bytes: number): void {
     if (this.#isMade) return;
     if (!this.acceptsNow(bytes)) {
@@ -115,7 +129,7 @@ export class LogFiles {
     onJournalBacked();
   }
 
-  /** See `PartitionLog.make`. */
+  /** Creates the log's files asynchronously; see `PartitionLog.make`. */
   make(priority: Priority = 'normal'): Promise<void> {
     if (this.#isMade) return Promise.resolve();
     this.#making ??= this.#make(priority);
@@ -148,12 +162,12 @@ export class LogFiles {
     this.#made();
   }
 
-  /** The log was closed or deleted: files that are being created are not used. */
+  /** Call it when the log is closed or deleted, so that files still being created are not used. */
   close(): void {
     this.#isClosed = true;
   }
 
-  /** See `PartitionLog.delete`. */
+  /** Deletes the log's directory and files; see `PartitionLog.delete`. */
   remove(steps: RemovalSteps): Promise<void> {
     const making = this.settled();
     return making === undefined ? this.#remove(steps) : making.then(() => this.#remove(steps));
@@ -163,7 +177,8 @@ export class LogFiles {
     const { directory, topicId, deps } = this.#host;
     const { disk } = deps;
     if (this.#journalBacked !== undefined) return this.#removeJournalBacked(steps);
-    // The topic id of a log that is made was compared when it was opened.
+    // Never delete the directory of another topic. If the log has its files, the topic id was
+    // already compared when it was opened.
     const isOwn =
       this.#isMade ||
       (disk.exists(directory) && (readTopicId(disk, directory) ?? topicId) === topicId);
@@ -185,7 +200,8 @@ export class LogFiles {
     const { directory, deps } = this.#host;
     await idle();
     await deps.disk.syncDirectory(parentOf(directory));
-    // A full disk may fail that step, and needs the space most.
+    // Delete the files even if `renamed` fails: a full disk may be the cause, and then the space is
+    // needed most.
     await renamed().finally(() => deps.disk.removeTree(deleted));
   }
 
@@ -215,7 +231,7 @@ export class LogFiles {
     if (own === undefined) this.#made();
   }
 
-  // ---------------------------------------------------------------------- the files of a young log
+  // ------------------------------------------------------------- the files of a journal-backed log
 
   async #move(journalBacked: JournalBackedFile): Promise<void> {
     const { directory, topicId, topic, deps } = this.#host;
@@ -270,7 +286,10 @@ export class LogFiles {
     }
   }
 
-  /** Errors are ignored, because the next start removes it too. */
+  /**
+   * Removes the temporary directory. Disk errors are ignored, because the next start removes it
+   * too.
+   */
   #removeAside(aside: string): void {
     const { disk } = this.#host.deps;
     try {
@@ -280,12 +299,18 @@ export class LogFiles {
     }
   }
 
-  /** `makeNow` has created the files in the meantime, or the log is closed. */
+  /**
+   * Whether the asynchronous move out of the journal must stop, because `makeNow` has created the
+   * files in the meantime or the log is closed.
+   */
   #isOver(journalBacked: JournalBackedFile): boolean {
     return this.#isClosed || journalBacked.hasOwnFile;
   }
 
-  /** Like `#move`, but blocking. If a `#move` is running, this one wins. */
+  /**
+   * Gives a journal-backed log its own files, blocking. An asynchronous `#move` that is still
+   * running then gives up.
+   */
   #moveNow(journalBacked: JournalBackedFile): void {
     const { directory, topicId, topic, deps } = this.#host;
     const { disk } = deps;
@@ -310,8 +335,8 @@ export class LogFiles {
   }
 
   /**
-   * Call it when the temporary directory durably contains the whole log. From now on it is the
-   * log's directory.
+   * Renames the temporary directory `aside` to the log's directory, and switches to the segment
+   * file in it. Call it when `aside` durably contains the whole log.
    */
   #nameIt(journalBacked: JournalBackedFile, real: DiskFile, aside: string): void {
     const { directory, deps, durability } = this.#host;
@@ -323,7 +348,10 @@ export class LogFiles {
     journalBacked.moveTo(real);
   }
 
-  /** The name of the directory is durable. Live entries in the journal would now hide a loss of it. */
+  /**
+   * Call it when the name of the log's directory is durable. Cancels the entries that the log wrote
+   * while it was journal-backed, because replaying them would hide a loss of the directory.
+   */
   named(): void {
     if (this.#isUnsettled) this.#host.deps.journal?.account.releaseLater();
     this.#isUnsettled = false;

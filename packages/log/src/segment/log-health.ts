@@ -17,7 +17,10 @@ export interface HealthEvents {
    * needs the intact part. Default: false.
    */
   readonly continuesAfterDamage?: ((damage: LogError) => boolean) | undefined;
-  /** Written data may not be on the disk, even if later reads and syncs succeed. */
+  /**
+   * Called after a failed write or sync. Written data may not be on the disk, even if later reads
+   * and syncs succeed.
+   */
   readonly writeFailed?: (() => void) | undefined;
 }
 
@@ -61,7 +64,10 @@ export class LogHealth {
     if (this.#state !== 'online') throw this.refusal;
   }
 
-  /** Nothing is written after a failed write or sync (L3). After a failed read, the files may still be completed. */
+  /**
+   * Throws if a write or sync has failed, because nothing may be written after that (L3). After a
+   * failed read, pending data may still be written.
+   */
   assertWritable(): void {
     if (this.#hasFailedWrite) throw this.refusal;
   }
@@ -86,12 +92,14 @@ export class LogHealth {
     return this.fail(what, cause, 'read');
   }
 
-  /** No damaged segment is left. */
+  /** Clears `damage`. Call it when no damaged segment is left. */
   repaired(): void {
     this.#damage = undefined;
   }
 
-  /** The owner does not need the intact part any more. Takes a damaged log offline. */
+  /**
+   * Takes the log offline if it is damaged. Call it when the owner no longer needs the intact part.
+   */
   giveUp(): void {
     if (this.#damage !== undefined) this.fail('the log is damaged', this.#damage.cause, 'read');
   }
@@ -122,7 +130,7 @@ export class LogHealth {
     this.#state = 'offline';
     this.#reason = reason;
     const { onOffline } = this.#events;
-    // The owner logs it, and knows what the operator must do.
+    // The log's owner reports the failure, because it knows what the operator must do.
     if (onOffline !== undefined) onOffline(reason);
     else this.#logger.error('log went offline', { reason: reason.message });
     return reason;
@@ -140,7 +148,7 @@ export class LogHealth {
   }
 }
 
-/** For a read that has failed although the log is intact. */
+/** The retriable error for a read that has failed although the log is intact. */
 export const tryAgain = (cause: DiskError): LogError =>
   new LogError('offline', `${cause.message}: try again`, { cause });
 
@@ -149,7 +157,10 @@ const isDamage = (cause: unknown): boolean =>
   cause instanceof BatchError ||
   (cause instanceof LogError && cause.kind === 'corrupt');
 
-/** Damage, an unreadable sector or a missing file: the rest of the log may be intact. */
+/**
+ * Whether the failure may leave the rest of the log intact: damage, an unreadable sector or a
+ * missing file.
+ */
 const isLocal = (cause: unknown): boolean =>
   isDamage(cause) ||
   (cause instanceof DiskError && (cause.code === 'IO' || cause.code === 'NOT_FOUND'));

@@ -33,15 +33,17 @@ export interface ReadHost {
     readonly logger: Logger;
     readonly codecs?: Decompressor;
   };
-  /** -1 if unknown. */
+  /** The leader epoch of the record at `offset`; -1 if unknown. */
   epochAt(offset: number): number;
-  /** Throws when the log is not online. */
+  /** The readable offsets. Throws if the log is not online. */
   range(): { readonly start: Offset; readonly end: Offset };
   /** False while the log has no files of its own. */
   hasFiles(): boolean;
-  /** See `LogParts.writeTail`. */
+  /**
+   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
+   */
   writeTail(): void;
-  /** Changes with every truncation. */
+  /** A counter that changes whenever the log is truncated or segments are replaced. */
   generation(): number;
   /** Handles damage or a failed read, and returns the error to throw. */
   damaged(what: string, cause: unknown, segment: Segment): LogError;
@@ -59,7 +61,10 @@ export class LogReads {
     this.#check = { crc32c: host.deps.crc32c, epochAt };
   }
 
-  /** See `PartitionLog.read`. Only a read with `allocate` can end without a result. */
+  /**
+   * Reads whole batches; see `PartitionLog.read`. Only a read with `allocate` can end without a
+   * result.
+   */
   read(
     options: LogReadOptions & { readonly allocate?: undefined },
   ): Uint8Array | Promise<Uint8Array>;
@@ -91,7 +96,7 @@ export class LogReads {
     return isRecent ? this.#readNow(request) : this.#readLater(request);
   }
 
-  /** See `PartitionLog.readStored`. */
+  /** Reads one batch from a newly opened segment file; see `PartitionLog.readStored`. */
   async readStored(from: Offset): Promise<Uint8Array> {
     const upTo = this.#host.range().end;
     return this.read({ from, upTo, maxBytes: 1, atLeastOne: true, byName: true });
@@ -214,7 +219,7 @@ export class LogReads {
     }
   }
 
-  /** -1: no batch below `upTo` has a timestamp. */
+  /** The latest timestamp of the records below `upTo`; -1 if none has one. */
   async #latestBelow(upTo: Offset): Promise<number> {
     const { start } = this.#host.range();
     const generation = this.#host.generation();
@@ -230,7 +235,10 @@ export class LogReads {
     return latest;
   }
 
-  /** Undefined if the log was truncated or the segment deleted in the meantime. */
+  /**
+   * Runs `find` on the segment, and once more if a wrong index had to be rebuilt. Returns undefined
+   * if it fails because the log was truncated or the segment deleted in the meantime.
+   */
   async #lookUp<Found>(
     segment: Segment,
     generation: number,
@@ -247,8 +255,8 @@ export class LogReads {
   }
 
   /**
-   * Returns if a retry may work, because the index was rebuilt. Otherwise throws, after reporting
-   * the damage.
+   * Handles a failed read. If the index may be at fault, rebuilds it and returns, so that the
+   * caller retries. Otherwise reports the damage and throws.
    */
   #repairOrThrow(segment: Segment, error: unknown, attempt: number): void {
     // Throws if the log was closed in the meantime.

@@ -33,21 +33,23 @@ import { runInSlices } from '../files/steps.ts';
 import { validateStoredBatch } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
-/** What a pass needs from its log. */
+/** What a scrub needs from its log. */
 export interface ScrubHost {
   readonly directory: string;
   readonly segments: SegmentList;
   readonly deps: { readonly disk: Disk; readonly crc32c: Crc32c; readonly logger: Logger };
-  /** -1 if unknown. */
+  /** The leader epoch of the record at `offset`; -1 if unknown. */
   epochAt(offset: number): number;
   /** The readable offsets. Throws if the log is not online. */
   range(): { readonly start: Offset; readonly end: Offset };
   syncedEnd(): Offset;
   /** False while the log has no files of its own. */
   hasFiles(): boolean;
-  /** See `LogParts.writeTail`. */
+  /**
+   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
+   */
   writeTail(): void;
-  /** Changes with every truncation. */
+  /** A counter that changes whenever the log is truncated or segments are replaced. */
   generation(): number;
   /** Reports damage that was found. */
   damaged(what: string, cause: unknown, segment: Segment): LogError;
@@ -66,13 +68,19 @@ interface Place {
   readonly segment: Segment;
   readonly file: DiskFile;
   readonly generation: number;
-  /** Read up to this position. */
+  /** The byte position at which the scrub of this segment ends. */
   readonly end: number;
   readonly upTo: Offset;
-  /** Undefined if there are no index files to check. */
+  /**
+   * Compares the segment's index files with its batches. Undefined if there are no index files to
+   * check.
+   */
   readonly indexes: IndexCheck | undefined;
   position: number;
-  /** Where the batch before `position` ends. Undefined if the position came from an index. */
+  /**
+   * The offset at which the batch before `position` ends. Undefined if the position came from an
+   * index.
+   */
   expected: Offset | undefined;
   /** Minimum size of the next read: the size of the batch at `position`. */
   atLeast: number;
@@ -143,7 +151,10 @@ export class LogScrub {
     return segment.isRemoved || this.#host.generation() !== generation;
   }
 
-  /** Where to continue. Undefined at the end of the pass. */
+  /**
+   * Returns the segment and position to read next, opening the next segment if necessary. Undefined
+   * at the end of the scrub.
+   */
   async #current(): Promise<Place | undefined> {
     this.#host.range();
     const { segment } = this.#place ?? {};
@@ -165,7 +176,9 @@ export class LogScrub {
     return this.#place;
   }
 
-  /** Undefined if the segment has nothing to read. */
+  /**
+   * Opens a segment for scrubbing. Returns undefined if it has nothing to read or cannot be opened.
+   */
   async #open(segment: Segment): Promise<Place | undefined> {
     const before = this.#host.generation();
     const stored = segment.hasIndexFiles
@@ -199,8 +212,8 @@ export class LogScrub {
   }
 
   /**
-   * Undefined if it cannot be opened. That may not be the log's fault, for example if there are too
-   * many open files.
+   * Opens the segment's file by name. Returns undefined if it cannot be opened. That may not be the
+   * log's fault, for example if there are too many open files.
    */
   #openFile(segment: Segment): DiskFile | undefined {
     const { disk, logger } = this.#host.deps;
@@ -239,7 +252,7 @@ export class LogScrub {
       }
       if (next > upTo && place.expected === upTo) break;
       if (next > upTo) this.#fault(place, `offsets ${base} to ${next - 1} go beyond ${upTo}`);
-      // Records below the log start are never read.
+      // Batches below the log start are never served, so their content is not checked.
       const problem = next > start ? validateStoredBatch(bytes, at, size, this.#check) : undefined;
       if (problem !== undefined) this.#fault(place, problem);
       if (place.indexes !== undefined)
@@ -255,7 +268,7 @@ export class LogScrub {
       this.#fault(place, 'unexpected end of the segment');
   }
 
-  /** The segment was read to its end. */
+  /** Finishes a segment that was read to its end, and replaces its indexes if they were wrong. */
   #leaveWhole({ segment, indexes }: Place): void {
     this.#leave();
     const problem = indexes?.problem();
@@ -275,7 +288,7 @@ export class LogScrub {
     const isStale = place !== undefined && this.#isStale(place);
     this.#leave();
     if (error instanceof LogError) {
-      // The log was closed, is offline, or has no room for its tail.
+      // The log was closed, is offline, or has no disk space for its buffered appends.
       this.close();
       return undefined;
     }
@@ -290,7 +303,10 @@ export class LogScrub {
     return this.#host.damaged(what, error, defined(this.#segment, 'the scrubbed segment'));
   }
 
-  /** The index may be wrong rather than the batch. Rebuilds it, once per segment. */
+  /**
+   * If a wrong index may have caused the error, rebuilds the indexes and returns true. This is
+   * tried once per segment.
+   */
   #isIndexes(error: unknown, segment: Segment): boolean {
     if (!(error instanceof ReadFault) || !error.byIndex || this.#reindexed.has(segment))
       return false;

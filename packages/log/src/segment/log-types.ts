@@ -16,12 +16,17 @@ import type { JournalBackedMemory } from '../journal/journal-backed-file.ts';
 export interface RecoveryOptions {
   readonly directory: string;
   readonly topicId: Uuid;
-  /** Stored in `partition.metadata` if the directory name does not contain it. */
+  /**
+   * The topic name. It is stored in `partition.metadata` if the directory name does not contain it.
+   */
   readonly topic?: string | undefined;
   readonly config: LogConfig;
   /** The last shutdown was clean: all logs were closed. */
   readonly cleanShutdown: boolean;
-  /** Everything below was synced. Default: 0, or the end of the log after a clean shutdown. */
+  /**
+   * Everything below this offset was synced. Default: 0, or the end of the log after a clean
+   * shutdown.
+   */
   readonly recoveryPoint?: Offset | undefined;
   /** The log had synced records, so its directory must exist and not be empty. Default: unknown. */
   readonly heldRecords?: boolean | undefined;
@@ -32,7 +37,10 @@ export interface RecoveryOptions {
    * must not start later. Default: unknown.
    */
   readonly startProof?: Offset | undefined;
-  /** Everything below was synced. Used if the recovery point is lost. Default: unknown. */
+  /**
+   * The checkpointed high watermark. Everything below it was synced, so it stands in for a lost
+   * recovery point. Default: unknown.
+   */
   readonly highWatermark?: Offset | undefined;
   /**
    * An operator has accepted the loss of what is damaged or missing: everything before it is kept.
@@ -54,18 +62,24 @@ export interface PartitionLogDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly logger: Logger;
-  /** For the expiration of producers. Default: they never expire. */
+  /** The clock by which idempotent producers expire. Default: they never expire. */
   readonly clock?: Pick<Clock, 'monotonicMs'>;
-  /** Shared by all logs of a broker. Default: the log has its own. */
+  /** Limits the open segments of all logs of a broker. Default: the log has its own cache. */
   readonly cache?: SegmentCache;
   readonly writes?: WriteCount;
   /** Rejects appends when the disk is almost full. Default: only the disk itself does. */
   readonly space?: FreeSpace;
-  /** For look-ups by time in compressed batches. Default: they find the batch, not the record. */
+  /**
+   * Decompresses batches for look-ups by timestamp. Without it, a look-up finds only the compressed
+   * batch, not the record in it.
+   */
   readonly codecs?: Decompressor;
   /** Limits how many new logs are created or first synced at once. Default: no limit. */
   readonly newLogSlots?: Semaphore;
-  /** Default: the log gets its own files immediately, and syncs each append there. */
+  /**
+   * The write-ahead journal that all logs of the broker share. Default: the log gets its own files
+   * immediately, and syncs each append there.
+   */
   readonly journal?: LogJournal;
   /** Syncs the data directory. Default: the log syncs it itself. */
   readonly syncParent?: () => Promise<void>;
@@ -101,7 +115,7 @@ export interface LogJournal {
   readonly account: JournalAccount;
   readonly journalBackedMemory: JournalBackedMemory;
   readonly tails: Tails;
-  /** The log has got its first records, and has no files. */
+  /** Called when the log becomes journal-backed: it gets its first records, but has no files. */
   readonly onJournalBacked: () => void;
 }
 
@@ -112,7 +126,7 @@ export interface Appended {
   readonly bytes: number;
 }
 
-/** The batch was appended before, so nothing was done. */
+/** The result of an append that repeats an earlier batch. Nothing was written. */
 export interface Duplicate {
   readonly kind: 'duplicate';
   readonly baseOffset: Offset;

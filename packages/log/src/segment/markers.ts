@@ -9,7 +9,10 @@ import { decodeControlBatch } from '@relevo/record/control-batch';
 export const NO_COORDINATOR_EPOCH = -1;
 /** From this `transaction.version` on, each marker bumps the producer's epoch (KIP-890). */
 export const EPOCH_BUMP_VERSION = 2;
-/** A marker has 78 bytes, and a few more with a delete horizon. */
+/**
+ * Larger batches cannot be transaction markers. A marker has 78 bytes, and a few more with a delete
+ * horizon.
+ */
 const MARKER_BYTES_MAX = 96;
 
 /** What the record of a marker says. */
@@ -32,13 +35,19 @@ export interface LastMarker extends Marker {
   readonly timestamp: number;
 }
 
-/** Also true for a marker in which one of the two attribute bits is damaged. */
+/**
+ * Whether the header could be that of a transaction marker, even one whose control bit or
+ * transactional bit is damaged.
+ */
 export const mayBeMarker = (header: BatchHeader): boolean =>
   (header.isControl || header.isTransactional) &&
   header.producerId !== NO_PRODUCER_ID &&
   header.sizeInBytes <= MARKER_BYTES_MAX;
 
-/** Reads the batch at `at`, whose CRC is valid. Undefined: it is not a marker. */
+/**
+ * Decodes the transaction marker at `at`, whose CRC must be valid. Returns undefined if the batch
+ * is not a marker.
+ */
 export function markerOf(header: BatchHeader, bytes: Uint8Array, at = 0): Marker | undefined {
   if (!header.isControl || !mayBeMarker(header)) return undefined;
   try {
@@ -46,7 +55,7 @@ export function markerOf(header: BatchHeader, bytes: Uint8Array, at = 0): Marker
     if (record.type !== 'commit' && record.type !== 'abort') return undefined;
     return { result: record.type, coordinatorEpoch: record.coordinatorEpoch };
   } catch (error) {
-    // Like a control record of an unknown type, it ends no transaction.
+    // A control record that cannot be decoded ends no transaction, like one of an unknown type.
     if (error instanceof BatchError) return undefined;
     throw error;
   }

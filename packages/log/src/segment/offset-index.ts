@@ -11,7 +11,10 @@ import type { Offset } from '@relevo/base/ids';
 const ENTRY_BYTES = 8;
 const FIRST_CAPACITY = 64;
 
-/** 10 MiB, like Kafka's `segment.index.bytes`. When the index is full, a new segment is started. */
+/**
+ * The most entries of an offset index: 10 MiB, like Kafka's `segment.index.bytes`. When the index
+ * is full, a new segment is started.
+ */
 export const OFFSET_INDEX_ENTRIES_MAX: number = (10 * 2 ** 20) / ENTRY_BYTES;
 
 export class OffsetIndex {

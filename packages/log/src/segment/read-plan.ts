@@ -56,17 +56,20 @@ const NOTHING: Uint8Array = new Uint8Array(0);
 export class ReadPlan {
   readonly #request: ReadRequest;
   readonly #end: number;
-  /** Where there may be gaps, this many bytes of the next batch are read too, to compare offsets. */
+  /**
+   * Extra bytes to read where compaction may have left gaps: the start of the following batch,
+   * whose offset confirms that of the last batch returned.
+   */
   readonly #ahead: number;
   #byIndex: boolean;
   /**
-   * Where the batch before `position` ends: the base offset of the one there, unless there is a gap.
-   * Undefined if only the last offset of that one is known.
+   * The expected base offset of the batch at `position`, unless a gap precedes it. Undefined if the
+   * position came from an index entry, which gives only the batch's last offset.
    */
   #base: Offset | undefined;
   /** Last offset of the batch at `position`, if the position came from the index. */
   #last: number | undefined;
-  /** The bytes of the file to read next. */
+  /** The caller must next read `length` bytes of the file from this position. */
   position: number;
   length: number;
 
@@ -87,7 +90,7 @@ export class ReadPlan {
     return Math.min(wanted + this.#ahead, this.#end - this.position);
   }
 
-  /** How many of the bytes may be returned. */
+  /** How many of the bytes that were read may be returned, leaving out the `#ahead` extra bytes. */
   #usable({ length }: Uint8Array): number {
     return this.position + length < this.#end ? length - this.#ahead : length;
   }
@@ -113,8 +116,8 @@ export class ReadPlan {
   }
 
   /**
-   * The batch seems to end above `upTo`. Check it: with a damaged header the reader would wait
-   * forever.
+   * Handles a first batch that seems to end above `upTo`, so that nothing can be returned.
+   * Validates it all the same: with a damaged header the reader would wait forever.
    */
   #tooHigh(bytes: Uint8Array, start: number, size: number): Uint8Array | undefined {
     const { segment } = this.#request;

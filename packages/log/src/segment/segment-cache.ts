@@ -14,7 +14,7 @@ export const OPEN_SEGMENTS_MAX = 256;
 
 export class SegmentCache {
   readonly #max: number;
-  /** Least recently used first. */
+  /** The open segments, least recently used first. */
   readonly #open: Set<Releasable> = new Set();
 
   constructor(max: number = OPEN_SEGMENTS_MAX) {
@@ -36,7 +36,10 @@ export class SegmentCache {
     }
   }
 
-  /** Ignores errors: the segment usually belongs to a different log than the one in use. */
+  /**
+   * Releases an evicted segment. Ignores disk errors, because that segment usually belongs to
+   * another log than the caller's.
+   */
   #release(segment: Releasable): void {
     try {
       segment.release();

@@ -17,11 +17,14 @@ export type BatchFacts = Pick<
 /** The position of a batch, and what is known about it. */
 export interface BatchPlace {
   readonly position: number;
-  /** False if the search must continue from there. */
+  /** True if the wanted batch is at `position`; false if the search must continue from there. */
   readonly exact: boolean;
-  /** Where the batch before ends. That is its base offset, unless there is a gap. */
+  /**
+   * The offset at which the previous batch ends. That is this batch's base offset, unless there is
+   * a gap.
+   */
   readonly base?: Offset;
-  /** Its last offset. */
+  /** The last offset of the batch, if the position came from an index entry. */
   readonly last?: Offset;
 }
 
@@ -84,7 +87,7 @@ export class SegmentIndexes {
       return 0;
     }
     const position = this.offsets.positionAt(last);
-    // That batch is noted again too, and must get its entry again.
+    // The caller notes the batch at `position` again too, so it must get its index entry again.
     this.offsets.truncateToPosition(position);
     this.#bytesSinceEntry = this.#intervalBytes + 1;
     return position;

@@ -118,7 +118,8 @@ export class SegmentList {
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
     if (offset <= this.first.baseOffset) return offset;
     const end = this.of((offset - 1) as Offset).endBelow(offset, crc32c);
-    // A truncation to a lower end may rely on earlier batches.
+    // The log would end below `offset`, so also check the earlier batches that a truncation to
+    // `end` relies on.
     return end === offset ? end : this.endBelow(end, crc32c);
   }
 
@@ -132,7 +133,7 @@ export class SegmentList {
       segment.markDeleted();
       dropped.push(segment);
     }
-    // They must not come back after new records are appended.
+    // The dropped segments must not come back after new records are appended.
     if (dropped.length > 0) disk.syncDirectoryNow(directory);
     for (const segment of dropped) durability.removed(segment);
     const { active } = this;
@@ -166,7 +167,8 @@ export class SegmentList {
   dropOldest(count: number, oneByOne: boolean): void {
     const { disk, directory, durability } = this.#deps;
     assert(count < this.#segments.length, 'the active segment is never dropped', { count });
-    // First make changes of N.synced files durable (`synced-segment.ts`).
+    // Changes of the `N.synced` files (`synced-segment.ts`) must be durable before a segment is
+    // deleted.
     if (oneByOne) disk.syncDirectoryNow(directory);
     for (const segment of this.#segments.splice(0, count)) {
       segment.markDeleted();
@@ -175,7 +177,10 @@ export class SegmentList {
     }
   }
 
-  /** Ignores errors: everything is synced by now, or the log is offline anyway. */
+  /**
+   * Closes all segments. Ignores disk errors: everything is synced by now, or the log is offline
+   * anyway.
+   */
   close(): void {
     for (const segment of this.#segments) {
       try {

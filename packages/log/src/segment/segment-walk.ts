@@ -7,7 +7,7 @@ import type { Marker } from './markers.ts';
 import type { Segment } from './segment.ts';
 import type { Steps } from '../files/steps.ts';
 
-/** Damage in data that must not be truncated (L4). */
+/** The error for damage in durable data, which must never be truncated (L4). */
 export const corrupt = (place: string, what: string): LogError =>
   new LogError(
     'corrupt',

@@ -77,7 +77,7 @@ export class Segment {
   #state: 'active' | 'sealed' | 'removed' = 'active';
   /** The indexes in memory are newer than their files. */
   #indexesChanged = false;
-  /** Has unsynced writes, so the file must stay open. */
+  /** Whether the segment has unsynced writes, so that its file must stay open. */
   #pinned = false;
 
   constructor(options: SegmentOptions) {
@@ -103,7 +103,7 @@ export class Segment {
   get isRemoved(): boolean {
     return this.#state === 'removed';
   }
-  /** The open file, if appends have collected in its tail at some time. */
+  /** The segment's open file, if it has been wrapped to buffer appends in memory. */
   get tailed(): TailedFile | undefined {
     return this.#file instanceof TailedFile ? this.#file : undefined;
   }
@@ -128,14 +128,20 @@ export class Segment {
     return this.#firstTimestamp;
   }
 
-  /** The latest timestamp of the first batch, or when it was written. Reads it if necessary. */
+  /**
+   * When the segment begins: the latest timestamp of its first batch or, without one, the time of
+   * the first write. Reads the batch header if necessary.
+   */
   beginsMs(nowMs: number): number {
     if (this.#firstTimestamp === undefined) runNow(this.#readFirstTimestamp(this.#sizeBytes));
     const timestamp = this.#firstTimestamp ?? NO_TIMESTAMP;
     return timestamp > NO_TIMESTAMP ? timestamp : (this.#firstWriteMs ??= this.writtenMs(nowMs));
   }
 
-  /** The latest timestamp. As in Kafka, the time of the last write if there is none from 1970 on. */
+  /**
+   * When the segment ends: its latest timestamp. As in Kafka, the time of the last write counts if
+   * no record has a timestamp from 1970 on.
+   */
   endsMs(nowMs: number): number {
     return this.latest?.timestamp ?? this.writtenMs(nowMs);
   }
@@ -172,7 +178,7 @@ export class Segment {
     this.#indexes = this.emptyIndexes();
   }
 
-  /** Like `begin`, with a given file. */
+  /** Starts a new segment in the given file. */
   beginIn(file: DiskFile): void {
     this.#file = file;
     this.begin();
@@ -226,8 +232,8 @@ export class Segment {
   }
 
   /**
-   * Accepts everything below a recovery start after reading only the headers of the last few
-   * batches. False if these do not lead to its offset. Then call `scan`.
+   * Restores the segment up to the offset of a `.recovery` file, reading only the headers of the
+   * last few batches. Returns false if these do not lead to that offset; then call `scan`.
    */
   *resumeAt(start: RecoveryStart): Steps<boolean> {
     const { position, offset } = start;
@@ -246,7 +252,9 @@ export class Segment {
     return true;
   }
 
-  /** A recovery start for the current end of the segment. */
+  /**
+   * The content of a `.recovery` file that lets recovery start at the current end of the segment.
+   */
   recoveryStart(): Omit<RecoveryStart, 'epochs'> {
     const { offsets, times } = this.indexes;
     return {
@@ -269,7 +277,10 @@ export class Segment {
     this.#indexesChanged = true;
   }
 
-  /** From now on the indexes are only in memory, because the file is about to be replaced. */
+  /**
+   * Deletes the index files and keeps the indexes in memory, because the segment's file is about to
+   * be replaced.
+   */
   dropIndexFiles(): void {
     assert(
       this.#state === 'sealed' && this.indexes !== undefined,
@@ -281,7 +292,10 @@ export class Segment {
     }
   }
 
-  /** Its records are in another segment now. The file stays until `markDeleted`. */
+  /**
+   * Closes the segment and marks it as removed, as when another segment has taken over its records.
+   * The file stays until `markDeleted`.
+   */
   retire(): void {
     this.close();
     this.#state = 'removed';
@@ -295,7 +309,10 @@ export class Segment {
     return this.#sizeBytes + bytes <= segmentBytes && !this.indexes.offsets.isFull;
   }
 
-  /** Writes complete batches at the end, into the tail if it has an owner. Then call `note` for each of them. */
+  /**
+   * Appends complete batches: to the file or, if `owner` is given, to a buffer in memory
+   * (`TailedFile`). Then call `note` for each batch.
+   */
   write(bytes: Uint8Array, nowMs: number, owner?: TailOwner): void {
     assert(this.#state === 'active', 'only the active segment is written to', {
       base: this.baseOffset,
@@ -320,7 +337,7 @@ export class Segment {
     this.file().truncate(this.#sizeBytes);
   }
 
-  /** All writes are synced. */
+  /** Lets the segment cache close the file again. Call it when all writes are synced. */
   unpin(): void {
     this.#pinned = false;
     if (this.#state === 'sealed') this.#cache.touch(this);
@@ -465,7 +482,8 @@ export class Segment {
   *#rebuildSteps(): Steps<void> {
     this.#hints.clear();
     const { indexes, end } = yield* this.#buildSteps();
-    // The new ones would hide the batches after the damage, and retention would delete them early.
+    // Keep the old indexes if damage has stopped the rebuild. The new ones would hide the batches
+    // after the damage, and retention would delete those early.
     if (end < this.#nextOffset && this.#indexes !== undefined) return;
     this.#indexes = indexes;
     this.#indexesChanged = true;
@@ -588,7 +606,8 @@ export class Segment {
   }
 
   /**
-   * Also replaces the index files of a sealed segment. If that fails, the indexes stay in memory.
+   * Writes `indexes` to the index files if the segment is sealed, and returns them. If the write
+   * fails, the indexes stay in memory.
    */
   #replaced(indexes: SegmentIndexes): SegmentIndexes {
     if (this.#state !== 'sealed') return indexes;

@@ -33,10 +33,10 @@ export interface WantedRecord {
 }
 
 /**
- * Without a codec, returns the first offset of a compressed batch, so the reader starts slightly
- * too early. Checks all batches on the way, because a damaged one could make the result skip
- * records. Throws a BatchError for invalid batches, and a ReadFault if data or the index is
- * damaged.
+ * Finds the segment's first record with the wanted timestamp or a later one. Without a codec,
+ * returns the first offset of a compressed batch, so the reader starts slightly too early. Checks
+ * all batches on the way, because a damaged one could make the result skip records. Throws a
+ * BatchError for invalid batches, and a ReadFault if data or the index is damaged.
  */
 export async function firstRecordSince(
   segment: Segment,
@@ -85,7 +85,10 @@ export async function latestTimestampIn(
   return -1;
 }
 
-/** Both ends are those of batches. Reads only what the indexes do not tell. */
+/**
+ * The latest timestamp between two offsets, which must be batch boundaries; -1 if there is none.
+ * Reads only the batches that the indexes do not cover.
+ */
 async function latestOfBatches(
   segment: Segment,
   { from, to }: OffsetRange,
@@ -93,7 +96,8 @@ async function latestOfBatches(
 ): Promise<number> {
   const { latest } = segment;
   if (latest !== undefined && latest.offset >= from && latest.offset < to) return latest.timestamp;
-  // It covers all batches up to the last one that both indexes have.
+  // This time index entry has the latest timestamp of all batches up to the last indexed one below
+  // `to`.
   const known = segment.indexes.times.below(to);
   const isKnown = known !== undefined && known.offset >= from;
   let found = isKnown ? known.timestamp : -1;
@@ -171,7 +175,10 @@ function checkEntry(entry: TimeIndexEntry, header: BatchHeader): void {
   );
 }
 
-/** Undefined if the batch has no such record any more, because of compaction or the log start. */
+/**
+ * Finds the batch's first record with the wanted timestamp or a later one. Undefined if compaction
+ * has removed it, or if it is below the log start.
+ */
 async function firstIn(
   batch: Uint8Array,
   header: BatchHeader,
@@ -190,7 +197,10 @@ async function firstIn(
   return undefined;
 }
 
-/** Undefined if the header says enough, or if there is no codec. */
+/**
+ * Opens a cursor over the batch's records. Undefined if the header already gives their offsets and
+ * timestamps (log append time), or if they are compressed and there is no codec.
+ */
 async function recordsOf(
   batch: Uint8Array,
   header: BatchHeader,

@@ -61,7 +61,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
   const isOffline = (name: string): boolean => {
     const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];
     if (why === undefined || log === undefined) return false;
-    // A log keeps the line `cut` when it goes offline, so only its files can tell.
+    // A log that `failed-logs` lists as `cut` keeps that reason when it goes offline, so only its
+    // files can tell whether it is offline.
     return why !== 'cut' || hasDamage(view, `${root}/${directories.of(log)}`);
   };
   const wrong = names.find((name) => !isOffline(name));
@@ -85,7 +86,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));
     }
     const bytes = rewrite(disk, directory, why === 'other' || why === 'cut');
-    // Not earlier: the old files may be unreadable.
+    // Replay the journal only after the rewrite, because the old files may be unreadable.
     if (journaled?.isJournalBacked === false) runNow(replay(journaled, target));
     failed.set(name, { topicId, why: 'accepted' });
     writeFailedLogs(disk, root, failed);
@@ -100,8 +101,8 @@ function hasDamage({ disk, damaged }: JournalView, directory: string): boolean {
 }
 
 /**
- * Skips segments below the recovery point, which were synced before the failure, unless the log is
- * damaged.
+ * Rewrites and syncs the log's files, and returns the number of bytes. Skips segments below the
+ * recovery point, which were synced before the failure, unless the log is damaged.
  */
 function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
   const { recoveryPoint } = knownExtentOf(disk, directory);
@@ -118,13 +119,13 @@ function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
     const parsed = parseOffsetFileName(name);
     if (parsed?.suffix === LOG_SUFFIX && parsed.offset < from) continue;
     if (parsed?.suffix === RECOVERY_SUFFIX) {
-      // Removed, so that the next start reads the whole last segment.
+      // `.recovery` files are removed, so that the next start reads the whole last segment.
       disk.remove(`${directory}/${name}`);
       continue;
     }
     bytes += copy(disk, `${directory}/${name}`);
   }
-  // What the checkpoints say about the log may not be there any more.
+  // Tell the next start that any record may be missing, whatever the checkpoints say about the log.
   replaceFileNow(disk, `${directory}/${TRUNCATION_FILE}`, encodeCheckpoint(['to 0', 'anew']));
   return bytes;
 }

@@ -9,15 +9,15 @@ import { parentOf, writeFile } from '../files/checkpoint-file.ts';
 
 interface Entry {
   readonly isDirectory: boolean;
-  /** Its path on the other disk. Undefined: it is only in memory. */
+  /** The entry's path on the underlying disk. Undefined if it exists only in memory. */
   readonly source?: string;
-  /** Of a directory, once it has been listed. */
+  /** The entries of a directory by name, once it has been listed. */
   children?: Map<string, Entry>;
   /** What was written to a file, in order. */
   writes?: { readonly position: number; bytes: Uint8Array }[];
   /** Truncations have removed the source's bytes from here on. */
   sourceEnd?: number;
-  /** Of a file that was truncated or written to. A truncation does not read the file. */
+  /** The size of a file that was truncated or written to. A truncation does not read the file. */
   size?: number;
 }
 

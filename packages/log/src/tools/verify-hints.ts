@@ -14,7 +14,10 @@ import type { Snapshot } from '../producers/producer-snapshot.ts';
 import { decodeRecoveryStart } from '../files/recovery-start.ts';
 import { runNow } from '../files/steps.ts';
 
-/** Yields what is wrong with each file. All of them can be rebuilt. `neededFrom`: see `AbortedFiles.read`. */
+/**
+ * Yields what is wrong with each producer snapshot, `.txnindex` and `.recovery` file. All of them
+ * can be rebuilt. Transaction indexes below `neededFrom` may be missing; see `AbortedFiles.read`.
+ */
 export function* validateHints(
   directory: string,
   neededFrom: number,

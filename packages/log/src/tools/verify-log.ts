@@ -75,7 +75,7 @@ export interface LogReport {
   readonly startOffset: Offset;
   readonly endOffset: Offset;
   readonly latestEpoch: LeaderEpoch;
-  /** At most FINDINGS_MAX. */
+  /** The problems that were found, at most `FINDINGS_MAX`. */
   readonly findings: readonly Finding[];
   /** Number of findings with severity `damage`. */
   readonly damages: number;
@@ -183,14 +183,14 @@ export interface VerifyOptions {
   readonly known?: KnownExtent;
   /** The log's entry in `durable-logs`: it had synced records. Default: unknown. */
   readonly noted?: NotedLog | undefined;
-  /** From `recordedFailure`. Default: none. */
+  /** Why `failed-logs` lists the log, from `recordedFailure`. Default: none. */
   readonly failure?: FailedLog['why'] | undefined;
   /**
    * Some synced records were only in the journal, and are missing there.
    * Default: false.
    */
   readonly lacksEntries?: boolean;
-  /** The last shutdown was clean, so every file counts. Default: false. */
+  /** The last shutdown was clean, so the next start trusts every file. Default: false. */
   readonly cleanShutdown?: boolean;
 }
 
@@ -332,7 +332,10 @@ class Verification {
     };
   }
 
-  /** Leaves out deleted segments that a power cut brought back. */
+  /**
+   * The base offsets of the log's segments. Leaves out deleted segments that a power cut brought
+   * back.
+   */
   #basesFrom(start: Offset | undefined): Offset[] {
     const bases = segmentBases(this.#disk, this.#directory);
     const from = bases.findLastIndex((base) => base <= (start ?? 0));
@@ -370,7 +373,7 @@ class Verification {
     }
   }
 
-  /** `nextBase`: where the next segment starts. */
+  /** Verifies one segment and its indexes. `nextBase`: where the next segment starts. */
   #segment(base: Offset, nextBase: Offset | undefined): void {
     const path = this.#path(base, LOG_SUFFIX);
     if (this.#expected !== undefined && this.#expected !== base) {
@@ -433,12 +436,15 @@ class Verification {
     this.#expected = header.nextOffset;
   }
 
-  /** If there was damage since the last intact batch, it reaches up to `to`. */
+  /**
+   * If damage was found since the last intact batch, records the offsets from there up to `to` as
+   * unreadable.
+   */
   #noteUnreadable(to: Offset): void {
     if (this.#damages > this.#intact.damages) addRange(this.#unreadable, this.#intact.to, to);
   }
 
-  /** The file ends with invalid bytes. */
+  /** Reports invalid bytes at the end of a segment file. */
   #end(file: DiskFile, position: number, error: BatchError): void {
     this.#bad(file, position, this.#expected ?? (0 as Offset), error.message);
   }
@@ -496,7 +502,10 @@ class Verification {
     else this.#note(path, `${verdict}; it will be rebuilt when needed`);
   }
 
-  /** The file may lack the latest epochs, but must not contradict the log. */
+  /**
+   * Verifies `leader-epoch-checkpoint`. It may lack the latest epochs, but must not contradict the
+   * log.
+   */
   #epochFile(endOffset: Offset): void {
     const path = `${this.#directory}/${EPOCH_FILE}`;
     const bytes = readFile(this.#disk, path);
@@ -507,7 +516,8 @@ class Verification {
     }
     const start = this.#epochs.entries[0]?.startOffset ?? endOffset;
     const countsBelow = this.#isClosed ? endOffset : this.#readFrom;
-    // An epoch that begins only in the log matters where the file is trusted.
+    // An epoch that the batches have but the file lacks only matters below `countsBelow`, where a
+    // start trusts the file.
     const inLog = this.#epochs.entries.filter(({ startOffset }) => startOffset < countsBelow);
     for (const startOffset of new Set(
       [...cache.entries, ...inLog].map((each) => each.startOffset),
