@@ -30,8 +30,9 @@ export function decideActivation(
         `"${command.clusterId}": correct cluster.id, or give the node an empty data directory`,
     );
   }
-  // Without the others: a quorum that continues with --force-new-cluster needs records that old versions do not understand, and a
-  // new cluster has no old nodes.
+  // In two cases, feature levels are finalized without asking the other nodes: a quorum that
+  // continues with --force-new-cluster needs records that old versions do not understand, and a new
+  // cluster has no old nodes.
   const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
   if (startsAnew) records.push(...levelRecords(image, command.features ?? new Map()));
   const firstLevel =
@@ -63,12 +64,16 @@ export function decideActivation(
   return { records, atomic: false, response: {} };
 }
 
-/** More elections than a cluster holds while one controller is away. */
+/**
+ * How far leader epochs jump after --force-new-cluster. This is more elections than a cluster holds
+ * while one controller is away.
+ */
 const EPOCHS_PASSED = 1_000_000;
 
 /**
- * Whether the partition has been through `--force-new-cluster` since that leader epoch, and so may have lost
- * changes. The jump starts from the last epoch that was not lost.
+ * Whether the partition has been through `--force-new-cluster` since leader epoch `sinceEpoch`, and
+ * so may have lost metadata changes. That shows as a jump of its epoch. Half a jump counts, because
+ * the jump starts from the last epoch that was not lost.
  */
 export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
   leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;

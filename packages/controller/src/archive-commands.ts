@@ -1,4 +1,8 @@
-/** Changes of pointers, points and rounds. Each is based on a state that its sender has seen, and is refused in any other. */
+/**
+ * Commands that change the metadata about the object store: the pointers to uploaded records, the
+ * restore points, and the round of garbage collection. Each is based on a state that its sender has
+ * seen, and is refused in any other.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type {
@@ -15,7 +19,10 @@ import { NO_POINTER, validatePointer, hasRemotePart, pointerOf } from './parts/a
 import type { PointerChange } from './parts/archive.ts';
 import { labelOf } from './topic-image.ts';
 
-/** A proposal that is refused once is refused for ever, so a late copy of it does nothing. */
+/**
+ * Accepts the archive pointers that leaders propose, and ignores outdated ones. A proposal that is
+ * refused once is refused for ever, so a late copy of it does nothing.
+ */
 export function decideCommitPointers(
   image: ClusterImage,
   { proposals }: CommitPointers,

@@ -88,7 +88,8 @@ export function decideRegistration(
   const brokerEpoch: BrokerEpoch = image.nextBrokerEpoch;
   const otherDisk = known !== undefined && known.directoryId !== directoryId;
   const isCrash = known !== undefined && !command.wasCleanShutdown;
-  // Another rack changes which in-sync sets are enough, and which replicas are preferred.
+  // Decide with the broker's new rack: it affects which in-sync sets span enough racks, and which
+  // replicas are preferred.
   const brokers = new Map(image.brokers);
   if (known !== undefined) brokers.set(brokerId, { ...known, rack: command.rack });
   const changes = returned({ ...image, brokers }, defaults, { brokerId, otherDisk, isCrash });
@@ -153,9 +154,9 @@ function doubts(
 }
 
 /**
- * A broker that does not know its last registration runs on an old copy of its data directory:
- * everything it has synced and promised since is missing. A start that never registered is no
- * problem, because the directory lists the earlier ones too.
+ * Throws if the broker's data directory lacks the start that last registered. Then it is an old
+ * copy, and everything that the broker has synced and promised since is missing. A start that never
+ * registered is no problem, because the directory lists the earlier starts too.
  */
 function checkNewest(known: BrokerImage, command: RegisterBroker): void {
   const { brokerId, directoryId, incarnations } = command;
@@ -191,8 +192,8 @@ export function decideFence(
     known.map(({ id }) => id),
     'gone',
   );
-  // A broker that is already fenced has registered and was not heard since. Now the others stop
-  // waiting for it.
+  // A broker that is already fenced needs no state record. It has registered and was not heard
+  // since; the partition changes make the other replicas stop waiting for it.
   const states = known
     .filter(({ fenced }) => !fenced)
     .map(({ id, epoch }): BrokerStateRecord => ({
@@ -308,7 +309,10 @@ function withdraw(
   });
 }
 
-/** Partition changes when a broker registers again; see the comment at the top of this file. */
+/**
+ * The partition changes for a broker that registers again: it stops leading, and leaves the in-sync
+ * sets in which it may have lost records. The top of this file has the rules.
+ */
 function returned(
   image: ClusterImage,
   defaults: ClusterDefaults,

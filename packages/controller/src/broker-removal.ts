@@ -12,7 +12,7 @@ import type { MetadataRecord } from './records.ts';
 import { replay } from './replay.ts';
 import { labelOf } from './topic-image.ts';
 
-/** Partitions and brokers named in a refusal. */
+/** The most partitions or brokers that an error message lists. */
 const NAMES_MAX = 5;
 
 export function decideRemoval(
@@ -33,7 +33,8 @@ export function decideRemoval(
       `broker ${brokerId} is running at ${broker.peerAddress}: stop it first, or it would register again`,
     );
   }
-  // Operators delete the last topics of a broker in order to remove it, so those must not stand in the way.
+  // Deleted topics that still have replicas on the broker are purged. Operators delete the last
+  // topics of a broker in order to remove it, so those must not stand in the way.
   const purges = [...image.hiddenTopics.values()]
     .filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId)))
     .map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));
@@ -41,7 +42,7 @@ export function decideRemoval(
   return { records: [...purges, ...removal], atomic: true, response: {} };
 }
 
-/** Throws BROKER_ID_NOT_REGISTERED. */
+/** Returns the broker with this id, or throws BROKER_ID_NOT_REGISTERED. */
 export function registeredBroker(image: ClusterImage, id: BrokerId): BrokerImage {
   const broker = image.brokers.get(id);
   if (broker !== undefined) return broker;
@@ -52,7 +53,10 @@ export function registeredBroker(image: ClusterImage, id: BrokerId): BrokerImage
   );
 }
 
-/** They must be in one log entry. Throws if the broker has replicas. */
+/**
+ * The records that remove a broker, which must share one log entry. Throws if the broker has
+ * replicas.
+ */
 export function removalRecords(image: ClusterImage, broker: BrokerImage): MetadataRecord[] {
   const { id: brokerId, epoch: brokerEpoch, directoryId } = broker;
   const partitions = partitionsOn(image, brokerId);

@@ -12,7 +12,7 @@ import { replay } from './replay.ts';
 import { checkedSettings, electionsAfter } from './topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
 
-/** Throws UNSUPPORTED_VERSION while some nodes cannot read such settings. */
+/** Throws UNSUPPORTED_VERSION while some nodes cannot read broker settings in the metadata. */
 export function checkBrokerSettingsLevel({ features }: ClusterImage): void {
   const level = levelOf(features, METADATA_VERSION);
   if (level >= MOVES_LEVEL) return;
@@ -30,7 +30,7 @@ export function decideAlterBrokerSettings(
   const { brokerId, set, unset } = command;
   checkBrokerSettingsLevel(image);
   const present = image.brokerSettings.get(brokerId);
-  // A controller that was removed may have left settings behind.
+  // Settings can be unset even for an unknown node: a removed controller may have left some behind.
   if (set.size > 0 || present === undefined) checkKnown(image, command);
   const wanted = new Map([...set, ...unset.map((name) => [name, undefined] as const)]);
   const records = [...wanted]
@@ -50,7 +50,8 @@ export function decideAlterBrokerSettings(
   }
   if (command.validateOnly) return { records: [], atomic: true, response: {} };
   const elections = electionsUnder(image, defaults, next);
-  // Those of a whole cluster may not fit into one entry. The next controller completes them (`activation.ts`).
+  // The elections of a whole cluster may not fit into one log entry. If only some are committed,
+  // the next controller completes them (`activation.ts`).
   return { records: [...records, ...elections], atomic: elections.length === 0, response: {} };
 }
 
@@ -76,7 +77,10 @@ function checkRackDefaults(
   }
 }
 
-/** As if every topic had changed its own settings. */
+/**
+ * The partition changes that follow from new cluster-wide topic defaults. They are decided as if
+ * every topic had changed its own settings.
+ */
 function electionsUnder(
   image: ClusterImage,
   { topic: before }: ClusterDefaults,

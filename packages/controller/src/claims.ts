@@ -1,10 +1,11 @@
 /**
- * Optimistic concurrency control for admin changes (K9). Before a change is decided, it claims its
- * subjects: paths such as `replicas/orders/3/`, each of which includes all paths below it. The claim
- * fails if another change has claimed one of them since the sequence number that it names.
+ * Optimistic locks that keep a delayed admin change from taking effect after a later one (K9).
+ * Before a change is decided, it claims its subjects: paths such as `replicas/orders/3/`, each of
+ * which includes all paths below it. The claim fails if another change has claimed one of them
+ * since the sequence number that it names.
  *
- * The claim stays also if the change is then refused or has no effect. So "cancel the move" fences a
- * move that has not arrived yet.
+ * The claim stays also if the change is then refused or has no effect. So "cancel the move" fences
+ * a move that has not arrived yet.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClaimChange, ClaimChangeAnswer, Decision } from './commands.ts';
@@ -14,13 +15,19 @@ import { CLAIMS_KEPT } from './parts/claims.ts';
 import type { ChangeClaim } from './parts/claims.ts';
 import { validateRecord } from './records.ts';
 
-/** A change with more subjects claims their common prefix. */
+/**
+ * The most paths that one admin change claims (locks optimistically). A change with more claims
+ * their common prefix.
+ */
 const SUBJECTS_MAX = 100;
 const SUBJECT_LENGTH_MAX = 300;
 
 export type SubjectPath = readonly (string | number)[];
 
-/** The subjects may include more than the paths do, but never less. */
+/**
+ * Turns the paths that an admin change touches into the subjects that it claims (locks
+ * optimistically). The subjects may cover more than the paths do, but never less.
+ */
 export function subjectsOf(paths: readonly SubjectPath[]): string[] {
   const subjects = new Set(
     paths.map((path) => `${path.join('/')}/`.slice(0, SUBJECT_LENGTH_MAX).replace(/[^ -~]/g, '?')),
@@ -58,7 +65,8 @@ export function decideClaim(
 
 function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
   const [oldest] = claims.values();
-  // Claims that are forgotten may have had any subject.
+  // Claims that were dropped from a full list may have had any subject, so everything up to the
+  // oldest kept claim counts as a conflict.
   let last = claims.size < CLAIMS_KEPT ? 0 : (oldest?.sequence ?? 0);
   for (const claim of claims.values())
     if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;

@@ -5,14 +5,20 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from './image.ts';
 
-/** A read-only view that follows the reports. Figures are a second or two old. */
+/**
+ * A read-only view of the brokers' latest reports on disks and replicas. Figures are a second or
+ * two old.
+ */
 export interface ClusterLoad {
   /**
-   * Undefined: the broker has not reported all its replicas to this controller since it last
-   * registered. A broker that is away keeps its last report.
+   * The broker's disk and replicas; undefined if it has not reported all its replicas to this
+   * controller since it last registered. A broker that is away keeps its last report.
    */
   broker(id: BrokerId): BrokerLoad | undefined;
-  /** As its leader has it, or else its largest replica. Undefined: none has reported. */
+  /**
+   * The size and write rate of a partition, as its leader reports them, or else its largest
+   * replica. Undefined if no replica has reported.
+   */
   partition(topicId: string, partition: number): ReplicaLoad | undefined;
 }
 
@@ -25,11 +31,14 @@ export interface DiskLoad {
 }
 
 export interface BrokerLoad extends DiskLoad {
-  /** The sum of its replicas. */
+  /** The total size of the broker's replicas. */
   readonly logBytes: number;
-  /** Undefined: it has no such replica, or cannot use its log. */
+  /**
+   * The size and write rate of a replica; undefined if the broker has no such replica, or cannot
+   * use its log.
+   */
   replica(topicId: string, partition: number): ReplicaLoad | undefined;
-  /** The new replicas that it fills as the leader of this partition. */
+  /** The progress of the new replicas that this broker fills as the leader of the partition. */
   copies(topicId: string, partition: number): readonly CopyProgress[];
 }
 
@@ -39,22 +48,23 @@ export interface ReplicaLoad {
   readonly writeBytesPerSecond: number;
 }
 
-/** See `load.proto`. */
+/** How far a leader is with filling a new replica on broker `target`; see `load.proto`. */
 export interface CopyProgress {
   readonly target: number;
   readonly remainingBytes: number;
   readonly bytesPerSecond: number;
-  /** An `Obstacle`, or empty. */
+  /** The `Obstacle` that keeps the copy from making progress; empty if there is none. */
   readonly obstacle: string;
 }
 
 /**
- * `unconnected`: the target does not ask for the records. `unconfirmed`: it does not sync what it got.
- * `damaged`: the leader cannot read them. `paused`: a throttle is 0. `outrun`: producers are faster.
+ * Why a leader's copy to a new replica (the target) makes no progress. `unconnected`: the target
+ * does not ask for the records. `unconfirmed`: it does not sync what it got. `damaged`: the leader
+ * cannot read them. `paused`: a throttle is 0. `outrun`: producers are faster.
  */
 export type Obstacle = 'unconnected' | 'unconfirmed' | 'damaged' | 'paused' | 'outrun';
 
-/** See `load.proto`. */
+/** A broker's report of its disk space, replica sizes and running copies; see `load.proto`. */
 export interface LoadReport extends DiskLoad {
   readonly brokerEpoch: number;
   readonly sequence: number;
@@ -79,12 +89,15 @@ export class LoadReports implements ClusterLoad {
     this.#image = image;
   }
 
-  /** False: the report does not continue what is known, and the broker must start over. */
+  /**
+   * Applies a broker's report. Returns false if it does not continue the reports so far; the broker
+   * must then start over with a full one.
+   */
   receive(id: BrokerId, report: LoadReport): boolean {
     const { brokers, term } = this.#image();
     if (brokers.get(id)?.epoch !== report.brokerEpoch) return false;
     const known = this.#current(id);
-    // A repeated request, or one that was overtaken.
+    // Ignore a repeated report, or one that a later report has overtaken.
     if (known !== undefined && report.sequence <= known.sequence) return true;
     if (!report.isFirst && known?.sequence !== report.sequence - 1) return false;
     const broker =
@@ -112,7 +125,10 @@ export class LoadReports implements ClusterLoad {
     return largest;
   }
 
-  /** Reports from an earlier term are outdated: another controller got the later ones. */
+  /**
+   * What the broker has reported in its current epoch and in this term. Reports from an earlier
+   * term are dropped, because another controller got the later ones.
+   */
   #current(id: BrokerId): ReportedBroker | undefined {
     const { brokers, term } = this.#image();
     const broker = this.#brokers.get(id);

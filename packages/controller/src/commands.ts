@@ -28,27 +28,39 @@ import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';
 
 /** Defaults from the configuration of the node that decides. Used only while deciding. */
 export interface ClusterDefaults {
-  /** num.partitions. */
+  /** The partition count of new topics (`num.partitions`). */
   readonly partitions: number;
-  /** default.replication.factor. */
+  /** The replication factor of new topics (`default.replication.factor`). */
   readonly replicationFactor: number;
-  /** Maximum number of first leaders in one log entry; see `first-elections.ts`. */
+  /**
+   * The most new partitions that get their first leader in one log entry; see `first-elections.ts`.
+   */
   readonly firstElectionsPerEntry: number;
   readonly topic: TopicSettings;
-  /** These defaults, with the settings that an image has for all brokers. Absent: those change nothing. */
+  /**
+   * Returns these defaults, overridden by the cluster-wide broker settings in `image`. If absent,
+   * such settings do not affect the defaults.
+   */
   readonly at?: (image: BrokerSettingsState) => ClusterDefaults;
 }
 
 export interface Decision<Response> {
   /**
-   * Ordered so that every prefix keeps the invariants: they may be split over several log entries.
+   * The records to write to the metadata log. They may be split over several log entries, so they
+   * are ordered such that every prefix keeps the invariants.
    */
   readonly records: readonly MetadataRecord[];
   /** All records must be in one log entry. */
   readonly atomic: boolean;
-  /** With `atomic`: a new log entry may still begin at these indexes of `records`. Default: at none. */
+  /**
+   * Exceptions to `atomic`: the indexes of `records` at which a new log entry may begin. Default:
+   * none.
+   */
   readonly splits?: readonly number[];
-  /** Send only when the records, and all records in the image, are committed. */
+  /**
+   * The answer for the caller. Send it only when the decision's records, and those of the image
+   * that it was based on, are committed.
+   */
   readonly response: Response;
 }
 
@@ -64,15 +76,15 @@ export interface Activate {
    * epochs than it does. Default: false.
    */
   readonly mayLackEpochs?: boolean;
-  /** Levels that a new cluster starts with. Default: 0. */
+  /** The feature levels that a new cluster starts with. Default: 0. */
   readonly features?: FeatureLevels;
 }
 
-/** All nodes support these feature levels. */
+/** Raises the cluster's feature levels to `levels`, which all nodes support. */
 export interface FinalizeFeatures {
   readonly kind: 'finalizeFeatures';
   readonly levels: FeatureLevels;
-  /** The brokers that have been asked. */
+  /** The brokers that were asked which feature levels they support. */
   readonly brokers: readonly OfBroker[];
 }
 
@@ -81,7 +93,9 @@ export interface RegisterBroker {
   readonly clusterId: string;
   readonly brokerId: BrokerId;
   readonly incarnationId: string;
-  /** The latest starts of the data directory, oldest first, including this one. */
+  /**
+   * The ids of the broker's latest starts on this data directory, oldest first, including this one.
+   */
   readonly incarnations: readonly string[];
   readonly directoryId: string;
   readonly clientAddress: string;
@@ -107,7 +121,10 @@ export interface OfBroker {
   readonly brokerEpoch: BrokerEpoch;
 }
 
-/** Brokers found dead together must be fenced together; see `broker-commands.ts`. */
+/**
+ * Fences brokers in one decision. Those found dead together must be fenced together;
+ * `broker-commands.ts` says why.
+ */
 export interface FenceBrokers {
   readonly kind: 'fenceBrokers';
   readonly brokers: readonly OfBroker[];
@@ -126,7 +143,7 @@ export interface ShutDownBroker extends OfBroker {
 export interface RemoveBroker {
   readonly kind: 'removeBroker';
   readonly brokerId: BrokerId;
-  /** No process with this id is in a session. */
+  /** Whether no process with this broker id has a session with the controller. */
   readonly isGone: boolean;
 }
 
@@ -146,7 +163,10 @@ export interface RetireBroker {
 export interface AlterBalancer {
   readonly kind: 'alterBalancer';
   readonly change: Partial<BalancerImage>;
-  /** The command has no effect if another rebalance is running. Default: any. */
+  /**
+   * The command takes effect only if `BalancerImage.rebalance` still has this value. Default:
+   * always.
+   */
   readonly ifRebalance?: BalancerImage['rebalance'];
 }
 
@@ -157,7 +177,7 @@ export interface BrokerStateAnswer {
 
 export interface CreateTopic {
   readonly kind: 'createTopic';
-  /** Random, from the caller. */
+  /** The id of the new topic, which the caller chooses at random. */
   readonly topicId: Uuid;
   readonly name: string;
   /** -1 or 0 means the cluster's default. Cannot be combined with `assignment`. */
@@ -168,9 +188,11 @@ export interface CreateTopic {
   /** Replicas of each partition. Empty: the controller chooses. */
   readonly assignment: readonly (readonly BrokerId[])[];
   readonly validateOnly: boolean;
-  /** Random, from the caller; breaks ties in the placement. */
+  /** A random number from the caller, which breaks ties in the placement of replicas. */
   readonly seed: number;
-  /** For a service of the brokers; see `LiveTopic`. Needs a reserved name. */
+  /**
+   * Whether only the brokers' own services write to the topic. Such a topic needs a reserved name.
+   */
   readonly internal: boolean;
 }
 
@@ -183,9 +205,12 @@ export interface CreateTopicAnswer {
 export interface DeleteTopic {
   readonly kind: 'deleteTopic';
   readonly name: string;
-  /** Refused if the topic has another id. Default: any id. */
+  /** If set, the deletion is refused unless the topic has this id. */
   readonly topicId?: Uuid;
-  /** Hides the topic, as deleted at this wall time. Default: it is purged. */
+  /**
+   * The wall time of the deletion. If set, the topic is only hidden, and can be restored; otherwise
+   * it is purged at once.
+   */
   readonly hideAtMs?: number;
 }
 
@@ -211,11 +236,11 @@ export interface DeleteTopicAnswer {
 export interface CreatePartitions {
   readonly kind: 'createPartitions';
   readonly topic: string;
-  /** The new total number. */
+  /** The total number of partitions that the topic has afterwards. */
   readonly partitions: number;
   /** Replicas of each new partition. Default: the controller chooses. */
   readonly assignment?: readonly (readonly BrokerId[])[];
-  /** Random, from the caller. */
+  /** A random number from the caller, which breaks ties in the placement of replicas. */
   readonly seed: number;
 }
 
@@ -243,11 +268,17 @@ export interface PartitionProposal {
   readonly leaderEpoch: LeaderEpoch;
   readonly partitionEpoch: PartitionEpoch;
   readonly isr: readonly { readonly brokerId: BrokerId; readonly brokerEpoch: BrokerEpoch }[];
-  /** A member that a move removes may not know of this leader yet. Default: false. */
+  /**
+   * If true, this proposal is not the leader's consent to end a running move: an in-sync replica
+   * that the move removes may not know of this leader yet. Default: false.
+   */
   readonly keepsMove?: boolean;
 }
 
-/** In the order of the proposals. After an error, the current state is in the metadata. */
+/**
+ * The result of one proposed in-sync set. Results come in the order of the proposals. After an
+ * error, the leader finds the partition's current state in the metadata.
+ */
 export interface PartitionOutcome {
   readonly error: ErrorCode;
   readonly isr: readonly BrokerId[];
@@ -269,7 +300,10 @@ export interface ReportReplicas extends OfBroker {
     readonly offline: boolean;
     /** Recovery has cut the log, so synced records may be missing (`partition-commands.ts`). */
     readonly mayLack: boolean;
-    /** With `mayLack`: the epoch that the broker has decided for. Undefined: an older version. */
+    /**
+     * The leader epoch that a report with `mayLack` is about; the report is ignored in any other.
+     * Older brokers do not send it.
+     */
     readonly leaderEpoch?: LeaderEpoch | undefined;
   }[];
 }
@@ -283,7 +317,7 @@ export interface ReportReplicasAnswer {
 export interface AlterMoves {
   readonly kind: 'alterMoves';
   readonly partitions: readonly MoveTarget[];
-  /** Default: none. */
+  /** A limit on the copy rate, which these moves share. Default: none. */
   readonly limit?: MoveLimit | undefined;
   /** Refuse targets with another number of replicas. Default: false. */
   readonly keepReplicationFactor?: boolean;
@@ -291,18 +325,21 @@ export interface AlterMoves {
 
 export interface MoveTarget {
   readonly topic: string;
-  /** Finds the topic in place of its name, also if it is hidden. */
+  /**
+   * If set, the topic is found by this id and not by name, even if it is deleted but not yet
+   * purged.
+   */
   readonly topicId?: Uuid;
   readonly partition: number;
-  /** The preferred leader first. Empty: cancel the move. */
+  /** The target replicas, the preferred leader first. An empty list cancels the move. */
   readonly replicas: readonly number[];
   readonly reason: MoveReason;
 }
 
 export interface MoveLimit {
-  /** Random, from the caller. All moves with this id share the limit. */
+  /** An id that the caller chooses. All moves with this id share the rate limit. */
   readonly id: string;
-  /** 0: no limit. */
+  /** The maximum copy rate; 0 means no limit. */
   readonly bytesPerSecond: number;
 }
 
@@ -314,7 +351,7 @@ export interface MoveOutcome {
 }
 
 export interface AlterMovesAnswer {
-  /** In the order of the targets. */
+  /** One result for each requested partition, in the order of the request. */
   readonly results: readonly MoveOutcome[];
 }
 
@@ -323,16 +360,19 @@ export interface SetReplicationFactor {
   readonly kind: 'setReplicationFactor';
   readonly topic: string;
   readonly replicationFactor: number;
-  /** Also go below min.insync.replicas. */
+  /** Allows a replication factor below min.insync.replicas. */
   readonly force: boolean;
-  /** Default: none. */
+  /** A limit on the copy rate, which the resulting moves share. Default: none. */
   readonly limit?: MoveLimit | undefined;
-  /** Random, from the caller. */
+  /** A random number from the caller, which breaks ties in the placement of replicas. */
   readonly seed: number;
 }
 
 export interface SetReplicationFactorAnswer {
-  /** Without the partitions that have this factor already, or are moving to it. */
+  /**
+   * The moves to the new replication factor. Partitions that have it already, or are moving to it
+   * for another reason, are left out.
+   */
   readonly moves: readonly {
     readonly topic: string;
     readonly partition: number;
@@ -343,9 +383,9 @@ export interface SetReplicationFactorAnswer {
 
 export interface ElectPreferred {
   readonly kind: 'electPreferred';
-  /** Empty for all topics. */
+  /** The topic in which to elect preferred leaders; empty for all topics. */
   readonly topic: string;
-  /** Empty for all partitions of the topic. */
+  /** The partitions in which to elect preferred leaders; empty for all of the topic. */
   readonly partitions: readonly number[];
 }
 
@@ -359,7 +399,10 @@ export interface ElectionOutcome {
 }
 
 export interface ElectPreferredAnswer {
-  /** Partitions that moved or could not move. Those with the right leader are left out. */
+  /**
+   * The partitions whose leadership moved or could not move. Those that already had their preferred
+   * leader are left out.
+   */
   readonly results: readonly ElectionOutcome[];
 }
 
@@ -400,17 +443,23 @@ export interface AlterGroupConfig {
   readonly set: ReadonlyMap<string, string>;
   /** Settings to reset to their defaults. */
   readonly unset: readonly string[];
-  /** `set` leaves the values that the group already has. For the defaults of an application. */
+  /**
+   * If true, `set` overwrites no value that the group already has. Applications set their defaults
+   * this way.
+   */
   readonly onlyIfUnset: boolean;
-  /** Who sets the dead-letter topic in `set`. Undefined: nobody is known. */
+  /**
+   * The caller, if known. If `set` names a dead-letter topic, dead letters are written with this
+   * caller's rights.
+   */
   readonly owner: Actor | undefined;
 }
 
 export interface AlterBrokerSettings {
   readonly kind: 'alterBrokerSettings';
-  /** Or `ALL_BROKERS`. */
+  /** The node whose settings change, or `ALL_BROKERS`. */
   readonly brokerId: BrokerId;
-  /** Checked names and values. */
+  /** The settings to set. The caller has already validated their names and values. */
   readonly set: ReadonlyMap<string, string>;
   readonly unset: readonly string[];
   readonly validateOnly: boolean;
@@ -422,7 +471,9 @@ export interface AlterBrokerSettings {
 
 export interface AlterSecurity {
   readonly kind: 'alterSecurity';
-  /** The same in all attempts. */
+  /**
+   * Identifies the change. It is the same in all retries, so that the change is applied only once.
+   */
   readonly id: string;
   readonly records: readonly SecurityChange[];
 }
@@ -430,22 +481,29 @@ export interface AlterSecurity {
 export interface ClaimChange {
   readonly kind: 'claimChange';
   readonly subjects: readonly string[];
-  /** Changes with the same digest may pass each other. */
+  /** A hash of the admin change. Changes with the same digest do not conflict with each other. */
   readonly digest: number;
-  /** The change may follow the claims up to this sequence number. */
+  /**
+   * The version for the optimistic lock: only claims with a higher sequence number conflict with
+   * this change.
+   */
   readonly after: number;
 }
 
 export interface ClaimChangeAnswer {
-  /** The last claim that is in the way; 0: none. */
+  /** The sequence number of the last conflicting claim; 0 if the claim has succeeded. */
   readonly conflict: number;
-  /** The last claim of all: without a conflict, this one. */
+  /**
+   * The sequence number of the cluster's latest claim. Without a conflict, that is the new claim.
+   */
   readonly sequence: number;
 }
 
 export type ArchiveScope = Pick<ArchiveChange, 'generation' | 'round'>;
 
-/** See archive.proto. */
+/**
+ * A leader's request to replace the pointer to its partition's uploaded records; see archive.proto.
+ */
 export interface PointerProposal extends Omit<PointerChange, 'kind'> {
   readonly leaderEpoch: number;
   readonly generation: string;
@@ -459,7 +517,10 @@ export interface CommitPointers {
 
 export interface ChangeArchive {
   readonly kind: 'changeArchive';
-  /** It is refused in any other. */
+  /**
+   * The archive's generation and round of garbage collection, as the sender saw them. The command
+   * is refused if either has changed.
+   */
   readonly scope: ArchiveScope | undefined;
   readonly record: ArchiveChange | PointChange;
 }
@@ -475,11 +536,14 @@ export interface RestoreFromPoint {
   readonly kind: 'restoreFromPoint';
   readonly scope: ArchiveScope;
   readonly topics: readonly TopicFromPoint[];
-  /** Undefined: only the topics are restored. */
+  /**
+   * What a restore of the whole cluster needs, such as the metadata at the restore point. Undefined
+   * if only `topics` are restored.
+   */
   readonly cluster:
     | ({ readonly source: ClusterImage } & Pick<ArchiveChange, 'restoredFrom' | 'pausedUntilMs'>)
     | undefined;
-  /** Random, for the placement. */
+  /** A random number that breaks ties in the placement of replicas. */
   readonly seed: number;
 }
 

@@ -1,7 +1,8 @@
 /**
- * The new replicas that a leader fills, and the limits that users have set on them: that of the move,
- * and Kafka's throttles. A limit may cover copies of several leaders. Each of them takes the share
- * that it has of these copies in the image, so they need not talk to each other.
+ * The new replicas that a leader fills, and the limits that users have set on them: that of the
+ * move, and Kafka's throttles. A limit may cover copies of several leaders. Each leader computes
+ * its share from how many of these copies it leads in the image, so the leaders need not talk to
+ * each other.
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -20,7 +21,7 @@ export interface LedCopies {
     readonly topicId: string;
     readonly partition: number;
     readonly target: BrokerId;
-    /** Keys of `shares`. */
+    /** The rate limits that apply to this copy, as keys of `LedCopies.shares`. */
     readonly limits: readonly string[];
   }[];
   /** This leader's part of each limit, in bytes per second. */
@@ -48,7 +49,7 @@ export function copiesLedBy(image: ClusterImage, id: BrokerId, throttleOf: Throt
       }
       if (leader === id)
         copies.push({ topicId: topic.id, partition, target, limits: [...rates.keys()] });
-      // A target that is away would leave its share unused.
+      // A target broker that is away gets no share of the limits, because it would leave it unused.
       if (!isEligible(image, target)) continue;
       for (const [key, rate] of rates) {
         const count = counts.get(key) ?? { rate, all: 0, here: 0 };
@@ -66,7 +67,9 @@ export function copiesLedBy(image: ClusterImage, id: BrokerId, throttleOf: Throt
 
 const parsed = new WeakMap<StoredTopic['config'], Record<Side, ReadonlySet<string>>>();
 
-/** `partition:broker`, or `*`. */
+/**
+ * The topic's lists of throttled leaders and followers. Each item is `partition:broker`, or `*`.
+ */
 function throttledReplicas({ config }: StoredTopic): Record<Side, ReadonlySet<string>> {
   const listOf = (side: Side): ReadonlySet<string> =>
     new Set(config.get(`${side}.replication.throttled.replicas`)?.match(/[^\s,]+/g));

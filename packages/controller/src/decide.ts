@@ -86,7 +86,10 @@ const DECIDERS: Deciders = {
   allocateProducerIds: decideAllocateProducerIds,
 };
 
-/** Throws an ApiError if the command is refused. */
+/**
+ * Decides a command: returns the records to commit, and the answer. Throws an ApiError if the
+ * command is refused.
+ */
 export function decide<Kind extends CommandKind>(
   image: ClusterImage,
   command: CommandOf<Kind> & { readonly kind: Kind },

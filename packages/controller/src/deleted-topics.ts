@@ -12,7 +12,10 @@ export const DELETED_TOPICS_MAX = 10_000;
 const RECENT_MAX = 256;
 
 interface Contents {
-  /** Ids with their positions. Those below `from` are dropped. */
+  /**
+   * The older ids, each with its position in the order of deletion. Those with a position below
+   * `from` count as forgotten.
+   */
   readonly older: ReadonlyMap<Uuid, number>;
   readonly from: number;
   readonly recent: ReadonlySet<Uuid>;
@@ -29,7 +32,7 @@ export class DeletedTopics implements Iterable<Uuid> {
     this.#recent = recent;
   }
 
-  /** Oldest first. */
+  /** Builds the set from topic ids in the order of their deletion, oldest first. */
   static of(ids: Iterable<Uuid>): DeletedTopics {
     const older = new Map([...ids].map((id, place) => [id, place]));
     return new DeletedTopics({ older, from: 0, recent: new Set() });
@@ -43,7 +46,7 @@ export class DeletedTopics implements Iterable<Uuid> {
     return this.#recent.has(id) || (this.#older.get(id) ?? -1) >= this.#from;
   }
 
-  /** Oldest first. */
+  /** Yields the topic ids in the order of their deletion, oldest first. */
   *[Symbol.iterator](): Iterator<Uuid> {
     for (const [id, place] of this.#older) if (place >= this.#from) yield id;
     yield* this.#recent;

@@ -43,7 +43,7 @@ export type BrokerCondition = 'eligible' | 'stopping' | 'gone';
 /** The condition of each broker, as it will be after the current decision. */
 export type Conditions = (broker: BrokerId) => BrokerCondition;
 
-/** The conditions in the image, with `changed` applied. */
+/** The condition of each broker according to the image, unless `changed` overrides it. */
 export function conditionsOf(
   image: ClusterImage,
   changed?: ReadonlyMap<BrokerId, BrokerCondition>,
@@ -59,11 +59,14 @@ export function conditionsOf(
 
 export interface Candidacy {
   readonly replicas: readonly BrokerId[];
-  /** Those from before a move. An unclean election prefers them: the others may be empty. */
+  /**
+   * The replicas from before a running move. An unclean election prefers them, because the new
+   * replicas may be empty.
+   */
   readonly oldReplicas?: readonly BrokerId[];
   /** The new in-sync set. */
   readonly isr: readonly BrokerId[];
-  /** Default: empty. */
+  /** The eligible leader replicas (KIP-966). Default: none. */
   readonly elr?: readonly BrokerId[];
   /** Replicas whose logs cannot be used. Default: none. */
   readonly offline?: readonly BrokerId[];
@@ -116,12 +119,15 @@ export function electLeader(candidacy: Candidacy): Elected {
 
 /** Settings that matter for elections. */
 export interface ElectionRules {
-  /** unclean.leader.election.enable. */
+  /** The topic's unclean.leader.election.enable. */
   readonly uncleanAllowed: boolean;
   /** The number of in-sync replicas that acks=all needs. */
   minIsr(partition: Assignment): number;
   readonly racks: RackPolicy;
-  /** All brokers know how to end a move with a proposal. */
+  /**
+   * Whether a move that removes a present or former leader ends only when the leader proposes that.
+   * It needs a feature level at which all brokers can do so.
+   */
   readonly handsOver: boolean;
 }
 
@@ -145,17 +151,23 @@ export interface PartitionChange {
   readonly topicId: Uuid;
   readonly partition: number;
   readonly image: PartitionImage;
-  /** Default: unchanged. */
+  /** The new replicas of the partition, with their move. Default: unchanged. */
   readonly assignment?: Assignment;
-  /** Default: unchanged. */
+  /** The wanted in-sync set. Default: unchanged. */
   readonly isr?: readonly BrokerId[];
-  /** Default: unchanged. */
+  /** The new list of replicas whose logs cannot be used. Default: unchanged. */
   readonly offline?: readonly BrokerId[];
-  /** Replicas that may have lost records; they stay only if `isr` has them. Default: none. */
+  /**
+   * Replicas that may have lost records. They cannot be in `elr`, and stay in sync only if `isr`
+   * lists them. Default: none.
+   */
   readonly lost?: readonly BrokerId[];
   readonly conditions: Conditions;
   readonly rules: ElectionRules;
-  /** The leader has proposed it, and the replicas that a move removes know who leads. Default: false. */
+  /**
+   * Whether the leader consents to the end of a move: it has proposed this change, and the replicas
+   * that the move removes know who leads. Default: false.
+   */
   readonly isHandOver?: boolean;
   readonly wantPreferred?: boolean;
 }
@@ -210,7 +222,8 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const elrChanged = !sameMembers(elr, image.elr);
   const offlineChanged = !sameMembers(offline, image.offline);
   const isReassigned = assignment !== image && !sameAssignment(assignment, image);
-  // A removed replica deletes its log. If it is added again, what it reported before must not count.
+  // Removing a replica starts a new leader epoch. The replica deletes its log, so if it is added
+  // again, what it reported before must not count.
   const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
   const isNewEpoch =
     leader !== image.leader || unclean || (removes && !isMutated('removal-keeps-epoch'));
@@ -231,11 +244,14 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
 
 type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
 
-/** Whether an in-sync replica may believe that it leads, so that records must not be committed without it (P7). */
+/**
+ * Whether an in-sync replica may believe that it leads. Then only the leader's proposal may remove
+ * it: if records were committed without it, it could report an outdated end of the log (P7).
+ */
 export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
   rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
 
-/** Whether a move lacks only the proposal of its leader. */
+/** Whether a move is ready to end, and only waits for the partition's leader to propose that. */
 export function awaitsHandOver(circumstances: Circumstances): boolean {
   const { image, rules } = circumstances;
   const election = { ...image, assignment: image, unclean: false };
@@ -263,7 +279,10 @@ function endsMove(
   return isMoveDone(assignment, { complete, serving }, rules.minIsr(afterMove(assignment)));
 }
 
-/** `from` changes only when a move starts or ends. */
+/**
+ * Whether two assignments of a partition are equal. `move.from` is not compared, because it changes
+ * only when a move starts or ends.
+ */
 const sameAssignment = (a: Assignment, b: Assignment): boolean =>
   sameMembers(a.replicas, b.replicas) &&
   a.placedByHand === b.placedByHand &&

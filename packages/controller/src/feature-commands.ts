@@ -18,7 +18,7 @@ export function checkFeatures(
   throw new ApiError('UNSUPPORTED_VERSION', `broker ${brokerId}: ${unsupported}: ${UPGRADE_HINT}`);
 }
 
-/** Records for all levels that are higher than the finalized ones. */
+/** Records for all feature levels that are higher than the finalized ones. */
 export const levelRecords = (
   image: ClusterImage,
   levels: FeatureLevels,
@@ -40,7 +40,10 @@ export function brokersToUpgrade(image: ClusterImage): ReadonlySet<BrokerId> {
   return ids;
 }
 
-/** Changes nothing if a broker has registered that was not asked. */
+/**
+ * Raises the cluster's feature levels. Changes nothing if a broker has registered that was not
+ * asked which levels it supports.
+ */
 export function decideFinalizeFeatures(
   image: ClusterImage,
   { levels, brokers }: FinalizeFeatures,

@@ -44,13 +44,16 @@ export const METADATA_VERSION = 'metadata.version';
 
 /** Brokers can be removed from this level on. */
 export const BROKER_REMOVAL_LEVEL = 2;
-/** Brokers coordinate groups from this level on. An older one could not take over from another. */
+/**
+ * From this level on, brokers coordinate groups. An older broker could not take over as
+ * coordinator.
+ */
 export const GROUPS_LEVEL = 3;
 
 /** Topics can be compacted from this level on. */
 export const COMPACTION_LEVEL = 3;
 
-/** From this level on, controllers place new partitions as they are told. */
+/** From this level on, callers can choose the replicas of partitions that they add to a topic. */
 export const CHOSEN_REPLICAS_LEVEL = 4;
 
 /** Producers can use transactions from this level on. An older broker would show aborted records to all readers. */
@@ -59,7 +62,7 @@ export const TRANSACTIONS_LEVEL = 5;
 /** Share groups and settings of groups exist from this level on. */
 export const SHARE_GROUPS_LEVEL = 5;
 
-/** From this level on, a damaged replica asks the others for single batches. */
+/** From this level on, a damaged replica asks the other replicas for single batches. */
 export const REPAIR_LEVEL = 5;
 
 /** From this level on, batches may be larger than 8 MiB. */
@@ -92,7 +95,10 @@ export const HAND_OVER_LEVEL = 12;
 /** From this level on, the quorum remembers the votes that a decommission could give to no node. */
 export const VACANT_VOTES_LEVEL = 12;
 
-/** From this level on, admin changes claim their subjects, so that late ones can be refused. */
+/**
+ * From this level on, admin changes take optimistic locks (claims) on what they change, so that
+ * late ones can be refused.
+ */
 export const CLAIMS_LEVEL = 12;
 
 /** From this level on, brokers coordinate MQTT sessions, and rules may name MQTT filters. */
@@ -136,7 +142,7 @@ export const levelOf = (levels: FeatureLevels, feature: string): number => level
 export const highestLevels = (supported: SupportedFeatures): FeatureLevels =>
   new Map([...supported].map(([name, { max }]) => [name, max]));
 
-/** The highest levels that all of them support. */
+/** The highest level of each feature that all the given nodes support. */
 export function commonLevels(all: readonly SupportedFeatures[]): FeatureLevels {
   const [first, ...others] = all;
   const levels = new Map(highestLevels(first ?? new Map<string, LevelRange>()));

@@ -14,7 +14,7 @@ import { isNeverLed } from './image.ts';
 import type { ClusterImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 
-/** Default of `firstElectionsPerEntry`. */
+/** The default number of new partitions that get their first leader in one log entry. */
 export const FIRST_ELECTIONS_PER_ENTRY = 250;
 
 export function decideElectFirst(
@@ -29,7 +29,7 @@ export function decideElectFirst(
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];
       if (known === undefined || !isNeverLed(known)) continue;
-      // If all its brokers are down, it gets a leader once one of them serves.
+      // Skip a partition whose brokers are all down. It gets a leader once one of them serves.
       const live = known.isr.filter((id) => conditions(id) === 'eligible');
       if (live.length === 0) continue;
       if (records.length === defaults.firstElectionsPerEntry) {

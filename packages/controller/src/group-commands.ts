@@ -8,9 +8,12 @@ import type { ClusterImage } from './image.ts';
 import { validateGroupId } from './parts/groups.ts';
 import type { GroupRecord, GroupSettingRecord } from './parts/groups.ts';
 
-/** Every node keeps these settings in memory. */
+/** The most groups that can have settings of their own. Every node keeps those in memory. */
 export const GROUPS_WITH_SETTINGS_MAX = 10_000;
-/** The total of the group ids, names, values and owners in a snapshot, in characters. */
+/**
+ * Limit for the total size of all group settings, in characters: the group ids, names, values and
+ * owners in a snapshot.
+ */
 const SETTINGS_SIZE_MAX = 4_000_000;
 
 /** Throws UNSUPPORTED_VERSION while some nodes of the cluster cannot serve share groups. */

@@ -15,7 +15,7 @@ export type ShareOffsetReset =
   | { readonly kind: 'latest' | 'earliest' }
   | { readonly kind: 'byDuration'; readonly durationMs: number };
 
-/** Parsed settings. */
+/** The parsed settings of a share group. */
 export interface ShareSettings {
   /**
    * `share.auto.offset.reset`: where the group starts in a partition that it has not read before. Durations are
@@ -73,11 +73,12 @@ export type ShareNumber = {
   [Field in keyof ShareSettings]: ShareSettings[Field] extends number ? Field : never;
 }[keyof ShareSettings];
 
-/** The allowed values, for groups and for the defaults of brokers. */
+/** The allowed range of each numeric setting, for groups and for the defaults of brokers. */
 export const SHARE_RANGES: Readonly<Record<ShareNumber, readonly [min: number, max: number]>> = {
   recordLockDurationMs: [100, 12 * HOUR_MS],
   deliveryCountLimit: [1, 1000],
-  // The state of so many records still fits into one write of the share coordinator.
+  // At this maximum, the state of all locked records still fits into one write of the share
+  // coordinator.
   partitionMaxRecordLocks: [1, 10_000],
   sessionTimeoutMs: [1000, HOUR_MS],
   heartbeatIntervalMs: [100, 60_000],
@@ -89,7 +90,10 @@ export const SHARE_RANGES: Readonly<Record<ShareNumber, readonly [min: number, m
 interface Setting {
   readonly field: keyof ShareSettings;
   readonly kind: SettingKind;
-  /** For text with a syntax. `parse` returns undefined if the text is invalid. */
+  /**
+   * The syntax of a text setting. `parse` returns undefined for invalid text, and `valid` describes
+   * the allowed values for the error message.
+   */
   readonly syntax?: { readonly parse: (value: string) => unknown; readonly valid: string };
 }
 
@@ -140,7 +144,9 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
 
 type WithGroups = Pick<ClusterImage, 'groupSettings'>;
 
-/** By the defaults, then by the stored settings of a group. */
+/**
+ * Cache of parsed group settings, keyed by the defaults and then by the group's stored settings.
+ */
 const parsed = new WeakMap<ShareSettings, WeakMap<object, ShareSettings>>();
 
 /**
@@ -218,7 +224,10 @@ function textOf(value: ShareSettings[keyof ShareSettings]): string {
   return value.kind === 'byDuration' ? `by_duration:PT${value.durationMs / 1000}S` : value.kind;
 }
 
-/** Days, hours, minutes and seconds; at least one of them. */
+/**
+ * Matches `by_duration:` and an ISO 8601 duration with at least one of days, hours, minutes and
+ * seconds.
+ */
 const BY_DURATION =
   /^by_duration:P(?=.)(?:(\d{1,6})D)?(?:T(?=.)(?:(\d{1,7})H)?(?:(\d{1,9})M)?(?:(\d{1,11}(?:\.\d{1,9})?)S)?)?$/i;
 

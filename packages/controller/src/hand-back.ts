@@ -19,7 +19,7 @@ import { TOPIC_DEFAULTS, topicSettings } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
 export interface HandBackOptions {
-  /** How long the preferred replica must be in sync first. Default: 2,000 ms. */
+  /** How long the preferred replica must be in sync before it leads again. Default: 2,000 ms. */
   readonly delayMs: number;
   /** Maximum number of partitions per round. Default: 250. */
   readonly roundSize: number;
@@ -45,14 +45,16 @@ interface Candidate extends Waiting {
 
 export class HandBackSchedule {
   readonly #options: HandBackOptions;
-  /** By topic id and partition, oldest candidates first. */
+  /**
+   * The partitions that wait for their preferred leader, by topic id and partition, oldest first.
+   */
   readonly #candidates = new Map<string, Candidate>();
   #nextRoundMs = Number.NEGATIVE_INFINITY;
   readonly #defaults: TopicSettings;
-  /** The default of `leader.preferred.racks` at the last change. */
+  /** The cluster's default for `leader.preferred.racks` at the last call of `observe`. */
   #defaultRacks = '';
 
-  /** `defaults` follows the settings of the cluster. */
+  /** `defaults` must be a live view, whose values change with the settings of the cluster. */
   constructor(options: HandBackOptions, defaults: TopicSettings = TOPIC_DEFAULTS) {
     this.#defaults = defaults;
     this.#options = options;
@@ -65,12 +67,13 @@ export class HandBackSchedule {
     this.observe(fullDelta(image), image, nowMs);
   }
 
-  /** Handles a change. `image` is the image after it. */
+  /** Updates the schedule after a metadata change. `image` already includes the change. */
   observe(delta: MetadataDelta, image: ClusterImage, nowMs: number): void {
     for (const { topic, partition, after } of delta.partitions) {
       this.#look(image, topic, partition, after, nowMs);
     }
-    // A broker that registers again stays in sync, and can lead again once it is unfenced.
+    // Check the partitions of changed brokers too: a broker that registers again stays in sync, and
+    // can lead again once it is unfenced.
     const changed = new Set(delta.brokers.map(({ after }) => after.id));
     for (const topic of changed.size === 0 ? [] : image.storedTopics.values()) {
       topic.partitions.forEach((partition, number) => {
@@ -98,7 +101,7 @@ export class HandBackSchedule {
   ): void {
     const key = `${topicId} ${partition}`;
     const { leader, replicas, isr, offline } = state;
-    // The preferred replica's delay also runs while it is offline.
+    // The preferred replica counts even while its log is offline, so that its delay keeps running.
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) && isEligible(image, id) && (id === replicas[0] || !offline.includes(id));
     const isCandidate =
@@ -126,7 +129,7 @@ export class HandBackSchedule {
     return found;
   }
 
-  /** When `due` will return something; undefined if that needs another change first. */
+  /** When `due` will next return partitions; undefined if none waits for its preferred leader. */
   nextDeadlineMs(): number | undefined {
     const first = this.#candidates.values().next().value;
     if (first === undefined) return undefined;

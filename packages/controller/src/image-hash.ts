@@ -8,7 +8,7 @@
 import { assert } from '@relevo/base/assert';
 import type { ClusterImage } from './image.ts';
 
-/** 16 hex digits. Covers everything in the image, including its index and term. */
+/** A hash of everything in the image, including its index and term, as 16 hex digits. */
 export const imageHash = (image: ClusterImage): string =>
   hashOf(image).toString(16).padStart(16, '0');
 
@@ -28,7 +28,7 @@ function hashOf(value: unknown): number {
 function hashOfObject(value: object): number {
   if (value instanceof Map || value instanceof Set) return unordered(value.entries());
   if (Symbol.iterator in value) return ordered(value as Iterable<unknown>);
-  // Private fields cannot be read from here.
+  // Private fields cannot be hashed, so an instance of a class must be iterable.
   assert(value.constructor === Object, 'a class in the image is iterable');
   return unordered(Object.entries(value));
 }
@@ -39,14 +39,19 @@ function ordered(items: Iterable<unknown>): number {
   return hash.value();
 }
 
-/** Keeps the sum below 2^53, so that it is exact. */
+/**
+ * Hashes entries regardless of their order, by adding their hashes. The sum stays below 2^53, so
+ * that it is exact.
+ */
 function unordered(entries: Iterable<readonly [unknown, unknown]>): number {
   let sum = 0;
   for (const entry of entries) sum = (sum + (ordered(entry) % 2 ** 52)) % 2 ** 52;
   return sum;
 }
 
-/** Two 32-bit lanes of multiply and xor-shift, combined at the end (as in cyrb53). */
+/**
+ * A 53-bit hash: two 32-bit lanes of multiply and xor-shift, combined at the end (as in cyrb53).
+ */
 class Hash {
   #a = 0xdeadbeef | 0;
   #b = 0x41c6ce57 | 0;

@@ -12,11 +12,14 @@ import type { MetadataState } from './records.ts';
 
 export type { BrokerImage, HiddenTopic, LiveTopic, PartitionImage, StoredTopic };
 
-/** The files in `parts/` define the other fields. */
+/**
+ * The immutable cluster metadata at one index of the metadata log. The files in `parts/` define the
+ * inherited fields.
+ */
 export interface ClusterImage extends MetadataState {
   /** Index of the last applied log entry; 0 before the first. */
   readonly index: LogIndex;
-  /** Term of that entry. */
+  /** Raft term of the last applied log entry. */
   readonly term: Term;
 }
 
@@ -28,8 +31,8 @@ export const EMPTY_IMAGE = {
 } as ClusterImage;
 
 /**
- * True if it still waits for its first leader. Losing a leader increments the epoch, so 0 means
- * there was none.
+ * True if the partition still waits for its first leader. Losing a leader increments the epoch, so
+ * 0 means there was none.
  */
 export const isNeverLed = ({ leader, leaderEpoch }: PartitionImage): boolean =>
   leader === NO_BROKER && leaderEpoch === 0;

@@ -8,7 +8,7 @@ import { isNeverLed } from './image.ts';
 import { validateAssignment } from './parts/assignment.ts';
 import { labelOf } from './topic-image.ts';
 
-/** One sentence per violation; empty if there are none. */
+/** Checks the invariants of an image, and returns one sentence per violation. */
 export function violationsOf(image: ClusterImage): string[] {
   const found: string[] = [];
   const incarnations = new Set<number>();

@@ -3,9 +3,15 @@ import type { MirrorCheckpoint, MirrorEntry } from './parts/mirrors.ts';
 
 export interface MirrorChange {
   readonly name: string;
-  /** The mirror must have this `changeId`. It is empty for a new mirror. */
+  /**
+   * The `changeId` that the mirror must still have, or the change is refused. Empty for a new
+   * mirror.
+   */
   readonly basis: string;
-  /** This is its next `changeId`. The brokers' own changes keep the present one. */
+  /**
+   * The mirror's `changeId` after this change. Changes that brokers make by themselves keep the
+   * present one.
+   */
   readonly id: string;
   readonly change:
     | { readonly case: 'update'; readonly value: MirrorUpdate }
@@ -28,15 +34,18 @@ export interface FollowedTopic {
 }
 
 export interface MirrorTransition {
-  /** `parts/mirrors.ts` lists the events. Topics in other phases stay as they are. */
+  /**
+   * The event that moves the topics to their next phase; `parts/mirrors.ts` lists the events. A
+   * topic stays as it is if the event does not apply to its phase.
+   */
   readonly event: string;
   readonly topics: readonly { readonly topicId: string; readonly ends: readonly number[] }[];
   readonly problem: string;
-  /** See `MirrorEntry.isClosed`. */
+  /** Whether the mirror stops adding new topics; see `MirrorEntry.isClosed`. */
   readonly closes: boolean;
 }
 
-/** Deletes topics. A mirror that stays then creates them again. */
+/** Deletes mirrored topics. Unless the mirror is removed too, it then creates them again. */
 export interface MirrorRemoval {
   readonly topicIds: readonly string[];
   readonly removesMirror: boolean;
@@ -45,7 +54,10 @@ export interface MirrorRemoval {
 export interface AlterMirror extends MirrorChange {
   readonly kind: 'alterMirror';
   readonly seed: number;
-  /** See `DeleteTopic`. */
+  /**
+   * If set, topics that this change deletes are only hidden, as deleted at this wall time, and can
+   * be restored.
+   */
   readonly hideAtMs?: number;
 }
 
@@ -54,12 +66,14 @@ export interface CheckpointProposal {
   readonly partition: number;
   readonly leaderEpoch: number;
   readonly checkpoint: MirrorCheckpoint | undefined;
-  /** A sealed log knows no higher producer id. */
+  /**
+   * An upper bound for the producer ids in the partition's log. Used only with a sealed checkpoint.
+   */
   readonly lastProducerId: number;
 }
 
 export interface CommitCheckpoints {
   readonly kind: 'commitCheckpoints';
-  /** Each is for another partition. Outdated ones are ignored. */
+  /** The new checkpoints, at most one per partition. Outdated ones are ignored. */
   readonly proposals: readonly CheckpointProposal[];
 }

@@ -29,7 +29,10 @@ import {
 import { restorationOf } from './undo-commands.ts';
 
 const MIRRORS_MAX = 100;
-/** A source with higher serial numbers in its producer ids must not use up those of this cluster. */
+/**
+ * At a promotion, the producer id counter skips the serial numbers in the mirrored logs, but only
+ * those below this limit. Otherwise a source could use up this cluster's ids.
+ */
 const PASSED_SERIAL_MAX = 2 ** 31;
 
 const TRANSITIONS: Readonly<Record<string, Partial<Record<MirrorPhase, MirrorPhase>>>> = {
@@ -113,7 +116,7 @@ function follow(
   }
   const topic = image.topicsById.get(entry.topicId);
   if (!topic || !followsSource(entry) || entry.sourceTopicId !== sourceTopicId) return [];
-  // The commands for clients refuse a mirrored topic.
+  // The ordinary topic commands refuse a mirrored topic, so they get an image without any.
   const plain = { ...image, mirroredTopics: new Map() };
   const unset = FOLLOWED_SETTINGS.filter((setting) => !config.has(setting));
   const settings = { kind: 'alterTopicConfig', topic: name, set: config, unset } as const;
@@ -195,7 +198,11 @@ export function decideCommitCheckpoints(
   return decided([...records, ...[...sealed].flatMap((topicId) => promotion(after, topicId))]);
 }
 
-/** A promoted topic is like a restored one: its logs have sequence numbers of producers that this cluster never had. */
+/**
+ * The records that make a mirrored topic writable, once all its partitions are sealed. It gets new
+ * leader epochs like a restored topic, because its logs have sequence numbers of producers that
+ * this cluster never had.
+ */
 function promotion(image: ClusterImage, topicId: Uuid): MetadataRecord[] {
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];
   if (entry?.phase !== 'sealing' || topic === undefined) return [];

@@ -6,13 +6,19 @@ import type { ClusterImage } from './image.ts';
 import { readOnlyTopic } from './parts/mirrors.ts';
 import type { MirrorEntry } from './parts/mirrors.ts';
 
-/** These are set even if the source has its default, because another default here would lose or refuse records. */
+/**
+ * Topic settings that a mirror sets even if the source uses its default, because another default in
+ * this cluster would lose or refuse records.
+ */
 export const PINNED_SETTINGS: readonly string[] = [
   ...['cleanup.policy', 'retention.ms', 'retention.bytes', 'delete.retention.ms'],
   ...['message.timestamp.type', 'max.message.bytes'],
 ];
 
-/** The other settings are about the brokers and disks of one cluster. */
+/**
+ * The topic settings that a mirror copies from its source. The remaining ones are about the brokers
+ * and disks of one cluster.
+ */
 export const FOLLOWED_SETTINGS: readonly string[] = [
   ...PINNED_SETTINGS,
   ...['min.compaction.lag.ms', 'max.compaction.lag.ms', 'min.cleanable.dirty.ratio'],
@@ -27,7 +33,10 @@ export const FOLLOWED_SETTINGS: readonly string[] = [
   ]),
 ];
 
-/** `action` completes "so you cannot …". No client retries this error. */
+/**
+ * Throws POLICY_VIOLATION, which no client retries, if a mirror keeps the topic read-only. `action`
+ * completes the message "so you cannot …".
+ */
 export function checkNotMirrored(image: ClusterImage, topicId: Uuid, action: string): void {
   const entry = readOnlyTopic(image, topicId);
   if (entry === undefined || entry.mirror === '') return;

@@ -27,7 +27,10 @@ import { hiddenLabel, labelOf } from './topic-image.ts';
 /** Maximum number of partitions in one request. */
 const TARGETS_MAX = 100_000;
 
-/** Each partition succeeds or fails by itself. Repeating a start changes nothing. */
+/**
+ * Starts, redirects or cancels moves. Each partition succeeds or fails by itself. Repeating a start
+ * changes nothing.
+ */
 export function decideAlterMoves(
   image: ClusterImage,
   command: AlterMoves,
@@ -108,7 +111,7 @@ function changeFor(
     );
   }
   if (isNeverLed(known)) {
-    // There is nothing to copy.
+    // A partition that never had a leader has nothing to copy, so its move ends at once.
     const moved = afterMove(assignment);
     return {
       kind: 'partitionChange',
@@ -134,7 +137,10 @@ function changeFor(
 
 const topicsByLabel = new WeakMap<ClusterImage, ReadonlyMap<string, StoredTopic>>();
 
-/** The list of moves shows a hidden topic by its label, so the label can cancel a move, also after an undo. */
+/**
+ * Finds the topic of a move by id, name or `hiddenLabel`. The list of moves shows a deleted topic
+ * by that label, so users can cancel a move with it, even after the topic was restored.
+ */
 function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTopic | undefined {
   if (topicId !== undefined) return image.storedTopics.get(topicId);
   if (isTopicName(topic)) return image.topicsByName.get(topic);
@@ -145,7 +151,10 @@ function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTop
   return byLabel.get(topic);
 }
 
-/** Looking for a similar name is too slow for each of many partitions. */
+/**
+ * The error for an unknown topic or partition. It suggests a similar name only if the request has a
+ * single partition, because that search is too slow for many.
+ */
 function unknownPartition(
   image: ClusterImage,
   { topic, partition }: MoveTarget,
@@ -192,7 +201,10 @@ function started(
   return movingTo(known, { to, reason, bytesPerSecond, limitId: bytesPerSecond > 0 ? id : '' });
 }
 
-/** Records may have been acknowledged by new replicas, so enough old ones must have them too. */
+/**
+ * The assignment after cancelling a move. New replicas may have acknowledged records, so this
+ * throws unless enough old replicas have those records too.
+ */
 function cancelled(
   image: ClusterImage,
   known: PartitionImage,

@@ -2,22 +2,28 @@
 import type { BrokerId } from '@relevo/base/ids';
 
 /**
- * What a broker is assumed to copy beside its clients' load. Moves pace themselves, so the true
- * rate is only known once they run.
+ * The rate at which a broker is assumed to copy beside its clients' load. Moves pace themselves, so
+ * the true rate is only known once they run.
  */
 const ASSUMED_BYTES_PER_SECOND = 50 * 2 ** 20;
-/** A move without records still takes a few entries in the metadata log. */
+/**
+ * The fixed part of the estimate: even a move without records takes a few entries in the metadata
+ * log.
+ */
 const START_MS = 1000;
 
 export interface PlannedCopy {
   /** The replicas before the move; the first one is taken for the leader. */
   readonly from: readonly BrokerId[];
   readonly to: readonly BrokerId[];
-  /** To copy, summed over the new replicas. */
+  /** The bytes to copy, summed over the new replicas. */
   readonly bytes: number;
 }
 
-/** The time of the broker that sends or receives the most. `bytesPerSecond`: 0 is no limit. */
+/**
+ * Estimates how long the moves take, from the broker that sends or receives the most.
+ * `bytesPerSecond` is their shared rate limit, or 0 for none.
+ */
 export function expectedMs(moves: Iterable<PlannedCopy>, bytesPerSecond = 0): number {
   const byBroker = new Map<BrokerId | undefined, number>();
   const add = (id: BrokerId | undefined, bytes: number): void =>

@@ -14,23 +14,25 @@ import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 
 const UNKNOWN_MS = -1;
-/** A disk with less than this above its reserve cannot take the next piece. */
+/**
+ * A disk with less free space than this above its reserve counts as too full for a move to go on.
+ */
 const ROOM_BYTES_MIN = 2 ** 20;
 const OR_CANCEL = 'or cancel the move';
 
 export interface MoveProgress extends MovingPartition {
-  /** Summed over the new replicas. 0 until the brokers have reported. */
+  /** The bytes copied so far, summed over the new replicas. 0 until the brokers have reported. */
   readonly copiedBytes: number;
   readonly totalBytes: number;
-  /** -1: not known. */
+  /** The estimated time until the move is done; -1 if unknown. */
   readonly remainingMs: number;
-  /** The cause, and what to do; empty: it makes progress. */
+  /** Why the move is stalled, and what to do; empty if it makes progress. */
   readonly stalled: string;
 }
 
 export interface MovesProgress {
   readonly moves: readonly MoveProgress[];
-  /** Until all are done; -1: not known. */
+  /** The estimated time until all moves are done; -1 if unknown. */
   readonly remainingMs: number;
 }
 
@@ -39,14 +41,18 @@ interface Backlog {
   bytesPerSecond: number;
 }
 
-/** `waitingBytes`: of moves that have not started. `topics`: empty is all. */
+/**
+ * Reports the progress of the running moves in `topics`, or in all topics if that is empty.
+ * `waitingBytes` is the size of the planned moves that have not started.
+ */
 export function progressOfMoves(
   image: ClusterImage,
   load: ClusterLoad,
   defaults: TopicSettings,
   { waitingBytes = 0, topics = [] }: { waitingBytes?: number; topics?: readonly string[] } = {},
 ): MovesProgress {
-  // The copies of a leader share what it can spare: when one is done, the others get faster.
+  // Backlogs are also summed per leader, because its copies share its spare bandwidth: when one is
+  // done, the remaining ones get faster.
   const byLeader = new Map<BrokerId, Backlog>();
   const all: Backlog = { bytes: waitingBytes, bytesPerSecond: 0 };
   const measured = [...movingPartitions(image)].map((moving) => {
@@ -82,7 +88,10 @@ function timeFor({ bytes, bytesPerSecond }: Backlog): number {
   return bytesPerSecond > 0 ? Math.ceil((1000 * bytes) / bytesPerSecond) : Infinity;
 }
 
-/** `totalBytes` undefined: no replica has reported. */
+/**
+ * The bytes that a move still has to copy, its rate, and its total size. `totalBytes` is undefined
+ * if no replica has reported its size.
+ */
 function backlogOf(
   { topic, partition, placement }: MovingPartition,
   load: ClusterLoad,

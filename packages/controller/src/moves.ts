@@ -38,7 +38,10 @@ export const isNewReplica = (partition: PartitionImage, id: BrokerId): boolean =
 export const removingOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
   move === undefined ? [] : replicas.slice(move.to.length);
 
-/** With fewer in-sync replicas, the partition is under-replicated. */
+/**
+ * The partition's replication factor; during a move, the one from before it. With fewer in-sync
+ * replicas, the partition is under-replicated.
+ */
 export const replicationFactorOf = ({ replicas, move }: Assignment): number =>
   (move?.from ?? replicas).length;
 
@@ -61,16 +64,17 @@ export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): A
 
 /** The replicas that have all acknowledged records. */
 export interface Copies {
-  /** In sync or eligible leaders, and not offline. */
+  /** The replicas that are in sync or eligible leaders, and not offline. */
   readonly complete: readonly BrokerId[];
-  /** Those that are in sync and could lead. */
+  /** The replicas that are in sync and could lead now. */
   readonly serving: readonly BrokerId[];
 }
 
 /**
- * True if the old replicas can go: all new ones serve, and the target is as well off as the partition
- * is without them, as far as its size allows. So replicas that were out of sync anyway do not hold the
- * move up. `minIsr` is that of the target.
+ * Whether a move can remove its old replicas. All new replicas must serve, and the target must have
+ * as many healthy replicas as the partition has without the new ones, as far as its size allows. So
+ * replicas that were out of sync anyway do not hold the move up. `minIsr` is the minimum in-sync
+ * count of the target.
  */
 export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
   const adding = addingOf(assignment);

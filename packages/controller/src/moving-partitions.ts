@@ -8,7 +8,10 @@ export interface MovingPartition {
   readonly move: Move;
 }
 
-/** Images share the topics that have not changed, so only the others are searched again. */
+/**
+ * Cache of each topic's moving partitions. Images share unchanged topics, so only changed topics
+ * are searched again.
+ */
 const found = new WeakMap<StoredTopic, readonly MovingPartition[]>();
 
 export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {

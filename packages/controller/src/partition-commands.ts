@@ -81,8 +81,8 @@ export function decideAlterPartitions(
     });
     const record = change ?? unchanged(topic.id, proposal.partition, known);
     records.push(record);
-    // The proposer is shutting down, and its proposal made another replica able to lead. Or the
-    // proposal has ended a move.
+    // A proposal starts a new leader epoch if it ends a move, or lets another replica take over
+    // from a proposer that resigns or is shutting down.
     if (record.leader !== undefined) return refused('NEW_LEADER_ELECTED');
     return accepted(known, record);
   });
@@ -118,14 +118,16 @@ function mayBeInSync(
   const broker = image.brokers.get(member.brokerId);
   if (isMutated('member-epoch-ignored') && broker?.fenced === false) return true;
   if (broker?.epoch !== member.brokerEpoch) return false;
-  // Current members may stay, also after they registered again. Other decisions remove them.
+  // Current members of the in-sync set may stay, also after they registered again. Other decisions
+  // remove them.
   if (known.isr.includes(broker.id)) return true;
   return !broker.fenced && !broker.shuttingDown && !known.offline.includes(broker.id);
 }
 
 /**
- * A proposal of the current set. A leader sends it to increment the partition epoch, so that an
- * earlier proposal of its own with an unknown outcome can no longer be applied.
+ * The record for a proposal that repeats the current in-sync set. A leader sends that to increment
+ * the partition epoch, so that an earlier proposal of its own with an unknown outcome can no longer
+ * be applied.
  */
 const unchanged = (
   topicId: Uuid,
@@ -161,7 +163,7 @@ const refused = (error: ErrorCode): PartitionOutcome => ({
   partitionEpoch: partitionEpoch(-1),
 });
 
-/** Can be repeated: a report that changes nothing has no effect. */
+/** Marks a broker's replicas as offline, or as usable again. A report is safe to repeat. */
 export function decideReportReplicas(
   image: ClusterImage,
   command: ReportReplicas,
@@ -183,7 +185,8 @@ export function decideReportReplicas(
     const key = `${topicId}-${partition}`;
     // The topic was deleted, or the replica is on another broker now.
     if (topic === undefined || known?.replicas.includes(brokerId) !== true) continue;
-    // Another replica may lead by now, and then this one would decide otherwise.
+    // Ignore a truncated log's report from another leader epoch: another replica may lead by now,
+    // and then the broker would report something else.
     if (mayLack && leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch) continue;
     const isOffline = known.offline.includes(brokerId);
     if (records.has(key) || !(isOffline || offline || mayLack)) continue;

@@ -25,15 +25,18 @@ import type { RackPolicy } from './racks.ts';
 export interface PlacementRequest {
   /** Number of partitions to place. */
   readonly count: number;
-  /** At most the number of brokers. */
+  /** The number of replicas per partition, which must not exceed the number of brokers. */
   readonly replicationFactor: number;
   /** Live brokers, at least one. */
   readonly brokers: readonly BrokerImage[];
   /** The topic's existing partitions. */
   readonly existing: readonly PartitionImage[];
-  /** Random, from the caller. The same image and seed give the same placement. */
+  /**
+   * A random number from the caller, which breaks ties. The same image and seed give the same
+   * placement.
+   */
   readonly seed: number;
-  /** Default: the topic has no settings for racks. */
+  /** The topic's `min.insync.racks` and `leader.preferred.racks`. Default: neither is set. */
   readonly racks?: RackPolicy;
 }
 
@@ -53,7 +56,7 @@ interface Load {
   readonly successors: Map<BrokerId, number>;
 }
 
-/** The replicas of each partition, the preferred leader first. */
+/** Chooses the replicas of each new partition, the preferred leader first. */
 export function placeReplicas(image: ClusterImage, request: PlacementRequest): BrokerId[][] {
   const { count, replicationFactor, brokers } = request;
   assert(replicationFactor >= 1 && replicationFactor <= brokers.length, 'enough brokers', {
@@ -202,7 +205,8 @@ function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>):
 }
 
 /**
- * Fisher-Yates with a 32-bit xorshift. Sorts by id first, so that the input order does not matter.
+ * Shuffles the brokers by Fisher-Yates with a 32-bit xorshift. Sorts by id first, so that the input
+ * order does not matter.
  */
 function shuffled(brokers: readonly BrokerImage[], seed: number): BrokerImage[] {
   const result = [...brokers].sort((a, b) => a.id - b.id);

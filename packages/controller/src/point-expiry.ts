@@ -9,7 +9,10 @@ function periodMs(ageMs: number): number {
   return ageMs < 7 * 24 * HOUR_MS ? 6 * HOUR_MS : 24 * HOUR_MS;
 }
 
-/** `points`: oldest first. The last one never expires. */
+/**
+ * The restore points to delete, because they are past retention or thinned out with age. `points`
+ * must be oldest first. The newest one never expires.
+ */
 export function expiredPoints<Point extends Pick<PointChange, 'timeMs' | 'isRequested'>>(
   points: readonly Point[],
   nowMs: number,

@@ -10,20 +10,26 @@ import type { AllocateProducerIds, AllocateProducerIdsAnswer, Decision } from '.
 import type { ClusterImage } from './image.ts';
 import { checkBroker } from './refusals.ts';
 
-/** The same size as in Kafka. Ids that a broker has not used when it stops are lost. */
+/**
+ * How many producer ids a broker gets at a time, as in Kafka. Ids that a broker has not used when
+ * it stops are lost.
+ */
 export const PRODUCER_ID_BLOCK = 1000;
 
 /** 0 is never assigned: clients that fill in every field send 0 for "no id". */
 export const FIRST_PRODUCER_ID: ProducerId = producerId(1);
 
-/** An id has 21 random bits. This leaves 2³² serial numbers that are exact as JavaScript numbers. */
+/**
+ * The number of values of a producer id's 21 random bits. This leaves 2³² serial numbers whose ids
+ * are exact as JavaScript numbers.
+ */
 const SALTS = 2 ** 21;
 
-/** `salt` is random, in [0, 1). */
+/** Builds a producer id from a serial number and `salt`, a random number in [0, 1). */
 export const producerIdOf = (serial: number, salt: number): ProducerId =>
   producerId(serial * SALTS + Math.floor(salt * SALTS));
 
-/** Earlier versions assigned ids without random bits. */
+/** The serial number in a producer id. Small ids come from versions that added no random bits. */
 export const serialOf = (id: number): number => (id < SALTS ? id : Math.floor(id / SALTS));
 
 /** True if some broker has received the id's serial number, so a producer may use the id. */

@@ -6,9 +6,14 @@ import type { ClusterImage, HiddenTopic } from './image.ts';
 import type { ClusterState } from './parts/cluster.ts';
 
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
-/** A disk is filling below this many reserves of free space. Below two, retention stops waiting for groups. */
+/**
+ * Deleted topics are purged when a disk's free space falls below this many times its reserve. Below
+ * two reserves, retention also stops waiting for groups.
+ */
 const RESERVES_FREE_MIN = 3;
-/** The limit for a disk with little or no reserve. */
+/**
+ * Deleted topics are purged below this much free space even if the disk has little or no reserve.
+ */
 const FREE_BYTES_MIN = 2 * 2 ** 20;
 /** A purge shows in a broker's reports within this time. */
 const SETTLE_MS = 10_000;
@@ -26,7 +31,10 @@ export type PurgeCause = 'time' | 'partitions' | 'disk';
 
 export class PurgePolicy {
   readonly #load: ClusterLoad;
-  /** The free space that brokers will have after recent purges. Without it, a late report would cost further topics. */
+  /**
+   * The free space that brokers will have after recent purges. Without it, a late report would get
+   * further topics purged.
+   */
   readonly #expected = new Map<
     BrokerId,
     { readonly freeBytes: number; readonly untilMs: number }

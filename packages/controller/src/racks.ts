@@ -27,25 +27,31 @@ export const rackPolicyOf = (
 ): RackPolicy => ({
   brokers,
   minRacks: settings.minInsyncRacks,
-  // Older nodes cannot read a record that reorders replicas.
+  // Preferred racks are ignored while older nodes could not read a record that reorders replicas.
   preferred: levelOf(features, METADATA_VERSION) < MOVES_LEVEL ? [] : preferredRacksOf(settings),
 });
 
 const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>
   leaderPreferredRacks.split(',').flatMap((rack) => rack.trim() || []);
 
-/** A lower rank makes a better leader. All racks that are not listed share the last rank. */
+/**
+ * The position of the broker's rack in `leader.preferred.racks`; a lower rank makes a better
+ * leader. All racks that are not listed share the last rank.
+ */
 export function leaderRank(id: BrokerId, { preferred, brokers }: RackPolicy): number {
   if (preferred.length === 0) return 0;
   const rank = preferred.indexOf(brokers.get(id)?.rack ?? '');
   return rank < 0 ? preferred.length : rank;
 }
 
-/** Replicas of the same rank keep their order. */
+/**
+ * Sorts brokers by `leader.preferred.racks`, the best first. Those of the same rank keep their
+ * order.
+ */
 export const byLeaderRank = (ids: readonly BrokerId[], policy: RackPolicy): BrokerId[] =>
   ids.toSorted((a, b) => leaderRank(a, policy) - leaderRank(b, policy));
 
-/** Sorts the replicas by rank. Those that a move removes stay last. */
+/** Sorts the replicas by `leader.preferred.racks`. Those that a move removes stay last. */
 export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): Assignment {
   if (policy.preferred.length === 0) return assignment;
   const { move, placedByHand } = assignment;

@@ -69,7 +69,10 @@ export type MetadataRecord =
   | ChangeClaim
   | AppliedChange;
 
-/** In the order of the snapshot: a part comes after the parts that its records refer to. */
+/**
+ * The definitions of the image's fields, in the order of the snapshot: a part comes after the parts
+ * that its records refer to.
+ */
 export const FIELDS: FieldDefinitions<MetadataState, MetadataRecord> = {
   ...CLUSTER_FIELDS,
   ...COUNTER_FIELDS,
@@ -109,7 +112,10 @@ export type RecordKind = MetadataRecord['kind'];
 export type RecordOf<Kind extends RecordKind> = Extract<MetadataRecord, { kind: Kind }>;
 type DefinitionOf<Kind extends RecordKind> = RecordDefinition<RecordOf<Kind>, MetadataDraft>;
 
-/** Topics are not in `state`: they have their own draft, which tracks the changed partitions. */
+/**
+ * The next image, while records are applied to it. Topics are not in `state`: they have their own
+ * draft, which tracks the changed partitions.
+ */
 export interface MetadataDraft extends Draft<Omit<MetadataState, keyof TopicsState>> {
   readonly topics: TopicsDraft;
 }

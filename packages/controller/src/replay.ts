@@ -18,7 +18,7 @@ import { definitionOf } from './records.ts';
 import type { MetadataDraft, MetadataRecord } from './records.ts';
 
 export interface BrokerDelta {
-  /** Undefined if the broker is new. */
+  /** The broker before the change; undefined if it is new. */
   readonly before: BrokerImage | undefined;
   readonly after: BrokerImage;
 }

@@ -42,7 +42,8 @@ export function decideSetReplicationFactor(
     racks,
   }).flatMap((to, partition) => {
     const known = defined(existing[partition], 'a partition');
-    // The running moves of an earlier call get the limit of this one.
+    // Skip partitions that already have or approach this factor. But running moves of an earlier
+    // change of the factor are started again, so that they get this call's rate limit.
     if (to.length === targetOf(known).length && known.move?.reason !== reason) return [];
     return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
   });
@@ -69,7 +70,10 @@ function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: num
   );
 }
 
-/** The topic stays writable below it (`minInSync`), but with fewer copies than were asked for. */
+/**
+ * Refuses to lower the replication factor below min.insync.replicas. The topic would stay writable
+ * (`minInSync`), but with fewer copies than were asked for.
+ */
 function checkMinInSync(topic: LiveTopic, wanted: number, defaults: ClusterDefaults): void {
   const least = topicSettings(topic.config, defaults.topic).minInsyncReplicas;
   if (wanted >= least || topic.partitions.every((each) => targetOf(each).length <= wanted)) return;

@@ -1,10 +1,12 @@
 /**
- * Creates topics, or the whole cluster, from the metadata of a restore point. Settings are taken as they were stored: a
- * version that would refuse one today must still restore it. Only `min.insync.racks` is lowered to fit the brokers.
+ * Creates topics, or the whole cluster, from the metadata of a restore point. Settings are taken as
+ * they were stored: a version that would refuse one today must still restore it. Only
+ * `min.insync.racks` is lowered to fit the brokers.
  *
- * A large cluster needs several log entries. Rights come before the topics, and the coordinators' topics after all others,
- * or they would take those for deleted. If the controller fails in between, the cluster does not count as restored, and
- * a repeat says to start with an empty one.
+ * A large cluster needs several log entries. Rights come before the topics. The coordinators'
+ * internal topics come last, or the coordinators would regard the missing topics as deleted. If the
+ * controller fails in between, the cluster does not count as restored, and another attempt tells
+ * the user to start with an empty cluster.
  */
 import { defined } from '@relevo/base/assert';
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
@@ -44,11 +46,18 @@ import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 
-/** The old cluster may have gone on after the point, and its clients remember the epochs and ids that it gave them. */
+/**
+ * How far leader epochs jump in a restore; producer and schema ids jump too. The old cluster may
+ * have gone on after the restore point, and its clients remember the epochs and ids that it gave
+ * them.
+ */
 const EPOCHS_PASSED = 10_000;
 const PRODUCER_IDS_PASSED = 10_000_000;
 const SCHEMA_IDS_PASSED = 100_000;
-/** With the largest topic or schema on top, that still fits into a log entry. */
+/**
+ * A restore may start a new log entry after this many bytes. With the largest topic or schema on
+ * top, they still fit into one entry.
+ */
 const ENTRY_BYTES = 1_500_000;
 const RECORD_BYTES = 150;
 const MIN_RACKS = 'min.insync.racks';
@@ -90,7 +99,7 @@ export function decideRestoreFromPoint(
   ]);
 }
 
-/** No group is split. */
+/** A decision that may be split into several log entries, but never within a group of records. */
 function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Nothing> {
   const splits: number[] = [];
   let count = 0;
@@ -111,7 +120,10 @@ function bytesOf(record: MetadataRecord): number {
   return record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
 }
 
-/** They start paused, because the old cluster may still run. The pause cancels a promotion. */
+/**
+ * The records that restore the mirrors. Mirrors start paused, because the old cluster may still
+ * run. The pause cancels a promotion.
+ */
 const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
   Object.values(MIRROR_FIELDS)
     .flatMap(({ snapshot }) => snapshot(source))
@@ -194,7 +206,10 @@ const IS_RESTORED: Readonly<Record<RecordKind, boolean>> = {
   mirroredPartition: false,
 };
 
-/** Users, rights, quotas, schemas and settings. The users and settings that this cluster has already stay as they are. */
+/**
+ * The records that restore users, rights, quotas, schemas and settings. The users and settings that
+ * this cluster has already stay as they are.
+ */
 function restoredRecords(
   image: ClusterImage,
   source: ClusterImage,
@@ -214,7 +229,10 @@ function restoredRecords(
   );
 }
 
-/** By replication factor. All topics are placed together, because one by one would take quadratic time. */
+/**
+ * Chooses the replicas of all restored partitions, grouped by replication factor. All topics are
+ * placed together, because one by one would take quadratic time.
+ */
 function placement(
   image: ClusterImage,
   topics: readonly TopicFromPoint[],
@@ -279,7 +297,8 @@ function topicRecords(
       { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },
     );
   }
-  // A copy has the sequence numbers of producers that have never written to it.
+  // A topic restored under a new name or id has sequence numbers of producers that never wrote to
+  // it. These epochs let its leaders tell the old batches from new ones.
   const afterEpochs = isCopy
     ? partitions.map((one) => one.leaderEpoch)
     : source.restoredAfterEpochs;

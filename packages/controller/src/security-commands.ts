@@ -14,7 +14,10 @@ import type { SecurityChange } from './parts/security.ts';
 import { validateRecord } from './records.ts';
 import { replay } from './replay.ts';
 
-/** Passwords, rules, members of roles and quotas together. Every node keeps them in memory. */
+/**
+ * Limit for the number of passwords, ACLs, members of roles and quotas together. Every node keeps
+ * them in memory.
+ */
 const ENTRIES_MAX = 200_000;
 
 /** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights, or could not read these records. */
@@ -55,6 +58,6 @@ export function decideAlterSecurity(
   }
   const epoch = ([...image.deletedUsers.values()].at(-1) ?? 0) + 1;
   const numbered = records.map((one) => (one.kind === 'userDeletion' ? { ...one, epoch } : one));
-  // Half of a change could allow what a rule in its other half denies.
+  // The change is atomic, because half of it could allow what an ACL in its other half denies.
   return { records: [...numbered, mark], atomic: true, response: {} };
 }

@@ -19,7 +19,8 @@ import type { BrokerImage } from './image.ts';
 
 /**
  * The broker in the controller's own process cannot be dead, and is most likely only slow. It is
- * still fenced after this many sessions, because it may be unable to connect to its own address.
+ * still fenced after this many session timeouts, because it may be unable to connect to its own
+ * address.
  */
 const OWN_SESSIONS = 4;
 
@@ -33,15 +34,21 @@ export interface SessionOptions {
 export interface Heartbeat {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
-  /** The last entry of the metadata log that it has applied. */
+  /** The last entry of the metadata log that the broker has applied. */
   readonly metadataIndex: LogIndex;
   /** Duration of the last fsync, or of the current one so far; -1 if it failed. */
   readonly diskSyncMs: number;
-  /** The broker has recently received a reply. */
+  /**
+   * Whether the heartbeat renews the session. It does only if the broker has recently received a
+   * reply.
+   */
   readonly counts: boolean;
 }
 
-/** `diskFailed`: the broker cannot make anything durable, so it must not lead. */
+/**
+ * What a heartbeat shows about its broker. With `diskFailed`, it cannot make anything durable, so
+ * it must not lead. With `unknown`, it has no session in that epoch.
+ */
 export type SessionVerdict = 'alive' | 'diskFailed' | 'unknown';
 
 interface Session {
@@ -55,7 +62,7 @@ interface Session {
   lastHeardMs: number;
   metadataIndex: LogIndex;
   connected: boolean;
-  /** Already reported as expired. Reset when the broker is heard again. */
+  /** Whether the session was already reported as expired. Reset when the broker is heard again. */
   expired: boolean;
 }
 
@@ -66,7 +73,10 @@ export class BrokerSessions {
   readonly #sessions = new Map<BrokerId, Session>();
   #lastTickMs: number | undefined;
 
-  /** `stretch` may lengthen the timeout. It must not shorten it: leases last that long. */
+  /**
+   * `stretch` may lengthen the session timeout. It must not shorten it, because the brokers' leases
+   * last that long.
+   */
   constructor(options: SessionOptions, stretch: (timeoutMs: number) => number = (ms) => ms) {
     this.#configuredMs = options.sessionTimeoutMs;
     this.#nodeId = options.nodeId;
@@ -104,7 +114,7 @@ export class BrokerSessions {
     if (session !== undefined) session.appliesUpTo = at;
   }
 
-  /** The broker is not registered any more. */
+  /** Forgets the session of a broker that is no longer registered. */
   removed(brokerId: BrokerId): void {
     this.#sessions.delete(brokerId);
   }
@@ -136,7 +146,7 @@ export class BrokerSessions {
     return diskSyncMs < 0 || diskSyncMs > this.timeoutMs ? 'diskFailed' : 'alive';
   }
 
-  /** The broker's stream broke. */
+  /** Notes that the broker's heartbeat stream broke. Its session continues. */
   disconnected(brokerId: BrokerId, brokerEpoch: BrokerEpoch): void {
     const session = this.#session(brokerId, brokerEpoch);
     if (session !== undefined) session.connected = false;

@@ -8,14 +8,16 @@ export type SettingKind =
       readonly type: 'integer';
       readonly min: number;
       readonly max: number;
-      /** Smaller values are allowed, and mean this one. */
+      /** Values below this one are accepted, but treated as this one. */
       readonly least?: number;
-      /** Larger values are allowed, and mean this one. */
+      /** Values above this one are accepted, but treated as this one. */
       readonly most?: number;
     }
   | { readonly type: 'fraction'; readonly min: number; readonly max: number }
   | { readonly type: 'oneOf'; readonly values: readonly string[] }
-  /** Items with commas between them, perhaps none. Without `values`, any items. */
+  /**
+   * A comma-separated list, which may be empty. If `values` is given, only those items are allowed.
+   */
   | { readonly type: 'list'; readonly values?: readonly string[]; readonly isOrdered?: boolean }
   | { readonly type: 'text' };
 
@@ -54,7 +56,10 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
   throw invalidValue(name, given, `${what} from ${kind.min} to ${kind.max}`);
 }
 
-/** What a stored value means; undefined: this version does not know it. */
+/**
+ * Parses the stored text of a setting. Returns undefined for a value that this version does not
+ * know.
+ */
 export function meaningOf(kind: SettingKind, value: string): string | number | boolean | undefined {
   if (kind.type === 'text') return value;
   if (kind.type === 'list') {

@@ -11,7 +11,10 @@ const FOR_COMPACTION: readonly string[] = [
   'min.compaction.lag.ms',
 ];
 
-/** `before` has the values that the topic had of its own. */
+/**
+ * Warnings about the settings in `set` that have no effect, or less than it seems. `before` has the
+ * topic's own settings before the change.
+ */
 export function settingWarnings(
   before: ReadonlyMap<string, string>,
   { set, unset }: Pick<AlterTopicConfig, 'set' | 'unset'>,
@@ -20,7 +23,8 @@ export function settingWarnings(
 ): string[] {
   const after = new Map(before);
   for (const name of unset) after.delete(name);
-  // The settings that others depend on may be given with spaces or capitals.
+  // Normalize the values: a setting that another one depends on may be given with spaces or
+  // capitals.
   for (const [name, value] of set) after.set(name, value.replace(/\s/g, '').toLowerCase());
   const settings = topicSettings(after, defaults);
   return [...set].flatMap(([name, value]) => {
@@ -39,7 +43,7 @@ function unmetNeed(
   hasStore: boolean,
 ): string | undefined {
   if (/^(local|remote)\./.test(name) && !hasStore) return 'It needs an `archive.store`.';
-  // Whoever asks for no limit gets none.
+  // A negative value asks for no limit, which holds whatever the other settings are.
   if (Number(value) < 0) return undefined;
   if (name.startsWith('retention.') && !hasRetention(settings))
     return 'It needs a `cleanup.policy` with `delete`.';

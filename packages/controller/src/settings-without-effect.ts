@@ -8,7 +8,7 @@ export interface SettingWithoutEffect {
   readonly kind: SettingKind;
   /** Kafka's default. */
   readonly byDefault: string;
-  /** Why it has no effect. */
+  /** Why the setting has no effect in Relevo. */
   readonly why: string;
 }
 

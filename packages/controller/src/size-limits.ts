@@ -15,11 +15,14 @@ export interface SizeLimit {
 }
 
 export interface SizeLimits {
-  /** Of a batch from a producer. */
+  /** The size limit of a batch from a producer. */
   readonly batch: SizeLimit;
-  /** Of a single dead letter: it has more headers than its job, and is not compressed. */
+  /**
+   * The size limit of a single dead letter, which has more headers than the original record, and is
+   * not compressed.
+   */
   readonly deadLetter: SizeLimit;
-  /** Of a message between brokers. */
+  /** The size limit of a message between brokers. */
   readonly messageBytes: number;
 }
 

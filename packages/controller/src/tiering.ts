@@ -1,4 +1,7 @@
-/** Which topics are tiered, and Kafka's rules for their settings (KIP-405, KIP-950). Without a store none of this applies. */
+/**
+ * Which topics are tiered, and Kafka's rules for their settings (KIP-405, KIP-950). Without an
+ * object store none of this applies.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from './image.ts';
@@ -7,10 +10,13 @@ import type { PointerChange } from './parts/archive.ts';
 import { hasRetention, isCompacted } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
-/** As a local retention: the same as the total one. */
+/**
+ * The value of `local.retention.ms` or `local.retention.bytes` that means "same as the total
+ * retention".
+ */
 const AS_TOTAL = -2;
 
-/** Whether uploaded records may leave the disks. */
+/** Whether the topic's records may be deleted from the disks once they are in the object store. */
 export const isTiered = (
   { archive }: ClusterImage,
   { internal }: StoredTopic,
@@ -22,7 +28,7 @@ export const isTiered = (
   !isCompacted(settings) &&
   !internal;
 
-/** -1: no limit. */
+/** How long and how much of a tiered partition stays on the brokers' disks; -1 means no limit. */
 export function localRetention(settings: TopicSettings): {
   readonly retentionMs: number;
   readonly retentionBytes: number;
@@ -37,7 +43,10 @@ export function localRetention(settings: TopicSettings): {
   };
 }
 
-/** Throws INVALID_CONFIG, or returns the changes of pointers that go with the new settings. */
+/**
+ * Checks a change of the settings for tiered storage, and returns the changes of archive pointers
+ * that go with it. Throws INVALID_CONFIG.
+ */
 export function changeTiering(
   image: ClusterImage,
   topicId: Uuid,
@@ -45,7 +54,8 @@ export function changeTiering(
 ): PointerChange[] {
   if (image.archive === undefined) return [];
   const problem = problemOf(after);
-  // Settings from a time without a store must not prevent other changes.
+  // Only a new problem is refused: settings from a time without an object store must not prevent
+  // other changes.
   if (problem !== undefined && problem !== problemOf(before))
     throw new ApiError('INVALID_CONFIG', problem);
   const pointers = [...(image.pointers.get(topicId) ?? [])];

@@ -58,11 +58,17 @@ import type { TopicSettings } from './topic-config.ts';
 import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 
-/** A topic is created in one log entry, which must not exceed a few MiB. */
+/**
+ * The most partitions of a topic. A topic is created in one log entry, which must not exceed a few
+ * MiB.
+ */
 export const PARTITIONS_PER_TOPIC_MAX = 10_000;
 export const REPLICATION_FACTOR_MAX = 50;
 
-/** Nodes below `ALL_SETTINGS_LEVEL` refuse a metadata record with a longer value. */
+/**
+ * The longest value of a topic setting that nodes below `ALL_SETTINGS_LEVEL` accept in a metadata
+ * record.
+ */
 const OLDER_VALUE_MAX = 8192;
 
 /** Names that Kafka's tools and clients use for internal topics, and names reserved for Relevo. */
@@ -122,7 +128,10 @@ export function decideCreateTopic(
   return { records, atomic: true, response };
 }
 
-/** A hidden topic, or one that was restored under another name, may still store its data under the name. */
+/**
+ * Gives a new topic a storage name with its id as a suffix, if the plain name is taken. A deleted
+ * topic, or one that was restored under another name, may still store its data under that name.
+ */
 export function storageNameFor(
   { topicsByStorageName }: ClusterImage,
   { name, topicId }: Pick<CreateTopic, 'name' | 'topicId'>,
@@ -136,7 +145,9 @@ export function storageNameFor(
   );
 }
 
-/** The same request again: the caller did not get the first answer. */
+/**
+ * The answer to a repeated request to create a topic, whose caller did not get the first answer.
+ */
 const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
   records: [],
   atomic: true,
@@ -147,7 +158,10 @@ const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
   },
 });
 
-/** The replication factor of new partitions: that of the first one, after its move. */
+/**
+ * The replication factor for new partitions of the topic: that of partition 0, after any running
+ * move.
+ */
 export const factorOfTopic = ({ partitions: [first] }: LiveTopic): number =>
   first === undefined ? 0 : targetOf(first).length;
 
@@ -168,7 +182,7 @@ function checkInternal(image: ClusterImage, name: string): void {
   );
 }
 
-/** The topic, unless only the brokers may change it. */
+/** Returns the topic with this name. Throws if it is unknown, or internal. */
 function ownTopic(image: ClusterImage, name: string): LiveTopic {
   const topic = topicNamed(image, name);
   if (!topic.internal) return topic;
@@ -178,7 +192,10 @@ function ownTopic(image: ClusterImage, name: string): LiveTopic {
   );
 }
 
-/** With other values, the state that brokers keep in an internal topic would be deleted. */
+/**
+ * Refuses changes to the cleanup policy or retention of an internal topic, which would delete the
+ * state that brokers keep in it.
+ */
 function checkKeepsState(topic: string, settings: readonly string[]): void {
   const fixed = settings.find(
     (name) => name === 'cleanup.policy' || (name.startsWith('retention.') && topic !== AUDIT_TOPIC),
@@ -188,7 +205,7 @@ function checkKeepsState(topic: string, settings: readonly string[]): void {
   throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
 }
 
-/** With lower limits, an internal topic could refuse what the brokers write. */
+/** Refuses limits that are so low that an internal topic could reject what the brokers write. */
 function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSettings): void {
   const check = (name: string, value: number, least: number): void => {
     if (value >= least) return;
@@ -204,7 +221,10 @@ function checkAcceptsWrites(topic: string, before: TopicSettings, after: TopicSe
   );
 }
 
-/** Only for new topics: a topic that already has a reserved name keeps it. */
+/**
+ * Refuses a name that is reserved for internal topics. Call it only for new topics: one that
+ * already has such a name keeps it.
+ */
 export function checkNotReserved(name: string): void {
   if (!isReserved(name) || isMutated('quorum-among-partitions')) return;
   const reserved = [...RESERVED_NAMES, `${RESERVED_PREFIX}*`].join(', ');
@@ -214,7 +234,10 @@ export function checkNotReserved(name: string): void {
   );
 }
 
-/** A topic id is never used again, because directories and clients identify topics by it. */
+/**
+ * Refuses a topic id that is reserved or taken. An id is never used again, because directories and
+ * clients identify topics by it.
+ */
 export function checkTopicId(
   image: ClusterImage,
   { topicId, name }: Pick<CreateTopic, 'name' | 'topicId'>,
@@ -301,7 +324,7 @@ function checkReplicas(
   what: {
     readonly name: string;
     readonly first: number;
-    /** Replicas that each partition must have. */
+    /** The number of replicas that each partition must have. */
     readonly factor: number;
     readonly assignment: readonly (readonly BrokerId[])[];
   },
@@ -340,7 +363,10 @@ interface NewReplicas {
   readonly racks: RackPolicy;
 }
 
-/** A partition in too few racks could never acknowledge a record. */
+/**
+ * Refuses a partition that spans fewer racks than `min.insync.racks`: it could never acknowledge a
+ * record.
+ */
 function checkSpan(name: string, { assignment, isGiven, racks }: NewReplicas): void {
   const narrow = assignment.find((replicas) => !spansRacks(replicas, racks));
   if (narrow === undefined) return;
@@ -405,7 +431,10 @@ export function newPartition(
   };
 }
 
-/** The texts to store, which all nodes must understand. */
+/**
+ * Validates topic settings, and returns the texts to store. Throws if some nodes would not
+ * understand a value.
+ */
 export function checkedSettings(
   image: ClusterImage,
   given: ReadonlyMap<string, string>,
@@ -429,7 +458,7 @@ export function checkedSettings(
 }
 
 function levelNeeded(name: string, value: string): number {
-  // An older leader would let all records pass.
+  // An older leader would accept all records without checking their schemas.
   if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
     return SCHEMAS_LEVEL;
   if (name === 'min.insync.racks' && value !== '1') return ZONES_LEVEL;
@@ -462,7 +491,8 @@ export function decideDeleteTopic(
   const decision = { atomic: true, response: { topicId } };
   if (command.hideAtMs === undefined)
     return { ...decision, records: [{ kind: 'topicRemoval', topicId }] };
-  // The times give the order of the deletions, whatever the clocks of the controllers do.
+  // Deletion times give the order of the deletions, so they must rise whatever the controllers'
+  // clocks do.
   let deletedMs = Math.floor(command.hideAtMs);
   for (const { deletion } of image.hiddenTopics.values())
     deletedMs = Math.max(deletedMs, deletion.deletedMs + 1);
@@ -564,7 +594,8 @@ export function decideAlterTopicConfig(
   if (topic.internal) checkAcceptsWrites(topic.name, before, after);
   checkRackSettings(image, { before, after }, topic);
   records.push(...changeTiering(image, topic.id, { before, after }));
-  // Lags that an older version has accepted must not prevent other changes.
+  // Compaction lags are checked only when one is set: values that an older version has accepted
+  // must not prevent other changes.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
     checkCompactionLags(after);
   records.push(...electionsAfter(image, topic, rulesOf(image, config, defaults.topic)));

@@ -1,7 +1,7 @@
 /**
- * Topic settings: Kafka's names, and every value that Kafka accepts. Values set on a topic are stored
- * as text. A missing setting uses the default, which each node's configuration can change
- * (`TopicDefaults`).
+ * Topic settings: Kafka's names, and every value that Kafka accepts. Values set on a topic are
+ * stored as text. A missing setting uses the default, which each node's configuration can change
+ * (`ClusterDefaults.topic`).
  */
 import { ApiError } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
@@ -15,7 +15,7 @@ export type FlushMode = 'sync' | 'os';
 export type SchemaValidation = 'off' | 'count' | 'refuse';
 export type TimestampType = 'CreateTime' | 'LogAppendTime';
 
-/** Parsed settings. */
+/** The parsed settings of a topic. */
 export interface TopicSettings {
   /**
    * `delete`: old segments are deleted. `compact`: the latest record of each key is kept, and records need a key.
@@ -207,7 +207,7 @@ const listOf = (field: keyof TopicSettings, ...values: string[]): Setting => ({
 
 const anyList = (field: keyof TopicSettings): Setting => ({ field, kind: { type: 'list' } });
 
-/** From 0 to 1. */
+/** A setting whose value is a number from 0 to 1. */
 const fraction = (field: keyof TopicSettings): Setting => ({
   field,
   kind: { type: 'fraction', min: 0, max: 1 },
@@ -265,7 +265,7 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map([
   ['value.schema.validation', oneOf('valueSchemaValidation', 'off', 'count', 'refuse')],
 ]);
 
-/** Those that have an effect. */
+/** The names of the topic settings that have an effect in Relevo. */
 export const TOPIC_SETTING_NAMES: readonly string[] = [...SETTINGS.keys()];
 
 export const CLEANUP_POLICY = 'cleanup.policy';
@@ -274,7 +274,7 @@ export const CLEANUP_POLICY = 'cleanup.policy';
 export const isCompacted = (settings: Pick<TopicSettings, 'cleanupPolicy'>): boolean =>
   settings.cleanupPolicy.includes('compact');
 
-/** `retention.ms` and `retention.bytes` apply. */
+/** Whether `retention.ms` and `retention.bytes` apply to the topic. */
 export const hasRetention = (settings: Pick<TopicSettings, 'cleanupPolicy'>): boolean =>
   settings.cleanupPolicy.includes('delete');
 
@@ -301,7 +301,10 @@ function unknownSetting(name: string): ApiError {
   return new ApiError('INVALID_CONFIG', `unknown topic setting "${name}": ${hint}`);
 }
 
-/** The effective settings of a topic. `config` has texts of `checkTopicSetting`. */
+/**
+ * The effective settings of a topic. `config` has its own values, as returned by
+ * `checkTopicSetting`.
+ */
 export function topicSettings(
   config: ReadonlyMap<string, string>,
   defaults: TopicSettings = TOPIC_DEFAULTS,
@@ -327,10 +330,10 @@ export type SettingSource = 'topic' | 'broker' | 'default';
 export interface DescribedSetting {
   readonly name: string;
   readonly value: string;
-  /** False: set on the topic. */
+  /** Whether the value is inherited, and not set on the topic itself. */
   readonly isDefault: boolean;
   readonly source: SettingSource;
-  /** What counts if the topic does not set it. */
+  /** The value that applies if the topic sets none, and where it comes from. */
   readonly inherited: { readonly value: string; readonly source: 'broker' | 'default' };
   readonly type: SettingType;
   /** Why the setting has no effect; empty: it has one. */
@@ -365,7 +368,7 @@ export function describeTopicSettings(
   ];
 }
 
-/** Settings with several values, separated by commas. */
+/** Whether the topic setting is a comma-separated list. */
 export const isListSetting = (name: string): boolean => kindOf(name)?.type === 'list';
 
 /**

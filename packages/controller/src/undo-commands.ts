@@ -25,7 +25,10 @@ export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): 
   return decided(restorationOf(topic, name));
 }
 
-/** New leader epochs tell the earlier batches from later ones, in every replica. */
+/**
+ * The records that make a topic live under `name`. They start new leader epochs, by which every
+ * replica can tell batches from before the restore from later ones.
+ */
 export function restorationOf(
   { id: topicId, partitions }: StoredTopic,
   name: string,

@@ -1,25 +1,35 @@
 /**
- * The last resort for bytes. Where a few partitions decide them, no single swap helps, but another choice
- * of several replicas does. Simulated annealing looks for it: random swaps, of which it also takes some
- * that make things worse. The layout changes only if that makes the bytes even, or saves copies.
+ * The planner's last resort for evening out the bytes per broker. Where a few large partitions
+ * dominate, no single swap helps, but another choice of several replicas does. Simulated annealing
+ * looks for it with random swaps, and also accepts some that make things worse. The layout changes
+ * only if that makes the bytes even, or leaves fewer replicas to copy.
  */
 import { isUneven, meanOf } from './evening.ts';
 import type { Tolerance } from './evening.ts';
 import { costOf } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
 
-/** A constant keeps the planner's time linear. */
+/** The most random swaps that the search tries. A constant keeps the planner's time linear. */
 const TRIES = 100_000;
-/** With more partitions, so few tries find nothing. */
+/** Annealing is skipped in clusters with more partitions, where `TRIES` swaps find nothing. */
 const PARTITIONS_MAX = 1000;
-/** Up to this many times the fewest copies, the topics' spread matters more, which random swaps ignore. */
+/**
+ * An even layout is good enough if it copies at most this many times the minimum number of
+ * replicas. Then the spread of topics over brokers matters more, which random swaps ignore.
+ */
 const COPIES_ENOUGH = 1.1;
-/** A swap that costs one copy is taken with probability e^(-1 / TEMPERATURE). */
+/** A swap that adds one replica to copy is accepted with probability e^(-1 / TEMPERATURE). */
 const TEMPERATURE = 0.25;
-/** What bytes outside the tolerance cost, in copies per mean of the brokers: in the first try, and in the last. */
+/**
+ * The penalty for uneven bytes, which grows from the first try to the last. Being outside the
+ * tolerance by an average broker's bytes costs as much as copying this many replicas.
+ */
 const WEIGHT = { first: 2, last: 200 } as const;
 
-/** `fewest`: the copies that the plan needed before it looked at bytes. */
+/**
+ * Searches by simulated annealing for a layout with even bytes and few replicas to copy. `fewest`
+ * is the number of replicas that the plan copied before it looked at bytes.
+ */
 export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): Steps {
   const { serving, partitions } = layout;
   if (fewest === 0 || partitions.length > PARTITIONS_MAX || isHopeless(layout, tolerance)) return;
@@ -33,7 +43,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
   let best = { copies: copiesIfEven(), places: places() };
   if (best.copies <= COPIES_ENOUGH * fewest) return;
 
-  // The range to aim at lies around the mean; higher if swaps could not bring the fullest broker down.
+  // The target range for a broker's bytes lies around the mean. It lies higher if earlier swaps
+  // could not bring the fullest broker down.
   const mean = meanOf(layout, 'bytes');
   const { share } = tolerance;
   const top = Math.min(Math.max(most() / mean, 1 + 0.45 * share), 1 + 0.7 * share);
@@ -49,7 +60,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
     if (out === undefined || other === undefined || out.broker === other.broker) continue;
     const source = out.broker;
     const target = other.broker;
-    // Without `back`, the two also swap their numbers of replicas.
+    // `back` is the replica that goes to the source in exchange. A source that has more replicas
+    // than the target may get none.
     const back = source.replicas > target.replicas && random() < 0.5 ? undefined : other;
     const shift = out.partition.bytes - (back?.partition.bytes ?? 0);
     const before = outside(source.bytes) + outside(target.bytes);
@@ -73,7 +85,10 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
   }
 }
 
-/** Racks or disks keep even the numbers apart, or the sizes rule out even bytes. */
+/**
+ * Whether annealing cannot succeed: racks or disks keep the brokers' replica counts uneven, or the
+ * sizes of the partitions rule out even bytes.
+ */
 function isHopeless(layout: Layout, tolerance: Tolerance): boolean {
   const counts = layout.serving.map(({ replicas }) => replicas);
   const sizes = layout.partitions.map(({ bytes }) => bytes);
@@ -84,7 +99,10 @@ function isHopeless(layout: Layout, tolerance: Tolerance): boolean {
   return many - few > 1 || isUneven(fullestAtLeast, emptiestAtMost, tolerance);
 }
 
-/** Between 0 and 1, and always the same ones: equal clusters get equal plans. */
+/**
+ * Returns a source of pseudo-random numbers between 0 and 1. Its seed is fixed, so equal clusters
+ * get equal plans.
+ */
 function randomNumbers(): () => number {
   let state = 1;
   return () => {

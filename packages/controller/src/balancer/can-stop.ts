@@ -18,7 +18,10 @@ export interface StopQuestion {
   readonly topicDefaults: TopicSettings;
 }
 
-/** Empty: it can stop. Throws BROKER_ID_NOT_REGISTERED if it is neither a broker nor a voter. */
+/**
+ * Lists what would become unavailable if the node stopped now; an empty list means that it can
+ * stop. Throws BROKER_ID_NOT_REGISTERED if the node is neither a broker nor a voter.
+ */
 export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): string[] {
   const { id, voters, topicDefaults } = question;
   const voter = voters.find((one) => one.id === id);
@@ -30,7 +33,7 @@ export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): s
       `the controllers would lose their majority: ${left} of ${voters.length} would be up`,
     );
   }
-  // A fenced broker serves nothing.
+  // A fenced broker serves nothing, so stopping it affects no partition.
   if (image.brokers.get(id)?.fenced !== false) return reasons;
   let more = 0;
   for (const { name, config, partitions } of image.topicsById.values()) {

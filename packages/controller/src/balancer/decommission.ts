@@ -24,7 +24,10 @@ import type { ClusterImage } from '../image.ts';
 import { checkMovesLevel } from '../move-commands.ts';
 import type { Plan } from './plan.ts';
 
-/** Throws if the broker cannot be emptied. `plan` counts it as decommissioned. */
+/**
+ * Throws if the broker cannot be emptied. `plan` must have been made as if the broker were already
+ * being decommissioned.
+ */
 export function checkDecommission(
   image: ClusterImage,
   plan: Plan,
@@ -36,7 +39,8 @@ export function checkDecommission(
     throw cannotDecommission(brokerId, 'no other live broker would be left: add one first');
   }
   for (const { kind, text, brokerId: blocked } of plan.obstacles) {
-    // It may be the one that has room for the replicas of another broker that is being decommissioned.
+    // Obstacles of other decommissions count too: this broker may be the only one with room for
+    // their replicas.
     const isNeeded = image.decommissioning.has(blocked) && kind !== 'leader' && kind !== 'racks';
     if (blocked !== brokerId && !isNeeded) continue;
     if (kind !== 'racks') throw cannotDecommission(brokerId, text);
@@ -57,7 +61,7 @@ export function decideDecommission(
   return decided(isDone ? [] : [{ kind: 'brokerDecommission', brokerId, isActive }]);
 }
 
-/** Changes nothing if the decommission was cancelled meanwhile. */
+/** Removes an emptied broker from the cluster, unless its decommission was cancelled meanwhile. */
 export function decideRetirement(
   image: ClusterImage,
   { brokerId }: RetireBroker,

@@ -1,8 +1,8 @@
 /**
- * The goals that even out the numbers of replicas, and the bytes. Both let the fullest broker give to
- * the emptiest one that can take something, again and again. For numbers this takes the fewest moves.
- * The replicas are chosen so that topics and bytes even out on the way. What is left of the difference
- * in bytes is removed by swaps, which keep the numbers.
+ * The planner's goals that even out the replica counts and the bytes of the brokers. Both
+ * repeatedly move replicas from the fullest broker to the emptiest one that can accept any. For
+ * counts this needs the fewest moves. The replicas are chosen so that topics and bytes even out on
+ * the way. The remaining difference in bytes is removed by swaps, which keep the counts.
  */
 import type { StoredTopic } from '../image.ts';
 import { costOf, lowest } from './layout.ts';
@@ -20,16 +20,25 @@ export const isUneven = (more: number, less: number, { share, least }: Tolerance
 
 /** How many replicas are compared for one move. A constant keeps the planner's time linear. */
 const SAMPLE = 32;
-/** A prime: steps of this length visit each replica of a broker once, and mix the topics. */
+/**
+ * The step by which a broker's replicas are sampled. It is a prime, so the steps visit each replica
+ * once, and mix the topics.
+ */
 const STRIDE = 1_000_000_007;
-/** A swap must gain this share of the bytes that it copies. */
+/** A swap must improve the balance by more than this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
-/** Brokers that are this far from the mean may be more than 10 % apart. */
+/**
+ * Swaps that copy nothing extra are tried if a broker's bytes are off the mean by this share. Such
+ * brokers may be more than 10 % apart.
+ */
 const OFF_MEAN = 0.04;
 
 export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
   const mean = { replicas: meanOf(layout, 'replicas'), bytes: meanOf(layout, 'bytes') };
-  /** The size of replicas that would bring both its number and its bytes to the mean. */
+  /**
+   * The size of the replicas to move that would bring both the broker's replica count and its bytes
+   * to the mean.
+   */
   const sizeFor = ({ replicas, bytes }: Broker): number =>
     (bytes - mean.bytes) / (replicas - mean.replicas || 1);
   yield* giveAndTake(layout, {
@@ -70,12 +79,13 @@ export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
       give(heavy, light) {
         const before = layout.moves;
         const pair = { heavy, light, mean, isFree, isApart };
-        // With a replica above the mean, giving away all the others would not be enough.
+        // If a single replica is larger than the mean bytes per broker, only such replicas are
+        // offered: giving away all smaller ones would not be enough.
         const isHuge = ({ partition }: Replica): boolean => partition.bytes > mean;
         const offer = offerOf(layout, heavy, light, isFree);
         const large = heavy.movable.some(isHuge) ? offer.filter(isHuge) : offer;
         const small = offerOf(layout, light, heavy, isFree).reverse();
-        // Swaps within a topic keep it spread.
+        // Swaps within one topic come first, because they keep the topic spread over the brokers.
         const smallOfTopic = byTopic(small);
         for (const [topic, ofTopic] of byTopic(large)) {
           const others = smallOfTopic.get(topic);
@@ -98,16 +108,19 @@ function byTopic(replicas: readonly Replica[]): Map<StoredTopic, Replica[]> {
 }
 
 interface Measure {
-  /** The emptiest first. */
+  /** Compares brokers so that the emptiest sorts first. */
   readonly order: (a: Broker, b: Broker) => number;
   readonly isUneven: (source: Broker, target: Broker) => boolean;
-  /** Brings the two closer together, or moves nothing. */
+  /** Moves replicas so that the loads of source and target get closer, or moves nothing. */
   readonly give: (source: Broker, target: Broker) => void;
 }
 
 function* giveAndTake(layout: Layout, measure: Measure): Steps {
   const { serving } = layout;
-  /** The sources that may have something to give, with the brokers and racks that can take nothing of it. */
+  /**
+   * The brokers that may still have replicas to give, each with the brokers and racks that can
+   * accept none of those replicas.
+   */
   const sources = new Map(serving.map((broker) => [broker, new Set<Broker | string>()]));
   for (;;) {
     const source = serving.sort(measure.order).findLast((broker) => sources.has(broker));
@@ -144,7 +157,7 @@ interface Pair {
   readonly heavy: Broker;
   readonly light: Broker;
   readonly mean: number;
-  /** Only swaps that add no copy to the plan. */
+  /** Whether to allow only swaps that do not raise the number of replicas to copy. */
   readonly isFree: boolean;
   readonly isApart: Measure['isUneven'];
 }
@@ -158,9 +171,13 @@ function swap(
 ): void {
   const { heavy, light, mean, isFree } = pair;
   const bytesOf = (replica: Replica | undefined): number => replica?.partition.bytes ?? 0;
-  // Swaps that gain less would not close the gap, and changing sizes would offer new ones for ever.
+  // The least improvement that justifies a swap, in bytes. Smaller swaps would not close the gap
+  // between the brokers, and changing sizes would offer new ones for ever.
   const gainLeast = isFree ? 0 : (heavy.bytes - light.bytes) / (4 * heavy.replicas);
-  /** Without `back`, the two also swap their numbers of replicas. */
+  /**
+   * Whether swapping `out` for `back` improves the balance enough. Without `back` the move is
+   * one-way, which is allowed only if the heavy broker has more replicas than the light one.
+   */
   const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
     if (back === undefined && heavy.replicas <= light.replicas) return false;
     if (isFree && costOf(out, light) + (back === undefined ? 0 : costOf(back, heavy)) > 0)
@@ -173,11 +190,13 @@ function swap(
     layout.move(out, light, 'balance');
     if (back !== undefined) layout.move(back, heavy, 'balance');
   };
-  // Going past the mean would take further swaps to undo.
+  // Aim to shift bytes only until one broker reaches the mean: going past it would take further
+  // swaps to undo.
   const toMean = Math.min(heavy.bytes - mean, mean - light.bytes);
   const wanted = Math.max(toMean, (heavy.bytes - light.bytes) / 4);
 
-  // Far apart: the largest for the smallest, as long as that is not too much.
+  // While the brokers are far apart, swap the largest replicas for the smallest, as long as that
+  // shifts no more than `wanted` bytes.
   let shifted = 0;
   for (const [at, out] of large.entries()) {
     const back = small[at];
@@ -189,7 +208,8 @@ function swap(
   }
   if (shifted > 0) return;
 
-  // Close: the one swap that comes nearest. Both lists are sorted, so one pass finds it.
+  // The brokers are close, so make the one swap that comes nearest to shifting `wanted` bytes. Both
+  // lists are sorted, so one pass finds it.
   const swaps: [Replica, Replica | undefined][] = [];
   let at = small.length - 1;
   for (const out of large) {
@@ -202,7 +222,10 @@ function swap(
   if (best !== undefined) carryOut(...best);
 }
 
-/** The replicas that can go to the target, or only the cheapest of them; the largest first. */
+/**
+ * The replicas of the source that can go to the target, the largest first. With `isFree`, only
+ * those whose move adds the least copying to the plan.
+ */
 function offerOf(layout: Layout, source: Broker, target: Broker, isFree: boolean): Replica[] {
   const all = source.movable.filter((replica) => layout.canMove(replica, target));
   if (!isFree) return largestFirst(all);

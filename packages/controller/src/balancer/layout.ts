@@ -11,23 +11,29 @@ import type { MoveReason } from '../parts/assignment.ts';
 import { leaderRank } from '../racks.ts';
 import type { RackPolicy } from '../racks.ts';
 
-/** Work that pauses often. It yields how many replicas and brokers it has looked at since. */
+/**
+ * A computation that pauses often. At each pause it yields how many replicas and brokers it has
+ * looked at since the previous one.
+ */
 export type Steps<Result = void> = Generator<number, Result, void>;
 
 export interface Broker {
   readonly id: BrokerId;
   /** A broker without a rack counts as its own rack. */
   readonly rack: string;
-  /** Undefined: not known, and taken to be large enough. */
+  /** The broker's last disk report. Without one, the disk is assumed to be large enough. */
   readonly disk: BrokerLoad | undefined;
-  /** The replicas that it has yet to copy. */
+  /** The number of replicas that the broker has yet to copy. */
   arrivals: number;
   arrivingBytes: number;
-  /** The following are as after the moves. */
+  /**
+   * The broker's number of replicas after the planned moves. `bytes` and `topics` include those
+   * moves too.
+   */
   replicas: number;
   bytes: number;
   readonly topics: Map<StoredTopic, number>;
-  /** The replicas that goals may take from it. */
+  /** The replicas that the planner may move away from this broker. */
   readonly movable: Replica[];
 }
 
@@ -36,42 +42,48 @@ export interface Partition {
   readonly racks: RackPolicy;
   readonly number: number;
   readonly bytes: number;
-  /** The brokers that have its records. */
+  /** The brokers that already have the partition's records, and so need not copy them. */
   readonly from: readonly BrokerId[];
-  /** Its replicas without this plan, once a running move is done. */
+  /** The replicas that the partition has without this plan, once any running move is done. */
   readonly current: readonly BrokerId[];
-  /** It is moving, has no leader, or was placed by hand: it only changes if a broker leaves. */
+  /**
+   * Whether the planner changes the partition only if one of its brokers leaves. That is so if it
+   * is moving, has no leader, or was placed by hand.
+   */
   readonly isFixed: boolean;
-  /** The preferred leader first. */
+  /** The planned replicas, the preferred leader first. */
   readonly replicas: Replica[];
-  /** Why it was changed first; undefined: it was not. */
+  /** The reason for the plan's first change to this partition; undefined if it is unchanged. */
   reason: MoveReason | undefined;
 }
 
 export interface Replica {
   readonly partition: Partition;
   broker: Broker;
-  /** Its index in `broker.movable`; -1: it is not there. */
+  /** The replica's index in `broker.movable`; -1 if the planner may not move it. */
   slot: number;
 }
 
-/** Shares of a disk. The distance between the first two keeps replicas from going back and forth. */
+/**
+ * Thresholds for the used share of a disk. The distance between `balanced` and `filling` keeps
+ * replicas from going back and forth.
+ */
 export const DISK_USE = {
   /** Balancing fills a disk up to here, and empties a filling one down to here. */
   balanced: 0.75,
-  /** Above this, a disk is filling up. */
+  /** Above this share, a disk counts as filling up, and the balancer moves replicas off it. */
   filling: 0.8,
   /** Replicas of brokers that leave may fill a disk up to here. */
   max: 0.9,
 } as const;
 
 export class Layout {
-  /** The brokers that can take replicas. Goals reorder this list. */
+  /** The brokers that can accept replicas. The planner sorts this list in place. */
   readonly serving: Broker[];
   readonly partitions: Partition[] = [];
   /** Calls of `move` so far. */
   moves = 0;
-  /** The replicas that brokers have yet to copy. */
+  /** The number of replicas that all brokers together have yet to copy. */
   copies = 0;
   #steps = 0;
 
@@ -101,7 +113,7 @@ export class Layout {
     return added;
   }
 
-  /** Lets the goals move it. */
+  /** Allows the planner to move the replica. */
   release(replica: Replica): void {
     this.#steps++;
     if (replica.slot < 0) replica.slot = replica.broker.movable.push(replica) - 1;
@@ -123,7 +135,10 @@ export class Layout {
     this.moves++;
   }
 
-  /** A partition whose replicas have all come back counts as unchanged, and keeps its preferred leader. */
+  /**
+   * Marks a partition as unchanged if the plan has moved all its replicas back to their brokers. It
+   * then keeps its preferred leader.
+   */
   forgetIfBack(partition: Partition): void {
     const { replicas, current, reason } = partition;
     if (reason === undefined || !replicas.every(({ broker }) => current.includes(broker.id)))
@@ -147,7 +162,10 @@ export class Layout {
     return this.neighbours(replica, target.rack) <= this.neighbours(replica, replica.broker.rack);
   }
 
-  /** The target may host it, and has room. Replicas that leave it may do so last, so they make none. */
+  /**
+   * Whether the target may host the replica, and has room for it. Replicas that are planned to
+   * leave the target free no room, because their moves may finish last.
+   */
   fits(replica: Replica, target: Broker, diskUse: number = DISK_USE.balanced): boolean {
     const { partition } = replica;
     this.#steps++;
@@ -160,7 +178,9 @@ export class Layout {
     return this.fits(replica, target) && this.keepsRacks(replica, target);
   }
 
-  /** The steps since the last call, with `more` that were taken outside this class. */
+  /**
+   * Returns the number of work steps since the last call, plus `more` steps that the caller took.
+   */
   steps(more = 0): number {
     const steps = this.#steps + more;
     this.#steps = 0;
@@ -179,7 +199,10 @@ export class Layout {
   }
 }
 
-/** The target lacks the partition, and the move respects `min.insync.racks`. */
+/**
+ * Whether the target has no replica of the partition yet, and moving this one there respects
+ * `min.insync.racks`.
+ */
 export function mayHost({ partition, broker: source }: Replica, target: Broker): boolean {
   const { replicas, racks } = partition;
   if (replicas.some(({ broker }) => broker === target)) return false;
@@ -199,9 +222,10 @@ export function leavesPreferredRack(
 }
 
 /**
- * The bytes that a broker can add until that share of its disk is used; negative if it is above. On a
- * disk that other programs have filled, like a laptop's, replicas may take half of what those leave. That
- * half grows with `diskUse`, so that the thresholds are apart there too.
+ * The bytes that a broker can add until the share `diskUse` of its disk is used; negative if more
+ * is used already. On a disk that other programs have filled, like a laptop's, replicas may take
+ * half of what those leave. That half grows with `diskUse`, so that the thresholds are apart there
+ * too.
  */
 export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
   if (disk === undefined) return Infinity;

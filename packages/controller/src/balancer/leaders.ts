@@ -1,8 +1,9 @@
 /**
- * The goal that evens out the preferred leaders. It only reorders replicas, so nothing is copied. The
- * broker with the most passes a leadership to one with at least two fewer. If they share no partition,
- * the brokers between them each pass one on. When no such chain is left, no order is more even.
- * A leadership stays within the best of the topic's preferred racks that has a replica.
+ * The planner's goal that evens out the preferred leaders. It only reorders replicas, so nothing is
+ * copied. The broker with the most leaderships passes one to a broker with at least two fewer. If
+ * the two share no partition, a chain of brokers between them each pass one on. When no such chain
+ * is left, no order is more even. A leadership stays within the best of the topic's preferred racks
+ * that has a replica.
  */
 import { defined } from '@relevo/base/assert';
 import type { StoredTopic } from '../image.ts';
@@ -12,14 +13,14 @@ import type { Tolerance } from './evening.ts';
 import { lowest } from './layout.ts';
 import type { Broker, Layout, Partition, Replica, Steps } from './layout.ts';
 
-/** How many partitions are compared for one change. */
+/** How many partitions are compared to choose the leadership that a broker passes on. */
 const SAMPLE = 32;
 
 interface Leader {
   readonly broker: Broker;
   count: number;
   readonly topics: Map<StoredTopic, number>;
-  /** The partitions that it can pass on, by the broker that would lead them. */
+  /** The partitions whose leadership this broker can pass on, by the broker that would get it. */
   readonly offers: Map<Leader, Set<Partition>>;
 }
 
@@ -46,7 +47,8 @@ export function* evenLeaders(
       else if (offer.delete(partition) && offer.size === 0) first.offers.delete(follower);
     }
   };
-  // Partitions that change anyway come first in the offers.
+  // Partitions that the plan changes anyway are counted first, so that their leaderships are the
+  // first to be passed on.
   for (const isChanged of [true, false]) {
     for (const partition of layout.partitions) {
       if (isChanged === (partition.reason !== undefined)) count(partition, 1);
@@ -63,7 +65,8 @@ export function* evenLeaders(
     partition.reason ??= 'balance';
   };
 
-  // They also even out the leaders of their topics, so that a new broker leads its share of each.
+  // Partitions that the plan changes anyway also even out the leaders within their topics, so that
+  // a new broker leads its share of each topic.
   for (const partition of layout.partitions) {
     yield 1;
     if (partition.reason === undefined || !mayReorder(partition)) continue;
@@ -87,14 +90,20 @@ export function* evenLeaders(
   }
 }
 
-/** The replicas that may be the preferred leader. The controller will put the first of them first. */
+/**
+ * The replicas that may be the preferred leader: those in the best preferred rack, or all if no
+ * rack is preferred. The controller will choose the first in this list.
+ */
 function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
   if (racks.preferred.length === 0) return replicas;
   const best = Math.min(...replicas.map(({ broker }) => leaderRank(broker.id, racks)));
   return replicas.filter(({ broker }) => leaderRank(broker.id, racks) === best);
 }
 
-/** The links of a shortest chain to a broker with fewer leaders, by breadth-first search. Empty: there is none. */
+/**
+ * Finds a shortest chain of leadership transfers from `source` to a broker with fewer leaders, by
+ * breadth-first search. The result is empty if there is none.
+ */
 function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader][]> {
   const chains = new Map<Leader, [Leader, Leader][]>([[source, []]]);
   for (const [from, chain] of chains) {
@@ -114,7 +123,10 @@ function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader
   return [];
 }
 
-/** A partition that changes anyway, of the topic whose leaders are most uneven between the two. */
+/**
+ * Chooses the partition whose leadership `from` passes to `to`. It prefers one that changes anyway,
+ * and then the topic whose leaders are most uneven between the two brokers.
+ */
 function bestOffer(from: Leader, to: Leader): Partition {
   const sample: Partition[] = [];
   for (const partition of from.offers.get(to) ?? []) if (sample.push(partition) === SAMPLE) break;

@@ -11,7 +11,10 @@ import { DISK_USE, roomOf } from './layout.ts';
 import { canCopy, emptiesBroker, isBalancers } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
 
-/** Limits the size of a log entry, and how many clients look for new leaders at once. */
+/**
+ * The most moves that start in one round. This limits the size of a log entry, and how many clients
+ * look for new leaders at once.
+ */
 const ROUND_MAX = 250;
 
 export interface RunningMove {
@@ -23,7 +26,7 @@ export interface RunningMove {
 
 export class MoveQueue {
   waiting: readonly PlannedMove[] = [];
-  /** The balancer's own, also those that an earlier controller started. */
+  /** The running moves that the balancer has started, also under an earlier controller. */
   readonly running: Map<string, RunningMove> = new Map();
 
   constructor(image: ClusterImage) {
@@ -51,7 +54,8 @@ export class MoveQueue {
   /** Takes the moves that can start now. Drops those that no longer fit the cluster: the next plan replaces them. */
   take(image: ClusterImage, load: ClusterLoad, perBroker: number): PlannedMove[] {
     const all = new Map<BrokerId, number>();
-    // Moves that empty a broker wait only for each other: those of a rebalance can take hours.
+    // Moves that empty a broker wait only for each other, so they are also counted separately. The
+    // moves of a rebalance can take hours.
     const urgent = new Map<BrokerId, number>();
     const occupy = (ids: readonly BrokerId[], isUrgent: boolean): void => {
       for (const busy of isUrgent ? [all, urgent] : [all]) {
@@ -62,7 +66,7 @@ export class MoveQueue {
       const targets = addingOf(state).filter(
         (id) => isEligible(image, id) && !state.isr.includes(id),
       );
-      // A move that waits for a broker does not keep others from starting.
+      // A move that waits for an absent broker occupies no slot, so other moves can start.
       if (targets.length === 0 || !canCopy(state)) continue;
       occupy([state.leader, ...targets], state.move !== undefined && emptiesBroker(state.move));
     }
@@ -88,7 +92,7 @@ export class MoveQueue {
   }
 }
 
-/** A user may have moved it since. */
+/** Whether the partition is still as the plan assumed. A user may have moved it since. */
 function isAsPlanned(state: PartitionImage, move: PlannedMove): boolean {
   const isFixed = state.placedByHand === true || state.move !== undefined;
   return targetOf(state).join() === move.from.join() && (emptiesBroker(move) || !isFixed);

@@ -33,18 +33,24 @@ import { evenLeaders } from './leaders.ts';
 import { evacuate, excessOf, relieveDisks, spreadOverRacks } from './repairs.ts';
 
 export interface Tolerances {
-  /** For replicas, and for leaders. */
+  /** How far the brokers' numbers of replicas, and of preferred leaders, may differ. */
   readonly count: Tolerance;
   readonly bytes: Tolerance;
 }
 
-/** What a rebalance achieves. Sizes are a little out of date, so it aims below 10 %. */
+/**
+ * The tolerances that a rebalance achieves. Reported sizes are a little out of date, so it aims for
+ * a difference in bytes below 10 %.
+ */
 export const EVEN: Tolerances = {
   count: { share: 0, least: 1 },
   bytes: { share: 0.09, least: 8 * 2 ** 20 },
 };
 
-/** Within these, the balancer starts no rebalance by itself: new topics and ordinary growth cause no moves. */
+/**
+ * Within these tolerances, the balancer starts no rebalance by itself: new topics and ordinary
+ * growth cause no moves.
+ */
 export const EVEN_ENOUGH: Tolerances = {
   count: { share: 0.2, least: 3 },
   bytes: { share: 0.3, least: 2 ** 30 },
@@ -55,13 +61,19 @@ const PASSES_MAX = 8;
 export interface PlanRequest {
   readonly image: ClusterImage;
   readonly load: ClusterLoad;
-  /** Default: Relevo's own. */
+  /** The defaults for topic settings. If absent, Relevo's built-in defaults apply. */
   readonly topicDefaults?: TopicSettings;
   readonly decommissioning: ReadonlySet<BrokerId>;
   readonly lost: ReadonlySet<BrokerId>;
-  /** False: lost brokers keep their replicas, and are only replaced as targets of the balancer's moves. */
+  /**
+   * Whether the replicas of lost brokers are rebuilt elsewhere. If not, lost brokers are only
+   * replaced as targets of the balancer's running moves.
+   */
   readonly rebuilds: boolean;
-  /** Undefined: only the replicas of goal 1 move. The other goals still choose their places. */
+  /**
+   * How uneven the brokers may stay. If undefined, only the replicas of decommissioned or lost
+   * brokers move, and the balancing goals just choose where they go.
+   */
   readonly tolerances: Tolerances | undefined;
 }
 
@@ -69,28 +81,34 @@ export interface PlannedMove {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly partition: number;
-  /** For a partition that is moving already: its present target. */
+  /** The replicas before the move. For a partition that is moving already, its present target. */
   readonly from: readonly BrokerId[];
   readonly to: readonly BrokerId[];
   readonly reason: MoveReason;
-  /** To copy, summed over the new replicas. */
+  /** The bytes to copy, summed over the new replicas. */
   readonly bytes: number;
 }
 
-/** Why replicas cannot leave a broker; with `racks`, they can, but end on fewer racks. */
+/**
+ * Why replicas cannot leave a broker. With the kind `racks` they can, but their partitions would
+ * then span fewer racks.
+ */
 export interface Obstacle {
   readonly brokerId: BrokerId;
   readonly kind: 'leader' | 'brokers' | 'minRacks' | 'room' | 'racks';
-  /** Names one partition, and says what to do. */
+  /** A message for the operator that names one affected partition, and says what to do. */
   readonly text: string;
 }
 
 export interface Plan {
-  /** The urgent ones first. */
+  /** The planned moves. Urgent ones come before those that only improve the balance. */
   readonly moves: readonly PlannedMove[];
-  /** At most one of each kind for a broker. */
+  /** Why brokers cannot be emptied: at most one obstacle of each kind per broker. */
   readonly obstacles: readonly Obstacle[];
-  /** What else stays as it is, and why. */
+  /**
+   * Messages for the operator about full disks and hand-placed partitions that the plan leaves as
+   * they are.
+   */
   readonly notes: readonly string[];
 }
 
@@ -125,11 +143,17 @@ export function* plan(request: PlanRequest): Steps<Plan> {
 export const isBalancers = ({ reason }: Move): boolean =>
   reason !== 'user' && reason !== 'replication-factor' && reason !== 'cancel';
 
-/** These moves go before those of a rebalance. */
+/**
+ * Whether the move takes a replica off a decommissioned or lost broker. Such moves go before those
+ * of a rebalance.
+ */
 export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>
   reason === 'decommission' || reason === 'lost-broker';
 
-/** New replicas copy from the leader. */
+/**
+ * Whether new replicas can be filled: the partition has a leader to copy from, or has never had one
+ * and so is empty.
+ */
 export const canCopy = (partition: PartitionImage): boolean =>
   partition.leader !== NO_BROKER || isNeverLed(partition);
 

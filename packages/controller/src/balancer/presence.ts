@@ -10,15 +10,19 @@ import { fullDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
 
 /**
- * More than one broker, and more than this share: probably the network or a whole zone has failed. They
- * will return, and rebuilding their replicas would overload the others.
+ * If more than one broker and more than this share of all brokers are absent, probably the network
+ * or a whole zone has failed. Those brokers will return, and rebuilding their replicas would
+ * overload the remaining ones.
  */
 const MANY_SHARE = 0.25;
 
 export interface Absences {
-  /** Away for the delay. */
+  /** Brokers that have been away for at least `balancer.lost.broker.delay.ms`. */
   readonly lost: readonly BrokerId[];
-  /** Expected back. Brokers that are being decommissioned are in neither list. */
+  /**
+   * Absent brokers that are still expected back. Brokers that are being decommissioned count as
+   * neither away nor lost.
+   */
   readonly away: readonly BrokerId[];
   readonly areMany: boolean;
 }
@@ -52,12 +56,15 @@ export class Presence {
     }
   }
 
-  /** Includes those that moves are adding or removing. */
+  /** The number of replicas on the broker, including those that moves are adding or removing. */
   replicasOn(id: BrokerId): number {
     return this.#replicas.get(id) ?? 0;
   }
 
-  /** Call it regularly: while many are away, their delays start again. */
+  /**
+   * Returns which brokers are away, and which have been away for `delayMs` and so are lost. Call it
+   * regularly: while many brokers are absent, each call restarts their delays.
+   */
   absences(image: ClusterImage, delayMs: number, nowMs: number): Absences {
     const members = [...image.brokers.keys()]
       .filter((id) => !image.decommissioning.has(id))

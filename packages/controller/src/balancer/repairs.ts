@@ -1,4 +1,7 @@
-/** The goals that take replicas from where they must not be: brokers that leave, shared racks, filling disks. */
+/**
+ * The planner's goals that move replicas away from where they must not be: brokers that leave,
+ * shared racks, filling disks.
+ */
 import type { MoveReason } from '../parts/assignment.ts';
 import { DISK_USE, costOf, leavesPreferredRack, lowest, roomOf } from './layout.ts';
 import type { Broker, Layout, Replica, Steps } from './layout.ts';
@@ -37,7 +40,10 @@ export function* spreadOverRacks(layout: Layout): Steps {
   }
 }
 
-/** The bytes that must leave the broker, so that no more than that share of its disk is used. */
+/**
+ * The bytes that must leave the broker, so that no more than the share `diskUse` of its disk is
+ * used.
+ */
 export const excessOf = ({ bytes, disk }: Broker, diskUse: number): number =>
   bytes - (disk?.logBytes ?? 0) - roomOf(disk, diskUse);
 

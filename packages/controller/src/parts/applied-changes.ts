@@ -14,7 +14,7 @@ export interface AppliedChange {
 }
 
 export interface AppliedChangesState {
-  /** Oldest first. */
+  /** The ids of the latest changes of users, rights and quotas, oldest first. */
   readonly appliedChanges: readonly string[];
 }
 

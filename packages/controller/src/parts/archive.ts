@@ -6,23 +6,30 @@ import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 export interface ArchiveState {
-  /** Undefined until a controller has reached a store. */
+  /**
+   * The state of the cluster's archive; undefined until a controller has reached an object store.
+   */
   readonly archive: ArchiveChange | undefined;
-  /** By id, oldest first. */
+  /** The restore points by id, oldest first. */
   readonly points: ReadonlyMap<string, PointChange>;
-  /** By topic and partition. They are not in the topics, so that an upload does not look like a change of one. */
+  /**
+   * The pointers to the uploaded records, by topic and partition. They are kept outside the topics,
+   * so that an upload does not look like a change of a topic.
+   */
   readonly pointers: ReadonlyMap<Uuid, ReadonlyMap<number, ArchivePointer>>;
 }
 
 export interface ArchiveChange {
   readonly kind: 'archiveChange';
-  /** The only folder of the store in which this cluster writes and deletes records. */
+  /** The only folder of the object store in which this cluster writes and deletes records. */
   readonly generation: string;
-  /** Counts the garbage collections. */
+  /** Counts the garbage collections in the object store. */
   readonly round: number;
-  /** The wall time at which the round began. */
+  /** The wall time at which the current round of garbage collection began. */
   readonly roundMs: number;
-  /** The id of a point; empty: the cluster was not restored. */
+  /**
+   * The id of the restore point that the cluster was restored from; empty if it was not restored.
+   */
   readonly restoredFrom: string;
   /** Committed offsets do not expire before this wall time. */
   readonly pausedUntilMs: number;
@@ -33,7 +40,10 @@ export interface PointChange {
   readonly id: string;
   readonly timeMs: number;
   readonly isRequested: boolean;
-  /** A `PointHead`. A copy of it is published in the store once this record is committed. */
+  /**
+   * Where the restore point's `PointHead` is in the object store. A copy of the head is published
+   * there once this record is committed.
+   */
   readonly head: Extent | undefined;
   readonly removed: boolean;
 }
@@ -42,7 +52,7 @@ export interface PointerChange {
   readonly kind: 'pointerChange';
   readonly topicId: Uuid;
   readonly partition: number;
-  /** Undefined: as `NO_POINTER`. */
+  /** The new pointer to the partition's uploaded records. Undefined means `NO_POINTER`. */
   readonly pointer: ArchivePointer | undefined;
 }
 
@@ -54,19 +64,28 @@ interface Extent {
 }
 
 export interface ArchivePointer {
-  /** Rises by one with each change. */
+  /** The version of the pointer, which rises by one with each change. */
   readonly version: number;
-  /** Undefined: no records are uploaded. */
+  /** Where the list of uploaded records is in the object store; undefined if none are uploaded. */
   readonly manifest: Extent | undefined;
-  /** What the manifest lists below this offset is deleted. */
+  /**
+   * The start of the uploaded records. Those that the manifest lists below this offset count as
+   * deleted.
+   */
   readonly startOffset: number;
   readonly endOffset: number;
   /** The leader epoch of the last uploaded batch. */
   readonly lastEpoch: number;
   readonly bytes: number;
-  /** The uploaded records are part of the log, and replicas need not have them. Otherwise they are only a backup. */
+  /**
+   * If true, the uploaded records are part of the log, and replicas need not have them. Otherwise
+   * they are only a backup.
+   */
   readonly isTiered: boolean;
-  /** After a restore: what a leader must fill its log with. It is removed when that is committed. */
+  /**
+   * After a restore, locates the data in the object store that a leader must fill its log with. It
+   * is cleared when those records are committed.
+   */
   readonly seed: Extent | undefined;
   /** Retention deletes nothing before this wall time. */
   readonly pausedUntilMs: number;
@@ -89,7 +108,7 @@ export const NO_POINTER: ArchivePointer = {
 export const pointerOf = (state: ArchiveState, topicId: Uuid, partition: number): ArchivePointer =>
   state.pointers.get(topicId)?.get(partition) ?? NO_POINTER;
 
-/** Whether the store may have the only copy of some records. */
+/** Whether the object store may have the only copy of some records. */
 export const hasRemotePart = ({ isTiered, manifest }: ArchivePointer): boolean =>
   isTiered && manifest !== undefined;
 

@@ -10,7 +10,7 @@ export interface Assignment {
    * replicas that will be removed.
    */
   readonly replicas: readonly BrokerId[];
-  /** Needs metadata.version 8. */
+  /** The running reassignment, if there is one. Needs metadata.version 8. */
   readonly move?: Move | undefined;
   /** A user has chosen the brokers, so the balancer leaves them. Needs metadata.version 8. */
   readonly placedByHand?: boolean | undefined;
@@ -22,9 +22,9 @@ export interface Move {
   /** The replicas after the move, the preferred leader first. */
   readonly to: readonly BrokerId[];
   readonly reason: MoveReason;
-  /** 0: no limit. */
+  /** The maximum copy rate of the move; 0 means no limit. */
   readonly bytesPerSecond: number;
-  /** Moves with the same id share their limit. Empty without a limit. */
+  /** Moves with the same id share their rate limit. Empty if the move has no limit. */
   readonly limitId: string;
 }
 
@@ -36,14 +36,17 @@ const MOVE_REASONS = [
   'disk',
   'decommission',
   'lost-broker',
-  // Needs metadata.version 12.
+  // A move back to the old replicas, after a cancel. Needs metadata.version 12.
   'cancel',
 ] as const;
 
-/** Only with `user` has a user chosen the brokers. */
+/** Why a partition moves. Only `user` means that a user has chosen the brokers. */
 export type MoveReason = (typeof MOVE_REASONS)[number];
 
-/** Leaves out what is not set, so that equal assignments have equal hashes and bytes. */
+/**
+ * Copies an assignment without the fields that are not set, so that equal assignments have equal
+ * hashes and bytes.
+ */
 export const assignmentOf = ({ replicas, move, placedByHand }: Assignment): Assignment => ({
   replicas,
   ...(move !== undefined && { move }),

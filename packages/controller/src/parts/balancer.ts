@@ -6,7 +6,10 @@ import type { BrokersState } from './brokers.ts';
 import { validateMembers, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
-/** A directory that is older than these can register again, as a broker without replicas. */
+/**
+ * How many data directories of decommissioned brokers are remembered. An older one can register
+ * again, as a broker without replicas.
+ */
 const RETIRED_MAX = 1000;
 
 const REBALANCES = ['none', 'automatic', 'requested'] as const;
@@ -24,7 +27,7 @@ export interface BalancerImage {
   readonly isAutoByDefault: boolean;
   /** The rebalance that is running: started by mode `auto`, or by a user. */
   readonly rebalance: (typeof REBALANCES)[number];
-  /** Shared by its moves. 0: no limit. */
+  /** The limit on the copy rate that all moves of the rebalance share; 0 means no limit. */
   readonly bytesPerSecond: number;
   /** Brokers that have been away for `balancer.lost.broker.delay.ms`. */
   readonly lost: readonly BrokerId[];

@@ -9,17 +9,20 @@ import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 export const ALL_BROKERS: BrokerId = NO_BROKER;
 
 export interface BrokerSettingsState {
-  /** By broker or `ALL_BROKERS`, and by name, as text. A broker without settings has no entry. */
+  /**
+   * The settings that were changed at run time, as text, by broker or `ALL_BROKERS` and then by
+   * name. A broker without settings has no entry.
+   */
   readonly brokerSettings: ReadonlyMap<BrokerId, ReadonlyMap<string, string>>;
 }
 
-/** Needs metadata.version 8. */
+/** Sets or removes one setting of a node, or of all nodes. Needs metadata.version 8. */
 export interface BrokerSettingRecord {
   readonly kind: 'brokerSetting';
-  /** Or `ALL_BROKERS`. */
+  /** The node that the setting is for, or `ALL_BROKERS`. */
   readonly brokerId: BrokerId;
   readonly name: string;
-  /** Undefined: the value is removed. */
+  /** The new value; undefined removes the setting. */
   readonly value: string | undefined;
 }
 

@@ -22,7 +22,7 @@ export interface BrokerImage {
   readonly directoryId: string;
   readonly clientAddress: string;
   readonly peerAddress: string;
-  /** Empty if not set. */
+  /** The broker's `broker.rack`; empty if not set. */
   readonly rack: string;
   readonly listeners: readonly ListenerAddress[];
   /**
@@ -30,7 +30,10 @@ export interface BrokerImage {
    * yet, or if it was the last member.
    */
   readonly fenced: boolean;
-  /** It still serves, but gets no new leaderships and joins no in-sync sets. */
+  /**
+   * A broker that is shutting down still serves, but gets no new leaderships and joins no in-sync
+   * sets.
+   */
   readonly shuttingDown: boolean;
 }
 
@@ -38,7 +41,7 @@ export interface BrokerImage {
 export interface ListenerAddress {
   /** The listener's name, which is the same on all brokers. */
   readonly listener: string;
-  /** host:port. */
+  /** The advertised address, as host:port. */
   readonly address: string;
 }
 
@@ -49,15 +52,15 @@ export interface BrokerRegistrationRecord {
   readonly kind: 'brokerRegistration';
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
-  /** Changes at each start of the process. */
+  /** Identifies one run of the broker's process: it changes at each start. */
   readonly incarnationId: string;
   /** The id of the data directory. A wiped or replaced disk has another one. */
   readonly directoryId: string;
   /** host:port of the first listener. */
   readonly clientAddress: string;
-  /** host:port. */
+  /** The address at which other nodes reach the broker, as host:port. */
   readonly peerAddress: string;
-  /** Empty if not set. */
+  /** The broker's `broker.rack`; empty if not set. */
   readonly rack: string;
   readonly listeners: readonly ListenerAddress[];
 }

@@ -4,7 +4,10 @@ import type { Draft } from './part.ts';
 
 type Key = string | number;
 
-/** No bucket is empty, so equal contents have equal buckets. */
+/**
+ * A map that is split into buckets by the hash of the key. No bucket is empty, so equal contents
+ * have equal buckets.
+ */
 export type Buckets<K extends Key, Value> = ReadonlyMap<number, ReadonlyMap<K, Value>>;
 
 const BUCKETS = 251;
@@ -12,11 +15,11 @@ const BUCKETS = 251;
 export const valueIn = <K extends Key, Value>(map: Buckets<K, Value>, key: K): Value | undefined =>
   map.get(bucketOf(key))?.get(key);
 
-/** The entries come in the order of their keys. */
+/** All entries of a bucketed map, sorted by key. */
 export const entriesIn = <K extends Key, Value>(map: Buckets<K, Value>): [K, Value][] =>
   sortedByKey([...map.values()].flatMap((bucket) => [...bucket]));
 
-/** An undefined value removes the key. */
+/** Returns the map with `key` set to `value`, or without the key if `value` is undefined. */
 export function withValue<K extends Key, Value>(
   { writable }: Pick<Draft<unknown>, 'writable'>,
   map: Buckets<K, Value>,

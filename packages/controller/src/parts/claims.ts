@@ -1,23 +1,29 @@
-/** What the latest admin changes were about. `../claims.ts` has the rules. Needs metadata.version 12. */
+/**
+ * The claims (optimistic locks) of the latest admin changes. `../claims.ts` has the rules. Needs
+ * metadata.version 12.
+ */
 import { assert } from '@relevo/base/assert';
 import { COUNTER_MAX, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
-/** Twice the number of topics that one Kafka request can create. */
+/**
+ * How many claims (optimistic locks of admin changes) the image remembers: twice the number of
+ * topics that one Kafka request can create.
+ */
 export const CLAIMS_KEPT = 10_000;
 
 export interface ChangeClaim {
   readonly kind: 'changeClaim';
-  /** Counts the changes. All claims of one change have the same. */
+  /** The sequence number of the admin change. All claims of one change have the same number. */
   readonly sequence: number;
   readonly subject: string;
   readonly digest: number;
 }
 
 export interface ClaimsState {
-  /** The last claim of each subject, oldest first. */
+  /** The last claim (optimistic lock of an admin change) on each subject, oldest first. */
   readonly claims: ReadonlyMap<string, ChangeClaim>;
-  /** The highest sequence number; 0: there is no claim. */
+  /** The sequence number of the latest admin change's claim; 0 if there is none. */
   readonly lastClaim: number;
 }
 

@@ -9,23 +9,26 @@ import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 const LEVEL_MAX = 1_000_000;
 
 export interface ClusterState {
-  /** Undefined until the first active controller has set it. */
+  /** The cluster's id; undefined until the first active controller has set it. */
   readonly clusterId: string | undefined;
   /** The finalized feature levels; see `features.ts`. */
   readonly features: FeatureLevels;
-  /** The cluster was created with undo, so it keeps deleted topics unless a setting says otherwise. */
+  /**
+   * Whether deleted topics are kept for a restore unless a setting says otherwise. True if the
+   * cluster was created at a feature level that supports this.
+   */
   readonly hasUndoByDefault: boolean;
 }
 
 export type ClusterRecord = ClusterIdentityRecord | FeatureLevelRecord | UndoDefaultRecord;
 
-/** See `ClusterState.hasUndoByDefault`. */
+/** Sets whether deleted topics are kept by default; see `ClusterState.hasUndoByDefault`. */
 export interface UndoDefaultRecord {
   readonly kind: 'undoDefault';
   readonly isOn: boolean;
 }
 
-/** The first record of the log, from the first active controller. */
+/** Sets the cluster id. The first active controller writes it as the first record of the log. */
 export interface ClusterIdentityRecord {
   readonly kind: 'clusterIdentity';
   readonly clusterId: string;
@@ -35,7 +38,7 @@ export interface ClusterIdentityRecord {
 export interface FeatureLevelRecord {
   readonly kind: 'featureLevel';
   readonly name: string;
-  /** Higher than before; from 1. */
+  /** The feature's new level: at least 1, and higher than its previous one. */
   readonly level: number;
 }
 

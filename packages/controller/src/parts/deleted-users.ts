@@ -5,23 +5,29 @@
 import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
-/** Coordinators act on a deletion within a second, so the oldest ones can be forgotten. */
+/**
+ * How many deleted users are remembered. Coordinators act on a deletion within a second, so the
+ * oldest ones can be forgotten.
+ */
 const KEPT = 50_000;
 const NAME_MAX = 1024;
 
 export interface UserDeletion {
   readonly kind: 'userDeletion';
   readonly user: string;
-  /** Greater than that of every earlier deletion. The controller sets it. */
+  /**
+   * The new epoch of the user's name, greater than that of every earlier deletion. The controller
+   * sets it.
+   */
   readonly epoch: number;
 }
 
 export interface DeletedUsersState {
-  /** The epoch of each name, oldest first. */
+  /** The names of deleted users, each with the epoch of its last deletion, oldest first. */
   readonly deletedUsers: ReadonlyMap<string, number>;
 }
 
-/** 0: no user of this name was deleted. */
+/** The epoch of a user name, which rises when a user of that name is deleted; 0 if none was. */
 export const userEpoch = ({ deletedUsers }: DeletedUsersState, user: string): number =>
   deletedUsers.get(user) ?? 0;
 

@@ -4,13 +4,19 @@ import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
-/** The coordinators have the same limit. */
+/** The maximum length of a group id. The coordinators have the same limit. */
 const GROUP_ID_MAX = 1024;
 
 export interface GroupsState {
-  /** By group and name, as text; see `group-config.ts`. A group without settings has no entry. */
+  /**
+   * The settings of groups as text, by group and then by name; see `group-config.ts`. A group
+   * without settings has no entry.
+   */
   readonly groupSettings: ReadonlyMap<string, ReadonlyMap<string, string>>;
-  /** By group: who has set its dead-letter topic. Dead letters are written with these rights. */
+  /**
+   * For each group, the user who set its dead-letter topic. Dead letters are written with that
+   * user's rights.
+   */
   readonly deadLetterOwners: ReadonlyMap<string, Actor>;
 }
 
@@ -19,7 +25,7 @@ export type GroupRecord = GroupSettingRecord | DeadLetterOwner;
 interface DeadLetterOwner {
   readonly kind: 'deadLetterOwner';
   readonly groupId: string;
-  /** Undefined: nobody is known. */
+  /** The user who set the group's dead-letter topic; undefined if nobody is known. */
   readonly owner: Actor | undefined;
 }
 
@@ -27,7 +33,7 @@ export interface GroupSettingRecord {
   readonly kind: 'groupSetting';
   readonly groupId: string;
   readonly name: string;
-  /** Undefined: reset to the default. */
+  /** The new value; undefined resets the setting to its default. */
   readonly value: string | undefined;
 }
 

@@ -7,9 +7,12 @@
 import type { BrokerId } from '@relevo/base/ids';
 
 const REPLICAS_MAX = 10_000;
-/** For ids, names and addresses. */
+/** The maximum length of ids, names and addresses, in characters. */
 const TEXT_MAX = 512;
-/** Leaves room for the counters to grow. */
+/**
+ * The highest counter value, such as a broker epoch, that a record may have. It leaves room for the
+ * counter to grow.
+ */
 export const COUNTER_MAX: number = Number.MAX_SAFE_INTEGER - 2 ** 32;
 
 export function validateText(
@@ -30,7 +33,9 @@ export function validateMembers(ids: readonly BrokerId[], least: number): string
   return hasDuplicates(ids) ? 'a broker appears twice in a list of replicas' : undefined;
 }
 
-/** Lists of replicas are usually short, so this avoids a set for them. */
+/**
+ * Whether an id occurs twice. Lists of replicas are usually short, and then no set is allocated.
+ */
 const hasDuplicates = (ids: readonly BrokerId[]): boolean =>
   ids.length > 16
     ? new Set(ids).size < ids.length

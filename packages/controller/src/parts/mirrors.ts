@@ -16,7 +16,10 @@ import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 export interface MirrorsState {
   readonly mirrors: ReadonlyMap<string, MirrorEntry>;
-  /** An entry outlives its topic, so that the mirror does not create a deleted topic again. */
+  /**
+   * The topics of all mirrors, by id. An entry outlives its topic, so that the mirror does not
+   * create a deleted topic again.
+   */
   readonly mirroredTopics: ReadonlyMap<Uuid, MirroredTopic>;
   readonly mirrorCheckpoints: ReadonlyMap<Uuid, ReadonlyMap<number, MirrorCheckpoint>>;
 }
@@ -24,13 +27,19 @@ export interface MirrorsState {
 export interface MirrorEntry {
   readonly kind: 'mirrorEntry';
   readonly name: string;
-  /** Each change by an administrator has a new id. It fences all that was decided before. */
+  /**
+   * The id of the last change by an administrator. A new id fences all requests that were based on
+   * an earlier one.
+   */
   readonly changeId: string;
   readonly sourceClusterId: string;
   /** This is an encoded `MirrorDefinition`, with the credentials. */
   readonly definition: Uint8Array;
   readonly isPaused: boolean;
-  /** All its topics were promoted at once, so it takes no new ones until it is altered. */
+  /**
+   * Whether the mirror adds no new topics. That is so after all its topics were promoted at once,
+   * until it is altered.
+   */
   readonly isClosed: boolean;
   readonly removed: boolean;
 }
@@ -41,15 +50,18 @@ export type MirrorPhase = (typeof PHASES)[number];
 export interface MirroredTopic {
   readonly kind: 'mirroredTopic';
   readonly topicId: Uuid;
-  /** It is empty if the mirror has deleted the topic, which must be sealed if it is ever restored. */
+  /**
+   * The name of the topic's mirror. Empty if the mirror has deleted the topic, which must then be
+   * sealed if it is ever restored.
+   */
   readonly mirror: string;
   /** The topic has this name at the source. */
   readonly name: string;
   readonly sourceTopicId: string;
   readonly phase: MirrorPhase;
-  /** While it is promoting, the source's partitions must end here. */
+  /** During a promotion, the offset at which each partition of the source must end. */
   readonly ends: readonly number[];
-  /** Why its last promotion was cancelled. */
+  /** Why the topic's last promotion was cancelled. */
   readonly problem: string;
   readonly removed: boolean;
 }
@@ -61,31 +73,46 @@ export interface MirroredPartition {
   readonly checkpoint: MirrorCheckpoint | undefined;
 }
 
-/** A checkpoint changes seldom: the position of the copy is the end of its log. Unknown offsets and times are -1. */
+/**
+ * What the leaders of a mirrored partition must remember about its source. It seldom changes,
+ * because the position of the copy is just the end of its log. Unknown offsets and times are -1.
+ */
 export interface MirrorCheckpoint {
-  /** It rises by one with each change. */
+  /** The version of the checkpoint, which rises by one with each change. */
   readonly version: number;
-  /** Nothing below it is fetched: the source's log started here when the copy began, or at the last gap. */
+  /**
+   * The lowest offset that the mirror fetches: the start of the source's log when the copy began,
+   * or when it last skipped deleted records.
+   */
   readonly startOffset: number;
   /** The source has deleted this many offsets before they were read. */
   readonly skipped: number;
   /** The source's leader epochs of the last records. An entry is committed before its records are appended. */
   readonly epochs: readonly { readonly epoch: number; readonly startOffset: number }[];
-  /** At this wall time the copy was empty, or had all records. */
+  /** A wall time at which the mirrored partition was empty, or had all records of the source. */
   readonly caughtUpMs: number;
   /** Until this wall time, the source keeps each tombstone and marker that the copy needs. */
   readonly tombstonesUntilMs: number;
   readonly sourceEndOffset: number;
   readonly sourceSeenMs: number;
-  /** It is empty unless the copy has stopped. */
+  /** Why the mirror has stopped copying this partition; empty if it has not. */
   readonly stopReason: string;
-  /** It has stopped only because the source has deleted unread records, so it can go on if that is allowed. */
+  /**
+   * Whether copying has stopped only because the source deleted unread records. It can then go on
+   * if skipping them is allowed.
+   */
   readonly isAtGap: boolean;
-  /** The source's records end here for good. */
+  /**
+   * The offset at which the records from the source end for good; -1 until a promotion or failover
+   * fixes it.
+   */
   readonly finalOffset: number;
-  /** These transactions were open at `finalOffset`. */
+  /** The transactions that were open at `finalOffset`, and are therefore aborted. */
   readonly aborted: readonly { readonly producerId: number; readonly firstOffset: number }[];
-  /** Their abort markers are committed. */
+  /**
+   * Whether the partition is ready for promotion: the abort markers for all transactions in
+   * `aborted` are committed.
+   */
   readonly isSealed: boolean;
 }
 
@@ -117,7 +144,10 @@ export const topicsOfMirror = (state: MirrorsState, name: string): MirroredTopic
 export const followsSource = ({ phase }: MirroredTopic): boolean =>
   phase === 'mirroring' || phase === 'promoting';
 
-/** Returns the entry of a topic that clients may not write to. */
+/**
+ * Returns the topic's mirror entry if it is mirrored and not yet promoted, so that clients may not
+ * write to it.
+ */
 export function readOnlyTopic(state: MirrorsState, id: Uuid): MirroredTopic | undefined {
   const topic = state.mirroredTopics.get(id);
   return topic?.phase === 'promoted' ? undefined : topic;
@@ -187,7 +217,7 @@ export const MIRROR_RECORDS: RecordDefinitions<MirrorRecord, Draft<MirrorsState>
   },
 };
 
-/** A purged topic keeps its entry only if it belongs to a mirror. */
+/** Removes the mirror entry of a purged topic, unless the topic still belongs to a mirror. */
 export function dropDetached(topicId: Uuid, draft: Draft<MirrorsState>): void {
   if (draft.state.mirroredTopics.get(topicId)?.mirror === '') removeEntry(topicId, draft);
 }

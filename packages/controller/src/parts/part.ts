@@ -33,7 +33,10 @@ export interface RecordDefinition<Record, Target> {
 
 /** The next image, while records are applied to it. */
 export interface Draft<State> {
-  /** Assign to its fields. Their values are shared with older images, and must not be modified. */
+  /**
+   * The next image's fields. Assign new values to them: the present values are shared with older
+   * images, and must not be modified.
+   */
   readonly state: { -readonly [Field in keyof State]: State[Field] };
   /** A copy of the map that may be modified. A map is copied only once per draft. */
   readonly writable: <Key, Value>(map: ReadonlyMap<Key, Value>) => Map<Key, Value>;

@@ -54,10 +54,10 @@ export type PartitionRecord =
 export interface PartitionCreationRecord extends Assignment {
   readonly kind: 'partitionCreation';
   readonly topicId: Uuid;
-  /** Starts at 0, without gaps. */
+  /** The partition's number. Numbers start at 0, and have no gaps. */
   readonly partition: number;
   readonly isr: readonly BrokerId[];
-  /** See `PartitionImage`; empty for a new partition. */
+  /** The eligible leader replicas (see `PartitionImage`); empty for a new partition. */
   readonly elr: readonly BrokerId[];
   readonly offline: readonly BrokerId[];
   /** `NO_BROKER` if no leader could be elected. */
@@ -78,17 +78,17 @@ export interface PartitionsCreationRecord {
   /** Number of the first partition. The others follow without gaps. */
   readonly first: number;
   /**
-   * The replicas of each partition, the preferred leader first. All partitions have the same
-   * number.
+   * The replicas of each partition, the preferred leader first. All partitions have the same number
+   * of replicas.
    */
   readonly replicas: readonly (readonly BrokerId[])[];
-  /** See `Assignment`. */
+  /** Whether a user has chosen the brokers, so that the balancer leaves the replicas there. */
   readonly placedByHand?: boolean | undefined;
 }
 
 /**
- * Undefined fields do not change. Each change increments the partition epoch. If it sets a leader
- * (or `NO_BROKER`), it also increments the leader epoch.
+ * Changes a partition; undefined fields stay as they are. Each change increments the partition
+ * epoch. If it sets a leader (or `NO_BROKER`), it also increments the leader epoch.
  */
 export interface PartitionChangeRecord {
   readonly kind: 'partitionChange';
@@ -100,7 +100,7 @@ export interface PartitionChangeRecord {
   readonly offline: readonly BrokerId[] | undefined;
   /** Replaces the replicas, the move and `placedByHand`. Needs metadata.version 8. */
   readonly assignment?: Assignment | undefined;
-  /** With a leader: how much the leader epoch grows. Default: 1. */
+  /** How much the leader epoch grows if `leader` is set. Default: 1. */
   readonly epochStep?: number | undefined;
   /**
    * The new leader was not in sync, or crashed with unsynced records: acknowledged records may be
@@ -260,8 +260,8 @@ export const neverLed = (replicas: readonly BrokerId[]): PartitionImage => ({
 });
 
 /**
- * Asserts that the leader is in the in-sync set, registered and not fenced, and that the in-sync set
- * is a subset of the replicas.
+ * Stores a partition's new state in the draft. Asserts that the leader is in the in-sync set,
+ * registered and not fenced, and that the in-sync set is a subset of the replicas.
  */
 function setPartition(
   { brokers }: BrokersState,

@@ -15,7 +15,7 @@ import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 export const SUBJECT_LENGTH_MAX = 1024;
 /** Stands for the name of a subject in the settings that all subjects inherit. */
 export const ALL_SUBJECTS = '';
-/** What each schema, version and setting counts besides its texts. */
+/** The fixed overhead that each schema, version and setting adds to the size of the registry. */
 const ENTRY_SIZE = 100;
 
 export interface SchemaReference {
@@ -26,12 +26,15 @@ export interface SchemaReference {
 
 export interface StoredSchema {
   readonly id: number;
-  /** It is the digest, unless the schema was imported with another one. */
+  /** The schema's GUID. It equals `digest`, unless the schema was imported with another GUID. */
   readonly guid: string;
-  /** A hash of the fields below, and of the digests of the references. */
+  /**
+   * A hash of the schema's type, text, references, metadata and rule set, and of the digests of the
+   * referenced schemas.
+   */
   readonly digest: string;
   readonly type: string;
-  /** Empty: the schema is erased. */
+  /** The schema's source text; empty once its last version has been deleted permanently. */
   readonly text: string;
   readonly references: readonly SchemaReference[];
   readonly metadata: string;
@@ -47,7 +50,7 @@ export interface SchemaVersion {
   readonly subject: string;
   readonly version: number;
   readonly id: number;
-  /** It is soft-deleted. */
+  /** Whether the version is soft-deleted. */
   readonly deleted: boolean;
   readonly removed: boolean;
 }
@@ -56,7 +59,7 @@ export interface SubjectSetting {
   readonly kind: 'subjectSetting';
   readonly subject: string;
   readonly name: string;
-  /** Empty: the setting is inherited. */
+  /** The new value. If it is empty, the subject inherits the setting. */
   readonly value: string;
 }
 
@@ -78,11 +81,11 @@ export interface SchemasState {
   readonly schemas: Buckets<number, SchemaEntry>;
   readonly subjects: Nested<string, number, SchemaVersion>;
   readonly subjectSettings: Nested<string, string, SubjectSetting>;
-  /** The ids that have a GUID or digest. An import can give one schema several. */
+  /** The schema ids for each GUID and each digest. An import can give one schema several ids. */
   readonly schemasByGuid: Nested<string, number, true>;
-  /** The versions that point at an id. */
+  /** For each schema id, the subject versions that use it. */
   readonly schemaUses: Nested<number, string, SchemaVersion>;
-  /** The sum of `sizeOf` over all that is stored. */
+  /** The sum of `sizeOf` over all stored schemas, versions and settings. */
   readonly registrySize: number;
 }
 
@@ -161,7 +164,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
   },
 };
 
-/** The size in characters. */
+/** What a schema, version or setting adds to the size of the registry, in characters. */
 export function sizeOf(record: StoredSchema | { readonly subject: string } | undefined): number {
   if (record === undefined) return 0;
   if ('subject' in record) return ENTRY_SIZE + record.subject.length;

@@ -9,10 +9,10 @@ import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, PlainFields, RecordDefinitions } from './part.ts';
 
-/** As for the ids of groups. */
+/** The maximum length of a user, principal or resource name; the same as for group ids. */
 const NAME_MAX = 1024;
 
-/** Kafka's tools may set the last one. It has no effect. */
+/** The kinds of quota. Kafka's tools may set `request_percentage`, but it has no effect. */
 export const QUOTA_NAMES = [
   'producer_byte_rate',
   'consumer_byte_rate',
@@ -37,7 +37,10 @@ export interface RoleMember {
   readonly user: string;
 }
 
-/** Undefined: not part of the entity. Empty: each that has no quota of its own. */
+/**
+ * Whom a quota applies to. An undefined field is not part of the entity. An empty one stands for
+ * each user, client id or address that has no quota of its own.
+ */
 export interface QuotaEntity {
   readonly user: string | undefined;
   readonly clientId: string | undefined;
@@ -46,13 +49,16 @@ export interface QuotaEntity {
 
 export interface Quota extends QuotaEntity {
   readonly name: QuotaName;
-  /** Per second, as a decimal number. */
+  /** The allowed amount per second, as a decimal number. */
   readonly rate: string;
 }
 
 type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean };
 
-/** `mirror` has copied the rule, and may remove it. A client that adds the same rule takes it over. */
+/**
+ * A record that adds or removes an ACL. If `mirror` is set, that mirror has copied the ACL, and may
+ * remove it. A client that adds the same ACL takes it over.
+ */
 export type AccessRule = Put<'accessRule', Acl> & { readonly mirror?: string | undefined };
 
 export type SecurityRecord =
@@ -65,11 +71,11 @@ export type SecurityRecord =
 export type SecurityChange = SecurityRecord | UserDeletion;
 
 export interface SecurityState {
-  /** By `credentialKey`. */
+  /** The SCRAM credentials of all users, by `credentialKey`. */
   readonly credentials: ReadonlyMap<string, Put<'userCredential', Credential>>;
   readonly acls: ReadonlyMap<string, AccessRule>;
   readonly roleMembers: ReadonlyMap<string, Put<'roleMember', RoleMember>>;
-  /** By `quotaKey`. */
+  /** The client quotas, by `quotaKey`. */
   readonly quotas: ReadonlyMap<string, Put<'clientQuota', Quota>>;
 }
 
@@ -152,7 +158,10 @@ export const SECURITY_RECORDS: RecordDefinitions<SecurityRecord, Draft<SecurityS
 export const isSecurityRecord = (record: { readonly kind: string }): record is SecurityChange =>
   record.kind in SECURITY_RECORDS || record.kind === 'userDeletion';
 
-/** Throws a RangeError that lists the valid words. */
+/**
+ * Checks the action and resource type of a right. For an unknown one, it throws a RangeError that
+ * lists the valid values.
+ */
 export const parseRight = ({ action, type, name }: PlainFields<Right>): Right => ({
   action: oneOf('action', action, ACTIONS),
   type: oneOf('type of resource', type, RESOURCE_TYPES),

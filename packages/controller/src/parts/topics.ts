@@ -50,25 +50,27 @@ export interface TopicCreationRecord {
   readonly kind: 'topicCreation';
   readonly topicId: Uuid;
   readonly name: string;
-  /** See `StoredTopic`. */
+  /** Whether only the brokers' own services write to the topic. */
   readonly internal: boolean;
-  /** Default: `name`. */
+  /** The topic's name in directories, committed offsets and transactions. Default: `name`. */
   readonly storageName?: string | undefined;
 }
 
-/** Hides a live topic, and frees its name. */
+/**
+ * Deletes a topic for clients and frees its name, but keeps its data so that it can be restored.
+ */
 export interface TopicHidingRecord {
   readonly kind: 'topicHiding';
   readonly topicId: Uuid;
   readonly deletedMs: number;
 }
 
-/** Makes a topic live under this name. */
+/** Restores a topic: clients can see it under `name`. */
 export interface TopicRestorationRecord {
   readonly kind: 'topicRestoration';
   readonly topicId: Uuid;
   readonly name: string;
-  /** See `StoredTopic.restoredAfterEpochs`. */
+  /** The leader epoch of each partition just before the restore. */
   readonly afterEpochs: readonly number[];
 }
 
@@ -93,7 +95,8 @@ export interface TopicSettingRecord {
 }
 
 export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | PartitionRecord> = {
-  // These come first, because each needs its name for a moment, and a live topic may have it now.
+  // Hidden topics come first in a snapshot. Replay creates each under its old name before hiding
+  // it, and a live topic may have that name now.
   hiddenTopics: {
     empty: new Map(),
     snapshot: ({ hiddenTopics }) =>
@@ -104,7 +107,7 @@ export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | Partition
     snapshot: ({ topicsById }) =>
       sortedByKey(topicsById).flatMap(([, topic]) => topicRecords(topic)),
   },
-  // The records above rebuild these.
+  // These indexes need no snapshot records: replaying the hidden and live topics rebuilds them.
   storedTopics: { empty: new Map(), snapshot: () => [] },
   topicsByStorageName: { empty: new Map(), snapshot: () => [] },
   topicsByName: { empty: new Map(), snapshot: () => [] },
@@ -179,11 +182,16 @@ export const TOPIC_RECORDS: RecordDefinitions<
   },
 };
 
-/** Topics are as after the change; removed topics as before it. */
+/**
+ * How the topics differ between two images. Removed topics are given as they were before the
+ * change, all others as after it.
+ */
 export interface TopicChanges {
-  /** Topics that have become live. One with another name than before is also among the removed ones. */
+  /**
+   * Topics that were created or restored. One whose name has changed is also in `removedTopics`.
+   */
   readonly createdTopics: readonly LiveTopic[];
-  /** Topics that are no longer live. */
+  /** Topics that clients can no longer see, whether or not their data is kept. */
   readonly removedTopics: readonly LiveTopic[];
   /** Topics that are no longer stored. */
   readonly purgedTopics: readonly StoredTopic[];
@@ -196,7 +204,7 @@ export interface TopicChanges {
 export interface PartitionDelta {
   readonly topic: StoredTopic;
   readonly partition: number;
-  /** Undefined if the partition is new. */
+  /** The partition before the change; undefined if it is new. */
   readonly before: PartitionImage | undefined;
   readonly after: PartitionImage;
 }
@@ -206,11 +214,11 @@ interface TopicDraft extends EditedPartitions {
   /** The name that the topic has, or had before it was hidden. */
   name: string;
   readonly storageName: string;
-  /** Undefined while the topic is live. */
+  /** The wall time of the topic's deletion; undefined while it is live. */
   deletedMs?: number | undefined;
   restoredAfterEpochs?: readonly number[] | undefined;
   readonly internal: boolean;
-  /** From the base image; undefined if the topic is new. */
+  /** The topic before the records were applied; undefined if it is new. */
   readonly before: StoredTopic | undefined;
   config: ReadonlyMap<string, string>;
   configChanged: boolean;
@@ -224,7 +232,7 @@ export class TopicsDraft {
   readonly #base: TopicsState;
   readonly #drafts = new Map<Uuid, TopicDraft>();
   readonly #removed = new Map<Uuid, StoredTopic>();
-  /** Whether a name is taken, where the records have changed that. */
+  /** The topic names that the applied records have taken (true) or freed (false). */
   readonly #names = new Map<string, boolean>();
   readonly #storageNames = new Map<string, boolean>();
   readonly #deleted: Uuid[] = [];
@@ -282,7 +290,7 @@ export class TopicsDraft {
     topic.deletedMs = deletedMs;
   }
 
-  /** In a snapshot, the topic is live already. */
+  /** Makes a topic live under `name`. When a snapshot is replayed, the topic is live already. */
   restore({ topicId, name, afterEpochs }: TopicRestorationRecord): void {
     const topic = this.edit(topicId);
     if (topic.deletedMs === undefined) this.#names.set(topic.name, false);
@@ -373,7 +381,7 @@ function reindexed(
     dropped.filter(isHiddenTopic),
     added.filter(isHiddenTopic),
   );
-  // Equal maps are shared, so that a cluster without hidden topics copies only two.
+  // Equal maps are shared, so that a cluster without hidden topics copies only two maps per change.
   const areNamesSame =
     (base.topicsByStorageName === base.topicsByName || base.storedTopics.size === 0) &&
     added.every((topic) => isLiveTopic(topic) && topic.name === topic.storageName);
@@ -398,7 +406,7 @@ function updated<Topic extends StoredTopic, Key extends keyof Topic>(
 ): ReadonlyMap<Topic[Key], Topic> {
   if (added.length === 0 && dropped.length === 0) return map;
   const copy = new Map(map);
-  // A topic that stays keeps its place in the order.
+  // Add before deleting, so that a replaced topic keeps its place in the map's order.
   for (const topic of added) copy.set(topic[key], topic);
   for (const topic of dropped) if (copy.get(topic[key]) === topic) copy.delete(topic[key]);
   return copy;

@@ -1,4 +1,4 @@
-/** Questions to the registry in an image. */
+/** Read-only lookups in the schema registry of an image. */
 import { defined } from '@relevo/base/assert';
 import { entriesIn, valueIn } from '../parts/buckets.ts';
 import { sortedByKey } from '../parts/part.ts';
@@ -13,7 +13,7 @@ import { RegistryError } from './registry-error.ts';
 
 export const LATEST = -1;
 
-/** The values of each setting. The first is its default. */
+/** The allowed values of each setting of a subject. The first value is the default. */
 export const SUBJECT_SETTINGS = {
   compatibility: [
     'BACKWARD',
@@ -58,7 +58,7 @@ export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): st
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
   entriesIn(subjects).map(([name]) => name);
 
-/** The versions in ascending order. */
+/** The versions of a subject, in ascending order. */
 export const versionsOf = (
   state: SchemasState,
   subject: string,
@@ -94,14 +94,20 @@ export function existingVersion(
 export const schemaOf = (state: SchemasState, { id }: Pick<SchemaVersion, 'id'>): SchemaEntry =>
   defined(valueIn(state.schemas, id), 'the schema of a version');
 
-/** The schemas with an id, a GUID or a digest, also erased ones. They all have the same meaning. */
+/**
+ * The schemas whose id, GUID or digest is `name`, including erased ones. All results are the same
+ * schema.
+ */
 export function schemasNamed(state: SchemasState, name: number | string): SchemaEntry[] {
   const ids =
     typeof name === 'number' ? [name] : [...(valueIn(state.schemasByGuid, name)?.keys() ?? [])];
   return ids.sort((a, b) => a - b).flatMap((id) => valueIn(state.schemas, id) ?? []);
 }
 
-/** The versions that have a schema, also soft-deleted ones. */
+/**
+ * The subject versions that use the schema with this id, GUID or digest, including soft-deleted
+ * ones.
+ */
 export const usesOf = (state: SchemasState, name: number | string): SchemaVersion[] =>
   schemasNamed(state, name).flatMap(({ id }) =>
     sortedByKey(valueIn(state.schemaUses, id) ?? []).map(([, version]) => version),

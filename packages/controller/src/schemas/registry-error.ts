@@ -1,7 +1,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 
-/** Each reason has Confluent's number, whose first three digits are the HTTP status, and a code for the other protocols. */
+/**
+ * The errors of the schema registry. Each has Confluent's number, whose first three digits are the
+ * HTTP status, and a code for the other protocols.
+ */
 const REASONS = {
   noSubject: [40401, 'RESOURCE_NOT_FOUND'],
   noVersion: [40402, 'RESOURCE_NOT_FOUND'],
@@ -22,7 +25,10 @@ const REASONS = {
   invalidSubject: [42208, 'INVALID_REQUEST'],
 } as const;
 
-/** Programs match the beginnings of Confluent's messages, so a message begins like Confluent's and then explains. */
+/**
+ * An error of the schema registry. Programs match the beginnings of Confluent's messages, so a
+ * message begins like Confluent's and then explains.
+ */
 export class RegistryError extends ApiError {
   readonly number: number;
 

@@ -31,16 +31,22 @@ import {
 } from './lookups.ts';
 import { RegistryError } from './registry-error.ts';
 
-/** Records have four bytes for an id, and Java's clients read versions as `int`. */
+/**
+ * The highest schema id and version number. Records have four bytes for an id, and Java's clients
+ * read versions as `int`.
+ */
 export const SCHEMA_ID_MAX: number = 2 ** 31 - 1;
 const SUBJECT_VERSIONS_MAX = 20_000;
-/** Every node keeps the registry in memory, and every snapshot copies it. */
+/**
+ * Limit for the size of the schema registry, in characters. Every node keeps the registry in
+ * memory, and every snapshot copies it.
+ */
 const REGISTRY_SIZE_MAX = 64 * 2 ** 20;
 
 export interface VersionAddition {
-  /** An id of 0 and an empty GUID are chosen here. */
+  /** The schema to register. If its id is 0 or its GUID is empty, the controller chooses one. */
   readonly schema: StoredSchema | undefined;
-  /** 0: the next one. */
+  /** The number of the new version; 0 means the subject's next one. */
   readonly version: number;
   readonly basis: string;
 }
@@ -56,13 +62,16 @@ export interface SubjectSettingsChange {
   readonly force: boolean;
 }
 
-/** A mirror makes this change, in any mode of the subject. Each part can be empty. */
+/**
+ * A schema version or settings that a mirror copies from its source, whatever the mode of the
+ * subject. Each part can be empty.
+ */
 export interface SubjectCopy {
   readonly schema: StoredSchema | undefined;
   readonly version: number;
   readonly deleted: boolean;
   readonly settings: ReadonlyMap<string, string>;
-  /** The ids up to this one are left to the source. */
+  /** Schema ids up to this one are reserved for the mirror's source cluster. */
   readonly lastId: number;
 }
 
@@ -78,7 +87,7 @@ export interface SchemaChange {
 
 export interface SchemaChangeAnswer {
   readonly isStale: boolean;
-  /** These three are for an addition. */
+  /** The number of the added version. Like `id` and `guid`, it is set only for an addition. */
   readonly version: number;
   readonly id: number;
   readonly guid: string;
@@ -120,7 +129,10 @@ export function decideAlterSchemas(
   }
 }
 
-/** Throws if the change is refused. */
+/**
+ * Returns the records and the answer for a change of the schema registry. Throws if the change is
+ * refused.
+ */
 export function planSchemaChange(image: ClusterImage, { subject, change }: SchemaChange): Plan {
   if (levelOf(image.features, METADATA_VERSION) < SCHEMAS_LEVEL) {
     const message = `schemas need ${METADATA_VERSION} ${SCHEMAS_LEVEL}: upgrade all nodes first`;
@@ -140,7 +152,8 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
     if (record.kind === 'schemaIds') continue;
-    // A full registry must still be able to leave the mode READONLY.
+    // Changes of existing settings do not count as growth: a full registry must still be able to
+    // leave the mode READONLY.
     const isKnown =
       subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
     if (record.kind !== 'subjectSetting' || !isKnown) growth += sizeOf(record);
@@ -151,7 +164,10 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
   );
 }
 
-/** Throws unless the mode of the subject takes a schema with this id; 0: without one. */
+/**
+ * Throws unless the subject's mode accepts a schema with this id. An id of 0 means that the client
+ * gave none.
+ */
 export function checkMode(state: SchemasState, subject: string, id: number): void {
   const isImport = writableMode(state, subject) === 'IMPORT';
   if (id > 0 && !isImport)
@@ -214,7 +230,8 @@ function planAddition(
     return { records: [], response: { ...DONE, id, guid, version: same.version } };
   if (basis !== basisOf(state, subject, schema.references)) return STALE;
   checkMode(state, subject, schema.id);
-  // The source would give the same version number to another schema.
+  // A mirrored subject accepts no local versions: the source would give the same version number to
+  // another schema.
   const mirror = mirrorOf(state, subject);
   if (topicsOfMirror(state, mirror).some(followsSource) && !isLocalSubject(state, subject))
     throw notPermitted(
@@ -247,7 +264,9 @@ function planAddition(
   return { records: isStored ? [added] : [entry, added], response: { ...DONE, id, guid, version } };
 }
 
-/** Equal schemas share an id, also across subjects. */
+/**
+ * The record for a schema, with its id and GUID. Equal schemas share an id, also across subjects.
+ */
 function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
   const [known] = schemasNamed(state, schema.id || schema.digest);
   const id = known?.id ?? (schema.id || freeId(state));
@@ -262,7 +281,10 @@ function entryFor(state: SchemasState, schema: StoredSchema): SchemaEntry {
   );
 }
 
-/** After an import of the highest id, the free ones below it are used. */
+/**
+ * The next unused schema id. After an import of the highest possible id, the free ones below it are
+ * used.
+ */
 function freeId({ lastSchemaId, schemas }: SchemasState): number {
   let id = Math.min(lastSchemaId + 1, SCHEMA_ID_MAX);
   while (valueIn(schemas, id) !== undefined) id--;

@@ -29,14 +29,17 @@ import type { BalancerDeps, BalancerStatus } from './balancer.ts';
 import { notController } from './controller-errors.ts';
 import type { Duty } from './controller-service.ts';
 
-/** A new controller has the brokers' reports after a second or two. */
+/**
+ * How long a call waits for the brokers' load reports. A new controller has them after a second or
+ * two.
+ */
 const REPORTS_WAIT_MS = 3000;
 const REPORTS_LOOK_MS = 100;
-/** Calls that wait for their turn to plan. */
+/** The most admin calls that may wait for their turn to use the planner. */
 const WAITING_MAX = 32;
 
 export interface BalancerCallsDeps extends BalancerDeps {
-  /** See `ControllerService.confirmed`. */
+  /** Resolves when a majority has confirmed that this node is still the active controller. */
   readonly confirmed: () => Promise<void>;
   readonly quorum: () => QuorumView;
   readonly topicDefaults: TopicSettings;
@@ -85,7 +88,10 @@ export class BalancerCalls implements Duty {
     ];
   }
 
-  /** One at a time, so that two decommissions do not both count on the same broker. */
+  /**
+   * Runs calls to the balancer one at a time, so that two decommissions do not both count on the
+   * same broker.
+   */
   async #inTurn(call: (balancer: Balancer) => Promise<MovePlan>): Promise<MovePlan> {
     const { confirmed, image, clock, timers } = this.#deps;
     if (this.#waiting >= WAITING_MAX) {
@@ -203,7 +209,7 @@ export class BalancerCalls implements Duty {
     );
   }
 
-  /** Gives the running moves the limit that they would start with now. */
+  /** Gives the running moves the rate limit that they would start with now. */
   async #renewLimits(balancer: Balancer): Promise<void> {
     const renewed = [...balancer.queue.running.values()].map(
       async ({ topic, partition, state: { move } }) => {
@@ -217,7 +223,10 @@ export class BalancerCalls implements Duty {
     await Promise.all(renewed);
   }
 
-  /** A move that cannot be cancelled safely goes on. */
+  /**
+   * Cancels the balancer's running moves that match `isWanted`. A move that cannot be cancelled
+   * safely goes on.
+   */
   async #cancel({ queue }: Balancer, isWanted: (move: Move) => boolean): Promise<void> {
     const partitions = [...queue.running.values()].flatMap(
       ({ topic, partition, state: { move } }) =>
@@ -232,7 +241,8 @@ export class BalancerCalls implements Duty {
     const { confirmed, quorum, topicDefaults } = this.#deps;
     await confirmed();
     const image = this.#deps.image();
-    // A killed node is fenced long before it counts as silent.
+    // A fenced voter counts as down: a killed node is fenced long before the quorum finds it
+    // silent.
     const voters = quorum().voters.map(({ id: voter, silentForMs }) => {
       const broker = image.brokers.get(checkedBrokerId(voter));
       const isGoing = broker !== undefined && (broker.fenced || broker.shuttingDown);

@@ -19,7 +19,9 @@ import type { ControllerService } from './controller-service.ts';
 
 export interface MoveRoutesDeps {
   readonly random: Random;
-  /** Rejects with NOT_CONTROLLER if this controller is not active. */
+  /**
+   * Carries out a controller command. Rejects with NOT_CONTROLLER if this controller is not active.
+   */
   readonly execute: ControllerService['execute'];
   readonly balancer: BalancerCalls;
   /**

@@ -10,13 +10,16 @@ import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin
 import { decodeRecords, validateData } from '../metadata/record-codec.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
 
-/** Brokers tell their index with each heartbeat. The caller gives up an attempt after 5 s. */
+/**
+ * How long to wait until all brokers have applied a change, which they report in their heartbeats.
+ * The caller gives up an attempt after 5 s.
+ */
 const SPREAD_MAX_MS = 4000;
 const POLL_MS = 20;
 
 export interface SecurityRouteDeps extends Pick<MoveRoutesDeps, 'execute' | 'confirmed' | 'image'> {
   readonly timers: Timers;
-  /** See `ControllerService.metadataIndex`. */
+  /** The last index of the metadata log that the broker has reported as applied. */
   readonly metadataIndex: (broker: BrokerId) => number;
 }
 
@@ -45,7 +48,8 @@ export const securityRoute = ({
           `the change is stored, but broker ${behind.id} has not applied it yet: check that broker, or stop it`,
         );
       }
-      // A deposed controller hears no heartbeats. Its refusal sends the caller to the new one.
+      // Confirm leadership while waiting, because a deposed controller gets no heartbeats. The
+      // NOT_CONTROLLER error then sends the caller to the new one.
       await Promise.all([confirmed(), sleep(timers, POLL_MS)]);
     }
   });

@@ -51,7 +51,7 @@ export interface ControllerAdminDeps extends MoveRoutesDeps, SecurityRouteDeps {
   readonly voterChanges: VoterChanges;
   readonly quorum: () => QuorumView;
   readonly features: () => readonly FeatureDescription[];
-  /** What this node was started with. */
+  /** The configuration that this node was started with. */
   readonly config: NodeConfig;
   readonly clusterId: string;
 }

@@ -36,13 +36,25 @@ import { isNotController, notController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const ROUND_GAP_MS = 500;
-/** After a move has finished. Moves that finish together share a round. */
+/**
+ * The delay before the balancer's next round after a move has finished. Moves that finish together
+ * share a round.
+ */
 const REFILL_MS = 20;
-/** No broker has come or gone for this long: the cluster is not starting or restarting. */
+/**
+ * If no broker has come or gone for this long, the cluster is taken to have finished starting or
+ * restarting.
+ */
 const SETTLED_MS = 5000;
-/** After replicas have changed: by then the brokers have reported the new sizes, and clients know the leaders. */
+/**
+ * How long the balancer waits after replicas have changed, before it plans again or removes an
+ * empty broker. By then the brokers have reported the new sizes, and clients know the leaders.
+ */
 const QUIET_MS = 2000;
-/** Sizes change without an event, so a plan is made this often in any case. */
+/**
+ * The balancer plans this often even without metadata changes, because partitions change their
+ * sizes without an event.
+ */
 const REVIEW_MS = 30_000;
 /** The planner lets timers and messages run after this many steps: about a millisecond. */
 const SLICE_STEPS = 5000;
@@ -60,18 +72,26 @@ export interface BalancerStatus {
   /** Moves that are planned and not started. */
   readonly waiting: number;
   readonly waitingBytes: number;
-  /** `stalled` is empty if the decommission makes progress. */
+  /**
+   * The brokers that are being decommissioned, with the number of replicas left on each. `stalled`
+   * says why one makes no progress, or is empty.
+   */
   readonly decommissions: readonly { brokerId: BrokerId; replicas: number; stalled: string }[];
   readonly rebalancing: boolean;
   readonly balancerMode: string;
 }
 
-/** Lives as long as its node is the active controller. */
+/**
+ * Plans and starts replica moves. An instance lives as long as its node is the active controller.
+ */
 export class Balancer {
   readonly queue: MoveQueue;
   readonly #deps: BalancerDeps;
   readonly #presence: Presence;
-  /** What the last plan was made for. If that changes, the plan is dropped. */
+  /**
+   * The mode and the state of the brokers that the last plan assumed, as JSON. If they change, the
+   * plan is dropped.
+   */
   #premises = '';
   #planAtMs = 0;
   #obstacles: readonly Obstacle[] = [];
@@ -79,7 +99,7 @@ export class Balancer {
   readonly #said = new Map<string, string>();
   readonly #emptySinceMs = new Map<BrokerId, number>();
   #isChangingVoters = false;
-  /** Undefined during a round. */
+  /** The timer for the next round; undefined while a round runs. */
   #timer: TimerHandle | undefined;
   #gapMs = ROUND_GAP_MS;
   #isStopped = false;
@@ -121,7 +141,10 @@ export class Balancer {
     return this.#presence.absences(image(), delayMs, clock.monotonicMs());
   }
 
-  /** False while the report of a live broker is missing that can be expected any moment. */
+  /**
+   * Whether planning can start: all live brokers have reported their load, or the missing reports
+   * are no longer expected soon.
+   */
   hasReports(): boolean {
     const image = this.#deps.image();
     const isKnown = (id: BrokerId): boolean => this.#deps.load.broker(id) !== undefined;
@@ -150,13 +173,19 @@ export class Balancer {
     };
   }
 
-  /** The limit of the rebalance; undefined for the moves that would also run without one. */
+  /**
+   * The rate limit for a move with this reason, which is that of the rebalance. Undefined for moves
+   * that would also run without a rebalance.
+   */
   limitFor(reason: MoveReason): MoveLimit | undefined {
     if (reason === 'decommission' || (reason === 'lost-broker' && this.mode === 'auto')) return;
     return { id: 'rebalance', bytesPerSecond: this.#deps.image().balancer.bytesPerSecond };
   }
 
-  /** Plans in slices. Rejects with NOT_CONTROLLER if the balancer is stopped meanwhile. */
+  /**
+   * Makes a plan, and yields to the event loop between slices of that work. Rejects with
+   * NOT_CONTROLLER if the balancer is stopped meanwhile.
+   */
   async plan(
     request: Pick<PlanRequest, 'rebuilds' | 'tolerances'> & Partial<PlanRequest>,
   ): Promise<Plan> {
@@ -257,7 +286,8 @@ export class Balancer {
     if (isRebalancing) return this.#rebalance('none');
     if (mode === 'off') return;
 
-    // A new broker gets its share however small that is.
+    // A broker without replicas gets its share, even if the imbalance is within the usual
+    // tolerance.
     const isNew = (id: BrokerId): boolean => this.#presence.replicasOn(id) === 0;
     const tolerances = serving.some(isNew) ? { ...EVEN_ENOUGH, count: EVEN.count } : EVEN_ENOUGH;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
@@ -308,7 +338,10 @@ export class Balancer {
     this.#changeVoters(() => votes.handOver(brokerId, decommissioning, isWanted));
   }
 
-  /** The round does not wait: a node may take seconds to catch up. */
+  /**
+   * Starts a change of the voters in the background, unless one is running. The balancer does not
+   * wait for it, because a node may take seconds to catch up.
+   */
   #changeVoters(change: () => Promise<void>): void {
     if (this.#isChangingVoters) return;
     this.#isChangingVoters = true;
@@ -333,12 +366,13 @@ export class Balancer {
     return !isSame && text !== '';
   }
 
-  /** The next round tries again, here or on the next controller. */
+  /** Logs an error of the balancer. The next round tries again, here or on the next controller. */
   #interrupted(error: unknown): void {
     const { logger } = this.#deps;
     if (error instanceof ApiError || isNotController(error))
       logger.debug('the balancer was interrupted', { error: messageOf(error) });
-    // The cluster serves without a balancer, and a crash would repeat on each next controller.
+    // Even an unexpected error is only logged: the cluster serves without a balancer, and a crash
+    // would repeat on each next controller.
     else logger.error('the balancer has failed', { error });
   }
 }

@@ -59,7 +59,7 @@ const WHOSE = 'as the active controller sees it; 0 on other nodes';
 
 export interface ClusterMetricsOptions {
   readonly topicDefaults: TopicSettings;
-  /** Undefined where this node is not the active controller. */
+  /** Returns the committed image, or undefined if this node is not the active controller. */
   readonly image: () => ClusterImage | undefined;
 }
 
@@ -83,12 +83,15 @@ export function exposeCluster(metrics: Metrics, options: ClusterMetricsOptions):
 
 interface MoveFigures {
   readonly moves: readonly MoveProgress[];
-  /** See `BalancerStatus`. */
+  /** The number of planned moves that have not started. */
   readonly waiting: number;
   readonly waitingBytes: number;
 }
 
-/** Counted at each scrape, because progress changes without the image. `active`: undefined on other nodes. */
+/**
+ * Registers the metrics of moves. They are computed at each scrape, because progress changes while
+ * the image does not. `active` returns undefined unless this node is the active controller.
+ */
 export function exposeMoves(metrics: Metrics, active: () => MoveFigures | undefined): void {
   const measure = (name: string, help: string, of: (figures: MoveFigures) => number): void =>
     metrics.measure(name, `${help}, ${WHOSE}.`, () => {

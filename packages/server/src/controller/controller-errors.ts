@@ -19,7 +19,10 @@ export function notController(known: ControllerInfo | undefined): RpcError {
   return new RpcError(ERRORS.NOT_CONTROLLER.status, message, { code: 'NOT_CONTROLLER', detail });
 }
 
-/** A standby refuses with an RpcError, which names its successor. A lost proposal is an ApiError. */
+/**
+ * Whether the error is NOT_CONTROLLER, in either form: the RpcError of a standby, which names the
+ * active controller, or the ApiError of a lost proposal.
+ */
 export const isNotController = (error: unknown): boolean =>
   (error instanceof ApiError || error instanceof RpcError) && error.code === 'NOT_CONTROLLER';
 

@@ -73,7 +73,7 @@ import { SessionStreams } from './session-streams.ts';
 export interface Leadership {
   readonly isLeader: boolean;
   readonly term: Term;
-  /** Undefined: no leader is known. */
+  /** The leader of the quorum; undefined if none is known. */
   readonly leaderId: BrokerId | undefined;
 }
 
@@ -84,7 +84,7 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly logger: Logger;
   readonly metrics: Metrics;
   readonly publisher: MetadataPublisher;
-  /** Default: none. */
+  /** The balancer, which runs while this controller is active. Default: none. */
   readonly balancer?: Duty;
   /**
    * Proposes an entry to the quorum. Resolves when it is committed and `onCommitted` has been
@@ -94,11 +94,11 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly propose: (data: Uint8Array) => Promise<LogIndex>;
   /**
    * Resolves when a majority of the quorum has confirmed, since the call, that this node is the
-   * leader. Rejects with an ApiError. A patient call causes no messages and may take a
-   * heartbeat interval of the quorum longer.
+   * leader. Rejects with an ApiError. With `awaitsHeartbeat`, the call causes no messages of its
+   * own, and may take a heartbeat interval of the quorum longer.
    */
   readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
-  /** See `KnownVoters.members`. */
+  /** Returns the members of the quorum, as the same object until they change. */
   readonly members: () => QuorumMembers;
 }
 
@@ -115,7 +115,7 @@ export interface ControllerServiceOptions {
   readonly defaults: ClusterDefaults;
   /** This start was told to --force-new-cluster: see `Activate.mayLackEpochs`. Default: false. */
   readonly isForcedCluster?: boolean;
-  /** What this node supports. */
+  /** The feature levels that this node supports. */
   readonly supported: SupportedFeatures;
   /** host:port of all controllers: the configured ones, and the members of the quorum. */
   readonly controllers: () => ReadonlyMap<BrokerId, string>;
@@ -247,7 +247,8 @@ export class ControllerService {
       this.#stepDown('another node leads the quorum');
     }
     if (!isLeader || this.#state.name !== 'standby' || this.#closed) return;
-    // The leader's own first entry may already be applied, and with it everything before.
+    // No empty entry is needed as a barrier if an entry of this term is already applied, and with
+    // it all earlier ones.
     this.#activate(term, { barrier: this.#deps.publisher.image().term !== term });
   }
 
@@ -348,7 +349,7 @@ export class ControllerService {
     ];
   }
 
-  /** Stops everything; the quorum may still call it. */
+  /** Stops the controller's work. The quorum may still call its callbacks afterwards. */
   close(): void {
     this.#closed = true;
     if (this.#state.name !== 'standby') this.#stepDown('this node is stopping');
@@ -384,7 +385,7 @@ export class ControllerService {
       if (!mine()) throw this.#refusal();
     } catch (error) {
       if (mine()) {
-        // A refusal means that leadership of the quorum has moved on.
+        // NOT_CONTROLLER deserves no warning: it only means that another node leads the quorum now.
         const level = isNotController(error) ? 'info' : 'warn';
         logger[level]('could not become the active controller', { term, error: messageOf(error) });
         this.#lost(messageOf(error));
@@ -518,7 +519,8 @@ export class ControllerService {
         this.#handingBack = false;
         this.#scheduleHandBack();
       },
-      // This only fails if leadership is lost; then the next controller hands back.
+      // This only fails if leadership is lost; then the next controller elects the preferred
+      // leaders.
       (error: unknown) => {
         this.#deps.logger.debug('returning leadership to preferred replicas was interrupted', {
           error: messageOf(error),

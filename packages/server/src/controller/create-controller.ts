@@ -176,7 +176,7 @@ function controllersOf(quorum: RaftDriver, configured: readonly Voter[]): Map<Br
   const all = configured.filter(({ id }) => !removed.includes(id));
   if (!isMutated('controllers-only-from-settings')) {
     all.push(...configuration.voters, ...configuration.learners);
-    // A log that is behind may not have it yet.
+    // Add the leader too: if this node's log is behind, its list of members may lack the leader.
     if (leaderId !== undefined && leaderAddress) all.push({ id: leaderId, address: leaderAddress });
   }
   return new Map(all.map(({ id, address }) => [brokerId(id), address]));
@@ -199,7 +199,10 @@ export const controllerComponent = ({
   },
 });
 
-/** Leadership of the quorum moves within a round trip, or not at all. */
+/**
+ * How long a stopping node waits to hand over leadership of the quorum. That works within a round
+ * trip, or not at all.
+ */
 const TRANSFER_LIMIT_MS = 1000;
 
 /** Hands over leadership of the quorum before any other part of the node stops. */
@@ -212,7 +215,8 @@ export const quorumLeadership = (
     if (quorum?.status().isLeader !== true) return;
     const limit = sleep(timers, TRANSFER_LIMIT_MS);
     const transfer = quorum.transferLeadership().catch((error: unknown) => {
-      // Normal when the whole cluster stops. Otherwise the others hold an election.
+      // This failure is normal when the whole cluster stops. Otherwise the remaining voters hold an
+      // election.
       logger.info('could not hand over leadership of the controllers', { error: messageOf(error) });
     });
     await Promise.race([transfer, limit]);

@@ -48,7 +48,7 @@ export class EventLog {
     for (const { id, peerAddress: address } of delta.removedBrokers) {
       this.#logger.info('broker removed', { broker: id, address });
     }
-    // The first election of a partition belongs to the creation of its topic.
+    // The first election of a partition is not logged: it belongs to the creation of its topic.
     const known = delta.partitions.filter(
       ({ before }) => before !== undefined && !isNeverLed(before),
     );
@@ -67,12 +67,13 @@ export class EventLog {
       'no leader can be elected',
       elected.filter(({ after }) => after.leader === NO_BROKER),
     );
-    // Replicas that a move has removed do not count.
+    // An in-sync set does not count as shrunk if it has only lost replicas that a move removed.
     const shrunk = known.filter(
       ({ before, after }) =>
         after.replicas.filter((id) => before?.isr.includes(id)).length > size(after),
     );
-    // A broker that is gone has a line of its own.
+    // Warn only if a serving broker has left an in-sync set. A broker that is gone has a log line
+    // of its own.
     const isLagging = shrunk.some((change) => differing(change).some((id) => serves(image, id)));
     this.#isr(isLagging ? 'warn' : 'info', 'in-sync set shrunk', shrunk);
     this.#isr(
@@ -209,7 +210,7 @@ function moveEvent({ before, after }: PartitionDelta): string | undefined {
   return before.move?.from.join() === after.replicas.join() ? 'move cancelled' : 'move done';
 }
 
-/** From a leader that could have continued to the preferred one. */
+/** Whether leadership went to the preferred replica, from a leader that could have continued. */
 const isHandedBack = ({ before, after }: PartitionDelta, image: ClusterImage): boolean =>
   after.leader === preferredLeader(after) &&
   before !== undefined &&

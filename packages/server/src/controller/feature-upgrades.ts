@@ -32,7 +32,7 @@ export interface FeatureUpgradesDeps extends DistanceDeps {
 
 export interface FeatureUpgradesOptions {
   readonly nodeId: BrokerId;
-  /** What this node supports. */
+  /** The feature levels that this node supports. */
   readonly supported: SupportedFeatures;
 }
 
@@ -40,7 +40,9 @@ export class FeatureUpgrades {
   readonly #deps: FeatureUpgradesDeps;
   readonly #options: FeatureUpgradesOptions;
   #timer: TimerHandle | undefined;
-  /** Identifies answers that belong to an earlier term. */
+  /**
+   * Rises when this controller steps down, so that late answers from an earlier term are ignored.
+   */
   #generation = 0;
   /** Why a higher level could not be finalized at the last attempt. */
   #waitingFor = '';
@@ -50,7 +52,10 @@ export class FeatureUpgrades {
     this.#options = options;
   }
 
-  /** This node has become the active controller. */
+  /**
+   * Starts looking for feature levels to finalize. Call it when this node has become the active
+   * controller.
+   */
   takeOver(): void {
     this.#schedule();
   }

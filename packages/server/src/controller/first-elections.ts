@@ -22,9 +22,13 @@ export class FirstElections {
   readonly #deps: FirstElectionsDeps;
   #timer: TimerHandle | undefined;
   #electing = false;
-  /** The image changed while an entry was in progress. */
+  /**
+   * Whether another round of elections is needed, because the image changed during the current one.
+   */
   #again = false;
-  /** Identifies results that belong to an earlier term. */
+  /**
+   * Rises when this controller steps down, so that late results from an earlier term are ignored.
+   */
   #generation = 0;
 
   constructor(deps: FirstElectionsDeps) {
@@ -39,7 +43,10 @@ export class FirstElections {
     }
   }
 
-  /** Call it with each change of the image while this node is active. */
+  /**
+   * Schedules elections if partitions may wait for their first leader. Call it with each change of
+   * the image while this node is active.
+   */
   observe(delta: MetadataDelta): void {
     // A broker that is serving again may lead partitions that were skipped.
     const servesAgain = delta.brokers.length > 0 && isResumed();

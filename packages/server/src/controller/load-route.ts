@@ -8,7 +8,7 @@ import { checkSpeaksFor } from '@relevo/base/node-caller';
 import { notController } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
-/** Takes the brokers' reports while this node is the active controller. */
+/** Accepts the brokers' load reports while this node is the active controller. */
 export const loadRoute = (
   load: LoadReports,
   controller: ControllerService,

@@ -15,11 +15,11 @@ import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-pub
 import { snapshotOf } from '../metadata/record-codec.ts';
 import { sizeOf } from '@relevo/controller/parts/schemas';
 
-/** A part is sent at least this often. */
+/** The interval at which idle followers get an empty message, as a sign of life. */
 const PART_INTERVAL_MS = 250;
 const WINDOW_ENTRIES_MAX = 10_000;
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024;
-/** The size of the entries in one part. */
+/** Limit for the size of the log entries in one message to a follower. */
 const PART_BYTES_MAX = 1024 * 1024;
 
 type Content = Pick<Partial<MetadataLogPart>, 'snapshot' | 'snapshotRecords' | 'entries'>;
@@ -28,7 +28,7 @@ interface Follower {
   readonly stream: MessageStream<MetadataLogPart>;
   /** The last index that was sent. */
   sentIndex: LogIndex;
-  /** The rest of the snapshot at `sentIndex`. */
+  /** The pieces of the snapshot at `sentIndex` that have yet to be sent. */
   unsent?: Content[];
   /** The send buffer is full. */
   full: boolean;
@@ -41,14 +41,14 @@ export interface MetadataStreamsDeps {
   readonly timers: Timers;
   readonly publisher: MetadataPublisher;
   readonly clusterId: string;
-  /** The same object until they change. */
+  /** Returns the members of the quorum, as the same object until they change. */
   readonly members: () => QuorumMembers;
 }
 
 export class MetadataStreams {
   readonly #deps: MetadataStreamsDeps;
   readonly #followers = new Set<Follower>();
-  /** Without gaps, up to the committed index. */
+  /** The most recent log entries, without gaps, up to the committed index. */
   #window: CommittedEntry[] = [];
   #windowBytes = 0;
   #timer: TimerHandle | undefined;
@@ -58,7 +58,9 @@ export class MetadataStreams {
     this.#deps = deps;
   }
 
-  /** Call it after the publisher has applied the entries. */
+  /**
+   * Sends newly committed entries to the followers. Call it after the publisher has applied them.
+   */
   committed(entries: readonly CommittedEntry[]): void {
     for (const entry of entries) {
       this.#window.push(entry);
@@ -70,7 +72,10 @@ export class MetadataStreams {
     for (const follower of this.#followers) if (!follower.full) this.#advance(follower);
   }
 
-  /** Call it after the publisher has restored a snapshot: the window starts after it. */
+  /**
+   * Drops the recent entries, so that followers get a snapshot. Call it after the publisher has
+   * restored one.
+   */
   restored(): void {
     this.#window = [];
     this.#windowBytes = 0;
@@ -155,7 +160,8 @@ export class MetadataStreams {
     const controller = publisher.controller();
     follower.heardSinceTick = true;
     const members = this.#deps.members();
-    // Without a leader, this controller may be cut off, and its members outdated.
+    // The quorum's members are sent only while a leader is known. Otherwise this controller may be
+    // cut off, and its list outdated.
     const isNews =
       controller !== undefined && members.voters.length > 0 && members !== follower.members;
     if (isNews) follower.members = members;
@@ -197,7 +203,10 @@ export class MetadataStreams {
   }
 }
 
-/** Only the registry counts towards the size of a piece. So older nodes, which know neither, get one message. */
+/**
+ * Splits a snapshot into messages. Only records of the schema registry count towards their size. So
+ * older nodes, which know neither the registry nor split snapshots, get one message.
+ */
 function piecesOf(snapshot: NonNullable<MetadataLogPart['snapshot']>): Content[] {
   const pieces: Content[] = [];
   let [from, size] = [0, 0];

@@ -1,4 +1,7 @@
-/** Carries out an admin call once it has claimed its subjects (K9). */
+/**
+ * Carries out an admin call once it has claimed (optimistically locked) what it changes, so that a
+ * delayed call cannot take effect after a later one (K9).
+ */
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Route } from '@relevo/base/ports';
@@ -10,7 +13,10 @@ import type {
 } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { ControllerService } from './controller-service.ts';
 
-/** `routes`: the calls that a change may contain. */
+/**
+ * The route for admin calls that are wrapped with a claim, which is an optimistic lock. `routes`
+ * has the calls that may be wrapped.
+ */
 export function orderedChangeRoute(
   routes: readonly Route[],
   execute: ControllerService['execute'],
@@ -31,7 +37,8 @@ export function orderedChangeRoute(
   }
 
   return route(methods.changeInOrder, (change, context) => {
-    // A call may wait after its claim, for a plan or for the quorum. A later one must not overtake it there.
+    // Wait for running calls about the same subjects. After its claim, a call may still wait for a
+    // plan or for the quorum, and a later call must not overtake it there.
     const earlier = [...running].flatMap(([done, { subjects, digest }]) =>
       digest !== change.digest && subjects.some((one) => overlaps(change.subjects, one))
         ? [done]

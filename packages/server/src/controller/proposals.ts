@@ -34,7 +34,10 @@ import { encodeRecords } from '../metadata/record-codec.ts';
 
 /** Entries above this size are split, if the decisions in them allow it. */
 export const ENTRY_BYTES_MAX: number = 1024 * 1024;
-/** Proposals in progress at a time; later decisions collect for the next one. */
+/**
+ * The most batches of decisions that are being committed at a time. Later decisions collect for the
+ * next batch.
+ */
 const IN_FLIGHT_MAX = 2;
 
 export interface ProposalsDeps {
@@ -44,12 +47,12 @@ export interface ProposalsDeps {
   readonly propose: (data: Uint8Array) => Promise<LogIndex>;
   /**
    * Resolves when a majority has confirmed, since the call, that this node leads the quorum.
-   * Rejects with an ApiError. A patient call causes no messages and may take a
-   * heartbeat interval of the quorum longer.
+   * Rejects with an ApiError. With `awaitsHeartbeat`, the call causes no messages of its own, and
+   * may take a heartbeat interval of the quorum longer.
    */
   readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
   readonly committed: () => ClusterImage;
-  /** Called after all waiting callers have been rejected. */
+  /** Called when a proposal has failed, after all waiting callers have been rejected. */
   readonly lost: (reason: string) => void;
 }
 
@@ -71,12 +74,15 @@ interface Batch {
 
 export class Proposals {
   readonly #deps: ProposalsDeps;
-  /** Undefined: not active. */
+  /**
+   * The image with all decisions so far, committed or not; undefined unless this controller is
+   * active.
+   */
   #speculative: ClusterImage | undefined;
   #open: Batch = { units: [], waiters: [] };
   readonly #inFlight = new Set<Batch>();
   #flushing = false;
-  /** Identifies results that belong to an earlier term. */
+  /** Rises with each `begin` and `end`, so that late results from an earlier term are ignored. */
   #generation = 0;
 
   constructor(deps: ProposalsDeps) {
@@ -115,7 +121,10 @@ export class Proposals {
     for (const { waiters } of batches) for (const waiter of waiters) waiter.reject(error);
   }
 
-  /** Rejects with an ApiError: the refusal, or NOT_CONTROLLER. */
+  /**
+   * Decides a command, and resolves with its answer once the decision is committed. Rejects with an
+   * ApiError: the refusal, or NOT_CONTROLLER.
+   */
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
   ): Promise<AnswerOf<Kind>> {
@@ -132,7 +141,8 @@ export class Proposals {
     }
     const { records, atomic, splits = [], response } = decision;
     if (records.length === 0) {
-      // The activation has no caller to answer, and a failover waits for it.
+      // An activation skips the confirmation of leadership: it has no caller to answer, and would
+      // delay the failover.
       if (command.kind !== 'activate') await this.#settled();
       return response;
     }
@@ -147,8 +157,8 @@ export class Proposals {
   /**
    * Resolves when a majority has confirmed that this node was the leader after the call (invariant
    * K3). Rejects with NOT_CONTROLLER, or with the reason why the quorum cannot confirm it. Calls of
-   * the same event-loop turn share one round of messages; patient calls wait for the next regular
-   * heartbeats of the quorum.
+   * the same event-loop turn share one round of messages; those with `awaitsHeartbeat` wait for the
+   * next regular heartbeats of the quorum.
    */
   async confirmed(awaitsHeartbeat = false): Promise<void> {
     const generation = this.#generation;
@@ -183,8 +193,8 @@ export class Proposals {
   }
 
   /**
-   * If nothing is in progress, both images are equal: switch to the committed one, so that they
-   * share memory.
+   * Replaces the speculative image with the committed one if no decision is pending. The two are
+   * equal then, and this lets them share memory.
    */
   #rejoin(): void {
     const mine = this.#speculative;
@@ -199,7 +209,10 @@ export class Proposals {
     this.#speculative = committed;
   }
 
-  /** Deferred, so that all decisions of this turn go into one entry. */
+  /**
+   * Schedules the proposal of the collected decisions. It is deferred, so that all decisions of
+   * this event-loop turn go into one entry.
+   */
   #scheduleFlush(): void {
     if (this.#flushing || this.#open.units.length === 0) return;
     if (this.#inFlight.size >= IN_FLIGHT_MAX) return;
@@ -216,7 +229,7 @@ export class Proposals {
     const batch = this.#open;
     this.#open = { units: [], waiters: [] };
     this.#inFlight.add(batch);
-    // All of them, because a batch may be split into several entries.
+    // A batch may be split into several entries. It is done only when all of them are committed.
     const proposals = entriesOf(batch.units).map((data) => this.#deps.propose(data));
     Promise.all(proposals).then(
       () => {
@@ -243,8 +256,8 @@ const outcomeUnknown = (reason: string): ApiError =>
   );
 
 /**
- * Uses as few entries as the size limit allows. Every prefix of a decision that may be split keeps
- * the invariants.
+ * Encodes decisions into as few log entries as the size limit allows. Every prefix of a decision
+ * that may be split keeps the invariants.
  */
 function entriesOf(units: readonly Unit[]): Uint8Array[] {
   const whole = encodeRecords(units.flatMap((unit) => [...unit.records]));

@@ -42,10 +42,16 @@ import { isNotController } from './controller-errors.ts';
 import type { EventLog } from './event-log.ts';
 import type { Proposals } from './proposals.ts';
 
-/** A healthy host accepts a connection within a round trip, even if the process is slow. */
+/**
+ * The timeout of a connection attempt that checks whether a broker is alive. A healthy host accepts
+ * a connection within a round trip, even if the process is slow.
+ */
 const PROBE_TIMEOUT_MS = 150;
 const PROBE_AGAIN_MS = 25;
-/** A process that is dying may close its streams before its listener. */
+/**
+ * How many connections a broker must accept before probing stops. One is not enough: a dying
+ * process may close its streams before its listener.
+ */
 const ACCEPTED_PROBES = 3;
 /**
  * A broker is gone if nothing has answered connection attempts for this fraction of a session
@@ -54,7 +60,10 @@ const ACCEPTED_PROBES = 3;
 export const SILENT_PART = 3;
 /** A new controller waits at most this fraction of a session (1/2) to hear from all brokers. */
 const TAKING_STOCK_PART = 2;
-/** Sessions are checked at least this often; must be well below half a session. */
+/**
+ * The least number of checks for expired sessions per session timeout. The time between two checks
+ * must be well below half the timeout.
+ */
 const TICKS_PER_SESSION = 6;
 /** How many arrival times of heartbeats are kept until the broker acknowledges a reply. */
 const UNHEARD_MAX = 64;
@@ -82,20 +91,22 @@ interface Connection {
   brokerEpoch: BrokerEpoch;
   lastSequence: number;
   /**
-   * The last heartbeat that counted, and after which a majority has confirmed that this controller
-   * leads.
+   * The sequence number of the last heartbeat that renewed the session, and after which a majority
+   * has confirmed that this controller leads.
    */
   lastCounted: number;
   /**
-   * Arrival times by sequence number, starting with the last heartbeat whose reply the broker has
-   * acknowledged.
+   * Arrival times of heartbeats by sequence number, starting with the last heartbeat whose reply
+   * the broker has acknowledged.
    */
   readonly receivedMs: Map<number, number>;
-  /** Heartbeats whose confirmation is in progress. */
+  /** The number of heartbeats that wait for a majority to confirm that this controller leads. */
   unconfirmed: number;
   wantsShutdown: boolean;
   released: boolean;
-  /** The log index at which the broker had nothing left to lead. */
+  /**
+   * The index of the metadata log at which the stopping broker had no leadership left to hand over.
+   */
   movedAt: LogIndex | undefined;
 }
 
@@ -108,7 +119,7 @@ interface Stock {
   /** Brokers that have neither sent a heartbeat nor been found gone. */
   readonly unheard: Set<BrokerId>;
   readonly gone: Gone[];
-  /** Brokers to unfence afterwards. */
+  /** Brokers to unfence once the new controller knows which brokers are alive. */
   readonly mayServe: Set<BrokerId>;
   readonly timer: TimerHandle;
 }
@@ -131,7 +142,10 @@ export class SessionStreams {
     this.#sessions = new BrokerSessions(options, (ms) => stretched(deps, ms));
   }
 
-  /** This node has become the active controller. */
+  /**
+   * Starts a session for each broker, and finds out which are alive. Call it when this node has
+   * become the active controller.
+   */
   activate(): void {
     const { clock } = this.#deps;
     const image = this.#deps.image();
@@ -166,7 +180,10 @@ export class SessionStreams {
     if (isAll) this.#stockTaken(stock);
   }
 
-  /** The state of the broker is now known. */
+  /**
+   * Notes that a new controller no longer needs to wait for this broker: it is known to be alive or
+   * gone.
+   */
   #heardOf(id: BrokerId): void {
     const stock = this.#stock;
     if (stock?.unheard.delete(id) === true && stock.unheard.size === 0) this.#stockTaken(stock);
@@ -194,12 +211,12 @@ export class SessionStreams {
     for (const { stream } of open) stream.cancel(error());
   }
 
-  /** See `BrokerSessions.metadataIndex`. */
+  /** The last index of the metadata log that the broker has reported as applied. */
   metadataIndex(broker: BrokerId): LogIndex {
     return this.#sessions.metadataIndex(broker);
   }
 
-  /** Whether another incarnation may take over the id. */
+  /** Whether another process may register with this broker's id. */
   isGone(known: BrokerImage, peerAddress: string): boolean {
     const sameAddress = known.peerAddress === peerAddress;
     return this.#sessions.isGone(known.id, sameAddress, this.#deps.clock.monotonicMs());
@@ -227,7 +244,7 @@ export class SessionStreams {
     };
   }
 
-  /** A change has been committed. */
+  /** Updates the sessions after a committed metadata change. */
   observe(delta: MetadataDelta): void {
     if (!this.#active) return;
     const nowMs = this.#deps.clock.monotonicMs();
@@ -250,13 +267,16 @@ export class SessionStreams {
     for (const { id } of delta.removedBrokers) {
       this.#sessions.removed(id);
       const connection = this.#connections.get(id);
-      // It has connected meanwhile, and must register again.
+      // The broker has connected while it was being removed, and must register again.
       if (connection !== undefined) this.#refuse(connection, 'BROKER_ID_NOT_REGISTERED');
     }
     this.#release();
   }
 
-  /** A new stream replaces the previous one of a broker only if it names the current epoch. */
+  /**
+   * Accepts or refuses a stream at its first heartbeat. A new stream replaces the previous one of a
+   * broker only if it names the current epoch.
+   */
   #connected(
     stream: MessageStream<HeartbeatReply>,
     first: BrokerHeartbeat,
@@ -319,14 +339,15 @@ export class SessionStreams {
       else this.#stock.mayServe.add(broker.id);
     }
     this.#release();
-    // A heartbeat that counts is answered after the confirmation. If that takes long, reply without it: the next heartbeats
-    // only count if the broker has recently got a reply.
+    // A heartbeat that renews the session is answered once the quorum has confirmed our leadership.
+    // If that takes long, reply now: the next heartbeats renew the session only if the broker has
+    // recently got a reply.
     if (!counts || connection.unconfirmed > 1) this.#reply(connection);
   }
 
   /**
-   * Records a heartbeat. Returns whether it counts: the broker has acknowledged the reply to a
-   * recent earlier one.
+   * Records a heartbeat. Returns whether it renews the session, which it does if the broker has
+   * acknowledged the reply to a recent earlier one.
    */
   #record(connection: Connection, heartbeat: BrokerHeartbeat, nowMs: number): boolean {
     const { receivedMs } = connection;
@@ -355,7 +376,8 @@ export class SessionStreams {
     };
     connection.unconfirmed++;
     if (isMutated('heartbeats-unconfirmed')) return counted();
-    // A fenced broker waits for the reply before it serves.
+    // For a serving broker, the confirmation can wait for the quorum's next heartbeat. A fenced
+    // broker needs the reply before it can serve.
     const awaitsHeartbeat = this.#deps.image().brokers.get(connection.brokerId)?.fenced === false;
     this.#deps.proposals.confirmed(awaitsHeartbeat).then(counted, settled);
   }
@@ -375,8 +397,8 @@ export class SessionStreams {
   }
 
   /**
-   * Confirms our leadership first: if this controller was deposed, its successor may know the
-   * broker.
+   * Refuses the stream of a broker that is unknown or has a stale epoch. Confirms our leadership
+   * first: if this controller was deposed, its successor may know the broker.
    */
   #refuseConfirmed(connection: Connection, epoch: number): void {
     const { stream } = connection;
@@ -494,7 +516,7 @@ export class SessionStreams {
     this.#run(proposals.execute({ kind: 'shutDownBroker', brokerId: id, brokerEpoch: epoch }));
   }
 
-  /** Releases brokers that want to shut down and may. */
+  /** Tells each broker that wants to shut down that it may, once its leaderships have moved. */
   #release(): void {
     for (const connection of this.#connections.values()) {
       if (!connection.wantsShutdown || connection.released) continue;
@@ -513,7 +535,8 @@ export class SessionStreams {
       connection.movedAt = undefined;
       return false;
     }
-    // Wait until the new leaders know it, or clients find no leader.
+    // Wait until all serving brokers have applied the leader changes, or clients would find no
+    // leader.
     const movedAt = (connection.movedAt ??= image.index);
     for (const other of image.brokers.values()) {
       if (other.id === broker.id || other.fenced) continue;
@@ -545,7 +568,10 @@ export class SessionStreams {
     );
   }
 
-  /** Nobody waits for the result: it shows in the metadata, or the next controller handles it. */
+  /**
+   * Lets a decision commit in the background, and logs unexpected errors. Its result shows in the
+   * metadata, or the next controller handles it.
+   */
   #run(decision: Promise<unknown>): void {
     decision.catch((error: unknown) => {
       if (isNotController(error)) return;

@@ -84,19 +84,25 @@ export class TopicDeletions {
     ];
   }
 
-  /** Throws if no topic may be deleted. Otherwise it says whether a deleted one is kept. */
+  /**
+   * Throws if topic deletion is disabled. Returns `hideAtMs` if deleted topics are kept so that
+   * they can be restored.
+   */
   beforeDeleting(): { readonly hideAtMs?: number } {
     checkDeletionEnabled(this.#deps.settings.current);
     return this.#periodMs > 0 ? { hideAtMs: this.#deps.clock.wallMs() } : {};
   }
 
-  /** Must be called after each change of the image. The timer runs only while topics are hidden. */
+  /**
+   * Schedules the next check for topics to purge, if any deleted topics are kept. Call it after
+   * each change of the image.
+   */
   schedule(): void {
     const { timers, logger, image } = this.#deps;
     if (this.#isStopped || image().hiddenTopics.size === 0) return;
     this.#timer ??= timers.after(REVIEW_EVERY_MS, () => {
       this.#review()
-        // The topic was restored, or another controller goes on.
+        // A purge fails if the topic was restored meanwhile, or another controller has taken over.
         .catch((error: unknown) =>
           logger.debug('a deleted topic was not purged', { error: messageOf(error) }),
         )

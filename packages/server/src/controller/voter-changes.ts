@@ -22,10 +22,10 @@ import { VOTER_TIMEOUT_MS, withIntent, promotion } from '@relevo/quorum/member-u
 import type { QuorumStatus } from '@relevo/quorum/quorum-types';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 
-/** How long a change waits for an earlier one, or for the node to catch up. */
+/** How long a change of the voters waits for an earlier one, or for the new voter to catch up. */
 const WAIT_MS = 3000;
 const RETRY_MS = 50;
-/** Fewer voters survive no failure. */
+/** The smallest number of voters that survives a failure. */
 const VOTERS_SAFE = 3;
 const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${MOVES_LEVEL}; "relevo cluster status" says what the cluster waits for`;
 
@@ -45,7 +45,10 @@ export interface VoterChangesDeps extends Pick<Ports, 'clock' | 'timers' | 'logg
   readonly image: () => ClusterImage;
 }
 
-/** All changes reject with NOT_CONTROLLER, or with REQUEST_TIMED_OUT if they had to wait too long. */
+/**
+ * Adds, removes and replaces voters of the quorum. All changes reject with NOT_CONTROLLER, or with
+ * REQUEST_TIMED_OUT if they had to wait too long.
+ */
 export class VoterChanges {
   readonly #deps: VoterChangesDeps;
 
@@ -53,7 +56,10 @@ export class VoterChanges {
     this.#deps = deps;
   }
 
-  /** Also true while its disk is replaced, and until a hand-over is complete. */
+  /**
+   * Whether the node is a voter. That is also true while its disk is replaced, and until the
+   * hand-over of its vote is complete.
+   */
   hasVote(id: BrokerId): boolean {
     const { configuration } = this.#deps.quorum.status();
     const { returning } = intentsOf(configuration);
@@ -61,8 +67,8 @@ export class VoterChanges {
   }
 
   /**
-   * Gives an observer a vote. `directoryId` is the one that it must have; empty: any. Rejects with
-   * DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
+   * Gives an observer a vote. Unless `directoryId` is empty, the node must have that directory id.
+   * Rejects with DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
    */
   async add(id: BrokerId, directoryId = ''): Promise<void> {
     checkAddsVoters(this.#deps.image());
@@ -77,7 +83,8 @@ export class VoterChanges {
         );
       }
       const other = otherDirectory(found.member, directoryId);
-      // A node that has lost its log has a new id, which is not in its meta.properties.
+      // The broker's registered directory id is accepted too. A node that has lost its metadata log
+      // has a new id in the quorum, which is not in its meta.properties.
       const isRegistered = this.#deps.image().brokers.get(id)?.directoryId === directoryId;
       if (other !== undefined && !isRegistered) throw invalid(other);
       if (!answers(status, id)) return `node ${id} at ${found.member.address} does not answer`;
@@ -87,10 +94,9 @@ export class VoterChanges {
   }
 
   /**
-   * Takes the vote of a node, which goes on as an observer if it runs. Also removes a learner that is
-   * down, and gives up a vacant vote.
-   * Rejects with VOTER_NOT_FOUND or INVALID_REQUEST. The leader passes on leadership first,
-   * and rejects with NOT_CONTROLLER.
+   * Takes the vote away from a node, which goes on as an observer if it runs. Also removes a
+   * learner that is down, and gives up a vacant vote. Rejects with VOTER_NOT_FOUND or
+   * INVALID_REQUEST. The leader passes on leadership first, and rejects with NOT_CONTROLLER.
    */
   async remove(id: BrokerId, directoryId = ''): Promise<void> {
     await this.#change((status) => {
@@ -128,7 +134,10 @@ export class VoterChanges {
     return typeof step === 'string' ? step : undefined;
   }
 
-  /** What to tell the operator if the quorum would get smaller. `leaving` includes the node. */
+  /**
+   * What to tell the operator if the quorum would get smaller when the node gives up its vote.
+   * `leaving` includes the node.
+   */
   warningOfHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
     const status = this.#deps.quorum.status();
     const { removed } = intentsOf(status.configuration);
@@ -147,7 +156,10 @@ export class VoterChanges {
     );
   }
 
-  /** Gives one vacant vote to a spare node, if there are both. */
+  /**
+   * Promotes an observer to voter, if a decommission has left a vote vacant and an observer can
+   * have it.
+   */
   async fillVacancy(): Promise<void> {
     await this.#change((status) => {
       const intents = intentsOf(status.configuration);
@@ -174,7 +186,10 @@ export class VoterChanges {
     });
   }
 
-  /** A text says why it cannot work. Undefined: there is nothing to do. */
+  /**
+   * The next membership change in handing over the node's vote. Returns a text with the reason if
+   * that cannot work, and undefined if there is nothing to do.
+   */
   #handOverStep(
     status: QuorumStatus,
     id: BrokerId,
@@ -233,7 +248,10 @@ export class VoterChanges {
       .sort((a, b) => Number(racks.has(rackOf(a))) - Number(racks.has(rackOf(b))));
   }
 
-  /** `next` returns the change, or what it waits for, or undefined if there is nothing to do. */
+  /**
+   * Makes a membership change, with retries for up to `WAIT_MS`. `next` returns the change, or a
+   * text that says what it waits for, or undefined if there is nothing to do.
+   */
   async #change(
     next: (status: QuorumStatus) => MembershipChange | string | undefined,
   ): Promise<void> {
@@ -255,11 +273,12 @@ export class VoterChanges {
     }
   }
 
-  /** Resolves with the reason if the change was not made. */
+  /** Tries a membership change once. Resolves with the reason if the change was not made. */
   async #try(change: MembershipChange, { nodeId }: QuorumStatus): Promise<string | undefined> {
     const { quorum } = this.#deps;
     try {
-      // A leader that demotes itself may step down before it learns the outcome.
+      // Transfer leadership first: a leader that demotes itself may step down before it learns the
+      // outcome.
       if (change.kind === 'demote' && change.id === nodeId) {
         await quorum.transferLeadership();
         return 'leadership has not moved';

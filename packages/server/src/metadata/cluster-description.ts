@@ -15,7 +15,7 @@ export interface VoterDescription {
   readonly address: string;
   /** The last log index that is known to be durable on this voter. */
   readonly matchIndex: number;
-  /** How long ago the leader last heard from it, ms; -1: unknown. */
+  /** How long ago the leader last heard from this node; -1 if unknown. */
   readonly silentForMs: number;
 }
 
@@ -30,7 +30,7 @@ export interface BrokerDescription {
   readonly preferredLeaders: number;
   readonly replicas: number;
   readonly inSync: number;
-  /** The last log index that it has reported as applied; 0: none yet. */
+  /** The last index of the metadata log that the broker has reported as applied; 0 if none yet. */
   readonly metadataIndex: number;
 }
 
@@ -38,10 +38,10 @@ export interface BrokerDescription {
 export interface AilingPartition {
   readonly topic: string;
   readonly partition: number;
-  /** -1: none. */
+  /** The broker that leads the partition; -1 if there is none. */
   readonly leader: number;
   readonly offline: readonly number[];
-  /** Why it has no leader, and what to do; empty if it has one. */
+  /** Why the partition has no leader, and what to do; empty if it has one. */
   readonly why: string;
 }
 
@@ -52,7 +52,9 @@ export interface FeatureDescription {
   readonly level: number;
   /** The highest level that the active controller supports. */
   readonly supported: number;
-  /** Why the cluster does not use that level yet; empty: it does, or is about to. */
+  /**
+   * Why the cluster does not use the highest supported level yet; empty if it does, or is about to.
+   */
   readonly waitingFor: string;
 }
 
@@ -79,7 +81,9 @@ export interface ClusterDescription {
   readonly notPreferred: number;
   /** Offline replicas of all partitions: their logs cannot be used. */
   readonly offlineReplicas: number;
-  /** At most 20, those without a leader first. */
+  /**
+   * Up to 20 partitions that have no leader or an offline replica, those without a leader first.
+   */
   readonly ailing: readonly AilingPartition[];
   readonly features: readonly FeatureDescription[];
 }

@@ -9,19 +9,19 @@ import { topicSettings, type TopicSettings } from '@relevo/controller/topic-conf
 /** The number of partitions, and of those with each problem. */
 export interface ClusterTotals {
   readonly partitions: number;
-  /** Fewer in-sync replicas than replicas, not counting those that a move adds. */
+  /** Partitions with fewer in-sync replicas than replicas, not counting those that a move adds. */
   readonly underReplicated: number;
-  /** Without a leader. */
+  /** Partitions without a leader. */
   readonly offline: number;
-  /** Replicas, not partitions: their logs cannot be used. */
+  /** The number of replicas whose logs cannot be used. */
   readonly offlineReplicas: number;
-  /** Too few in-sync replicas or racks for acks=all. */
+  /** Partitions with too few in-sync replicas or racks for acks=all. */
   readonly underMinIsr: number;
-  /** Not led by their first replica, and not moving. */
+  /** Partitions that are not led by their first replica, and are not moving. */
   readonly notPreferred: number;
 }
 
-/** One pass over all partitions. */
+/** Counts the partitions, and those with each problem, in one pass. */
 export function clusterTotals(image: ClusterImage, topicDefaults: TopicSettings): ClusterTotals {
   const total = {
     partitions: 0,

@@ -32,7 +32,7 @@ const WARN_EVERY = 5;
 
 export interface KnownVotersDeps extends DistanceDeps, Pick<Ports, 'disk' | 'timers' | 'logger'> {
   readonly dial: Ports['transport']['dial'];
-  /** This node has no contact with an active controller. */
+  /** Whether this node has no contact with an active controller. */
   readonly isLost: () => boolean;
 }
 
@@ -44,7 +44,7 @@ export class KnownVoters {
   #members: QuorumMembers;
   /** Observers and former members, the most recent first. */
   #others: readonly Voter[];
-  /** The voters according to the last search. */
+  /** The voters that other nodes named when this node last searched for the controllers. */
   #reported: readonly Voter[] = [];
   #unanswered = 0;
   #writing: Promise<void> = Promise.resolve();
@@ -68,17 +68,20 @@ export class KnownVoters {
     this.#others = stored('other');
   }
 
-  /** Empty until a node without `controller.quorum.voters` has joined. */
+  /**
+   * The known voters. On a node without `controller.quorum.voters`, the list is empty until it has
+   * joined.
+   */
   voters(): readonly Voter[] {
     return this.#members.voters;
   }
 
-  /** The same object until they change. */
+  /** Returns the members of the quorum, as the same object until they change. */
   members(): QuorumMembers {
     return this.#members;
   }
 
-  /** The voters, and the nodes that others take for voters. */
+  /** The known voters, and those that other nodes have reported as voters. */
   candidates(): readonly Voter[] {
     return distinct([...this.voters(), ...this.#reported]);
   }
@@ -89,7 +92,7 @@ export class KnownVoters {
     return found.length > 0 ? found : this.#config['controller.quorum.bootstrap.servers'];
   }
 
-  /** Calls `listener` when a search has ended. */
+  /** Calls `listener` when a search for the controllers has ended. */
   onSearched(listener: () => void): void {
     this.#listeners.push(listener);
   }
@@ -163,7 +166,8 @@ export class KnownVoters {
     if (this.#closed) return;
     this.#reported = distinct(answers.flat()).map((voter) => this.#located(voter));
     for (const listener of this.#listeners) listener();
-    // With known voters, the parts that wait for them say so.
+    // Warn only if no voter is known. Otherwise the components that wait for the voters report the
+    // problem.
     if (this.candidates().length > 0 || ++this.#unanswered % WARN_EVERY !== 0) return;
     this.#deps.logger.warn('cannot find the cluster: no bootstrap server knows its controllers', {
       troubles,
@@ -181,7 +185,8 @@ export class KnownVoters {
         request,
         options,
       );
-      // Founders that have left and were wiped may have founded another cluster with our id.
+      // Ignore a quorum with another history: original voters that have left and were wiped may
+      // have founded another cluster with our cluster id.
       if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {
@@ -192,7 +197,10 @@ export class KnownVoters {
     }
   }
 
-  /** The node's own settings come first: if all voters have moved, the stored addresses are useless. */
+  /**
+   * Returns the voter with its address from `controller.quorum.voters`, if it is listed there. That
+   * setting wins, because the stored addresses are useless if all voters have moved.
+   */
   #located({ id, address }: Voter): Voter {
     return this.#config['controller.quorum.voters'].find((one) => one.id === id) ?? { id, address };
   }

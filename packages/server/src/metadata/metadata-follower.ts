@@ -41,7 +41,7 @@ export interface MetadataFollowerDeps extends DistanceDeps, LocalHealthDeps {
   readonly logger: Logger;
   readonly publisher: MetadataPublisher;
   readonly known: Pick<KnownVoters, 'addresses' | 'learn'>;
-  /** The metadata log contains something that this node cannot read. */
+  /** Called if the metadata log contains something that this node cannot read. */
   readonly onFatal: (reason: StartError) => void;
 }
 
@@ -68,7 +68,7 @@ export class MetadataFollower {
   #lastPartMs = 0;
   #lastLeaderMs = 0;
   #knowsLeader = false;
-  /** The pieces of a snapshot that has not ended yet. */
+  /** The pieces received so far of a snapshot that is sent in several messages. */
   #pieces: MetadataLogPart['snapshotRecords'][] = [];
   #closed = false;
 
@@ -79,7 +79,7 @@ export class MetadataFollower {
     this.#next = Math.floor(deps.random.float() * deps.known.addresses().length);
   }
 
-  /** It follows a controller that knows the active one. */
+  /** Whether the controller that this node follows knows the active controller. */
   get knowsLeader(): boolean {
     return this.#knowsLeader;
   }
@@ -126,7 +126,7 @@ export class MetadataFollower {
     try {
       this.#apply(part);
     } catch (error) {
-      // Another controller would send the same.
+      // Metadata that cannot be applied is fatal, because any other controller would send the same.
       this.close();
       this.#deps.onFatal(startError(error));
     }

@@ -24,15 +24,17 @@ export interface CommittedEntry {
 /** The active controller, as far as this node knows. */
 export interface ControllerInfo {
   readonly id: BrokerId;
-  /** host:port. */
+  /** The controller's address, as host:port. */
   readonly address: string;
   readonly term: Term;
 }
 
-/** `image` already includes the delta. Must not throw. */
+/**
+ * Called with each committed metadata change. `image` already includes the delta. Must not throw.
+ */
 export type MetadataListener = (delta: MetadataDelta, image: ClusterImage) => void;
 
-/** Undefined: no active controller is known. */
+/** Called when the active controller changes, with undefined if none is known. */
 export type ControllerListener = (controller: ControllerInfo | undefined) => void;
 
 export class MetadataPublisher {
@@ -72,7 +74,10 @@ export class MetadataPublisher {
     return () => this.#controllerListeners.delete(listener);
   }
 
-  /** Entries that are already in the image are skipped. */
+  /**
+   * Applies committed entries, and notifies the listeners. Entries that are already in the image
+   * are skipped.
+   */
   applyCommitted(entries: readonly CommittedEntry[]): void {
     let applied: number = this.#image.index;
     const fresh: FreshEntry[] = [];
@@ -88,9 +93,9 @@ export class MetadataPublisher {
   }
 
   /**
-   * An entry that contradicts the image is skipped as a whole. The controller never proposes one,
-   * because it replays its decisions first. If one exists anyway, every node skips it in the same
-   * way and can still start.
+   * Applies entries one at a time, and skips any entry that contradicts the image as a whole. The
+   * controller never proposes one, because it replays its decisions first. If one exists anyway,
+   * every node skips it in the same way and can still start.
    */
   #foldOneByOne(entries: readonly FreshEntry[]): { image: ClusterImage; delta: MetadataDelta } {
     let image = this.#image;
@@ -120,7 +125,7 @@ export class MetadataPublisher {
     this.#publish(difference(this.#image, image), image);
   }
 
-  /** Identical on all nodes at the same index. */
+  /** Encodes the image as a snapshot, which is identical on all nodes at the same index. */
   takeSnapshot(): { readonly bytes: Uint8Array; readonly index: LogIndex; readonly term: Term } {
     const { index, term } = this.#image;
     return { bytes: encodeSnapshot(this.#image), index, term };
@@ -158,7 +163,9 @@ interface FreshEntry {
   readonly records: readonly MetadataRecord[];
 }
 
-/** Undefined: a record contradicts the image. */
+/**
+ * Applies the entries to `base` as one delta. Returns undefined if a record contradicts the image.
+ */
 function foldAll(
   base: ClusterImage,
   entries: readonly FreshEntry[],

@@ -20,9 +20,12 @@ export interface QuorumNamesDeps {
 
 export interface QuorumNamesOptions {
   readonly voters: () => readonly Voter[];
-  /** If a majority is unknown for this long, `onUnknown` is called. */
+  /**
+   * If the host names of a majority of the voters cannot be resolved for this long, `onUnknown` is
+   * called.
+   */
   readonly timeoutMs: number;
-  /** Called once, with the reason and what to do. */
+  /** Called once if the voters' host names stay unresolved, with the reason and what to do. */
   readonly onUnknown: (reason: string) => void;
 }
 

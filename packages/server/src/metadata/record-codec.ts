@@ -25,11 +25,14 @@ import { StartError } from '../start-error.ts';
 export const encodeRecords = (records: readonly MetadataRecord[]): Uint8Array =>
   MetadataBatchCodec.encode({ records: records.map(validToWire) });
 
-/** Internal entries of Raft have no data, and so no records. */
+/** Decodes the records of a log entry. Internal entries of Raft have no data, and so no records. */
 export const decodeRecords = (data: Uint8Array): readonly MetadataRecord[] =>
   data.length === 0 ? [] : MetadataBatchCodec.decode(data).records.map(validFromWire);
 
-/** The deleted topics are in a separate field, which older nodes ignore. */
+/**
+ * Converts an image to its snapshot message. The deleted topics are in a separate field, which
+ * older nodes ignore.
+ */
 export const snapshotOf = (image: ClusterImage): MetadataSnapshot => ({
   index: image.index,
   term: image.term,
@@ -51,14 +54,14 @@ type LogRecord = Exclude<MetadataRecord, RecordOf<'deletedTopics'>>;
 
 const isOfLog = (record: MetadataRecord): record is LogRecord => record.kind !== 'deletedTopics';
 
-/** Equal images produce equal bytes. */
+/** Encodes an image as a snapshot. Equal images produce equal bytes. */
 export const encodeSnapshot = (image: ClusterImage): Uint8Array =>
   MetadataSnapshotCodec.encode(snapshotOf(image));
 
 export const decodeSnapshot = (bytes: Uint8Array): ClusterImage =>
   imageOf(MetadataSnapshotCodec.decode(bytes));
 
-/** Refuses records that a restarting node could not read back. */
+/** Converts a record to its protobuf message. Asserts that a restarting node could read it back. */
 function validToWire(record: MetadataRecord): WireRecord {
   const problem = validateRecord(record);
   assert(problem === undefined, 'only valid records are proposed', { kind: record.kind, problem });
@@ -66,7 +69,10 @@ function validToWire(record: MetadataRecord): WireRecord {
   return toWire(record);
 }
 
-/** Throws a RangeError for records that no controller proposes. */
+/**
+ * Converts a protobuf message to a record, and validates it. Throws a RangeError for records that
+ * no controller proposes.
+ */
 const validFromWire = (wire: WireRecord): MetadataRecord => valid(fromWire(wire));
 
 function valid(record: MetadataRecord): MetadataRecord {
@@ -75,7 +81,7 @@ function valid(record: MetadataRecord): MetadataRecord {
   return record;
 }
 
-/** What is wrong with the data; undefined: `decodeRecords` accepts it. */
+/** What is wrong with the data of a log entry; undefined if `decodeRecords` accepts it. */
 export const validateData = (data: Uint8Array): string | undefined =>
   problemOf(() => decodeRecords(data));
 
@@ -151,7 +157,10 @@ function piecesOf(ids: readonly number[], each: number): readonly number[][] {
   );
 }
 
-/** Throws if the record is well-formed, but not one that a controller writes. */
+/**
+ * Converts a protobuf message to a record. Throws if the record is well-formed, but not one that a
+ * controller writes.
+ */
 export function fromWire({ record }: WireRecord): LogRecord {
   switch (record?.case) {
     case 'partitionsCreation': {
@@ -190,7 +199,10 @@ type MessageOf<Kind extends RecordKind> = {
   [One in Kind]: { readonly case: One; readonly value: PlainFields<RecordOf<One>> };
 }[Kind];
 
-/** The compiler cannot see that `case` and `value` come from the same member of the union. */
+/**
+ * Wraps a record as its protobuf message. The cast is needed because the compiler cannot see that
+ * `case` and `value` come from the same member of the union.
+ */
 const asMessage = <Kind extends RecordKind>(record: { readonly kind: Kind }): MessageOf<Kind> =>
   ({ case: record.kind, value: record as unknown }) as MessageOf<Kind>;
 

@@ -13,7 +13,10 @@ import type { Component } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { StartError } from '../start-error.ts';
 
-/** `known` is what this version supports; the operator may allow less. */
+/**
+ * The feature levels that this node supports: those that this version knows (`known`), capped by
+ * `metadata.version.max`.
+ */
 export function supportedFeatures(
   config: Pick<NodeConfig, 'metadata.version.max'>,
   known: SupportedFeatures = SUPPORTED_FEATURES,
@@ -29,7 +32,10 @@ export const featuresToWire = (supported: SupportedFeatures): SupportedFeature[]
 export const featuresFromWire = (features: readonly SupportedFeature[]): SupportedFeatures =>
   new Map(features.map(({ name, min, max }): [string, LevelRange] => [name, { min, max }]));
 
-/** Tells other nodes what this one supports, and stops it if the cluster uses something else. */
+/**
+ * Tells other nodes which feature levels this node supports, and stops this node if the cluster
+ * uses an unsupported one.
+ */
 export const featuresComponent = (
   supported: SupportedFeatures,
   { onFatal }: { readonly onFatal: (reason: StartError) => void },
