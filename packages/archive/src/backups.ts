@@ -1,4 +1,4 @@
-/** Reads the partitions of a restore point, past the caches. */
+/** Reads the partitions of a restore point, bypassing the caches. */
 import { ManifestPageCodec, PartitionBackupsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type {
   ManifestEntry,
@@ -17,7 +17,10 @@ export async function partitionsOf(objects: Objects, head: PointHead): Promise<P
   return (await Promise.all(lists)).flatMap(({ partitions }) => partitions);
 }
 
-/** The batches of a partition from the one with `from` on, a block at a time. */
+/**
+ * Yields the batches of a partition's backup, a block at a time, starting with the batch that
+ * contains offset `from`.
+ */
 export async function* readBackup(
   objects: Objects,
   backup: PartitionBackup,
@@ -26,7 +29,7 @@ export async function* readBackup(
   const reading: Promise<Uint8Array>[] = [];
   for await (const { extent } of blocksOf(objects, backup, from)) {
     const read = objects.read(extent).then((bytes) => sliceBatches(bytes, from));
-    // The error is thrown when its turn comes.
+    // Avoid an unhandled rejection: the error is thrown when this read is yielded.
     read.catch(() => undefined);
     if (reading.push(read) === READ_AHEAD) yield* reading.splice(0, 1);
   }

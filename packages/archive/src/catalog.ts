@@ -19,7 +19,7 @@ import { inParallel, isLost, unavailable } from './objects.ts';
 import type { Objects } from './objects.ts';
 
 const FORMAT = 1;
-/** The format and the checksum. */
+/** Size of the prefix of a stored restore point head: the format version and the checksum. */
 const PREFIX_BYTES = 5;
 
 export type PointSummary = RestorePoint;
@@ -39,7 +39,10 @@ export class Catalog {
     return this.#objects.put({ key: CLUSTERS + generation, parts: [utf8Encode(`${clusterId}\n`)] });
   }
 
-  /** Rejects unless this node's store is that of its cluster. Otherwise its uploads would be lost to the others. */
+  /**
+   * Rejects unless this node's object store is the one in which its cluster is registered.
+   * Otherwise the other nodes could not read its uploads.
+   */
   async checkRegistered(generation: string): Promise<void> {
     if ((await this.#objects.find(CLUSTERS + generation)) !== undefined) return;
     throw new StoreError(
@@ -61,12 +64,12 @@ export class Catalog {
     return this.#read(pointsFolder(generation) + id);
   }
 
-  /** The copy that the metadata names. */
+  /** Reads the head of a restore point from the extent that the cluster metadata names. */
   async headAt(extent: Extent | undefined): Promise<Head> {
     return this.#decode(extent?.key ?? '', await this.#objects.read(extent));
   }
 
-  /** Among the points of all clusters. */
+  /** Finds a restore point by its id, among those of all clusters in the object store. */
   async find(id: string): Promise<Head | undefined> {
     for (const generation of isPointId(id) ? await this.#objects.names(CLUSTERS) : []) {
       const head = await this.published(generation, id);
@@ -75,7 +78,7 @@ export class Catalog {
     return undefined;
   }
 
-  /** The points of all clusters, oldest first, and why some cannot be read. */
+  /** Lists the restore points of all clusters, oldest first, and why some cannot be read. */
   async list(): Promise<{ heads: Head[]; problems: string[] }> {
     const heads: Head[] = [];
     const problems: string[] = [];
@@ -94,20 +97,22 @@ export class Catalog {
   }
 
   /**
-   * Keeps the objects of another cluster's point. False: the point has expired. Its owner withdraws a
-   * point before it lists the pins, and this checks the point after it has pinned it, so one of them sees the other.
+   * Protects the objects of another cluster's restore point from garbage collection. Returns false
+   * if the point has expired. The owning cluster withdraws a point before it lists the pins, and
+   * this method checks the point after it has pinned it, so in a race at least one side notices.
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
     await this.#write(uniqueKey(PINS + scope.generation, scope, random), head);
     return (await this.published(head.point.generation, head.point.id)) !== undefined;
   }
 
-  /** By their keys. */
+  /** Returns the heads of all pinned restore points, by the object key of the pin. */
   async pins(): Promise<Map<string, Head>> {
     const pins = new Map<string, Head>();
     for (const name of await this.#objects.names(PINS)) {
       const head = await this.#read(PINS + name);
-      // A cluster that was restored from the owner of this pin may have added its own since the listing.
+      // A missing pin cannot be skipped: a cluster that was restored from its owner may have added
+      // a pin of its own since the listing.
       if (head === undefined) throw unavailable(`${PINS}${name} was removed meanwhile`);
       pins.set(PINS + name, head);
     }
@@ -119,7 +124,9 @@ export class Catalog {
     return this.#objects.put({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
-  /** Tells which topics the points of a cluster no longer hold. */
+  /**
+   * Returns a function that tells whether a topic was erased from the restore points of a cluster.
+   */
   async erasures(generation: string): Promise<(topicId: string) => boolean> {
     const erased = new Set(await this.#objects.names(erasedFolder(generation)));
     return (topicId) => erased.size > 0 && erased.has(topicKey(topicId));

@@ -20,14 +20,20 @@ import { Reachable } from './reachable.ts';
 import type { Pointer } from './reachable.ts';
 import { eraseBlocks } from './tails.ts';
 
-/** As of the beginning of a round, or later. */
+/**
+ * The references from which garbage collection marks objects. They must be read after the round has
+ * begun.
+ */
 export interface Roots extends Scope {
-  /** The id of a point, or empty. Pins of other points are from attempts that have failed. */
+  /**
+   * The id of the restore point that this cluster was restored from, or empty. Its pins of other
+   * points are left from failed attempts.
+   */
   readonly restoredFrom: string;
   readonly pointers: readonly Pointer[];
-  /** The heads of the points in the metadata, oldest first. */
+  /** The heads of the restore points in the metadata, oldest first. */
   readonly points: readonly (Extent | undefined)[];
-  /** Published points that the metadata does not have. */
+  /** Restore points that are published in the object store, but are not in the cluster metadata. */
   readonly strays: readonly Head[];
   /** The ids of topics that are gone. */
   readonly purged: Iterable<string>;
@@ -42,8 +48,10 @@ export interface Collected {
 }
 
 /**
- * `erased`: topics that were just marked. Their records go at once, also from the objects that they share. So do those of all
- * purged topics that no point holds, because nobody knows their names any more.
+ * Deletes the objects that nothing refers to. `erased` lists the topics that were just marked for
+ * erasure. Their records are removed at once, also from objects that they share with other topics.
+ * An erasure also covers all purged topics that no restore point holds, because nobody knows their
+ * names any more.
  */
 export async function collectGarbage(
   objects: Objects,
@@ -76,7 +84,7 @@ export async function collectGarbage(
     });
   };
   for (const folderOf of [rangesFolder, tailsFolder, metadataFolder]) {
-    // To erase, it holds whole objects in memory.
+    // An erasure holds whole objects in memory, so it works on fewer at a time.
     for await (const keys of objects.list(folderOf(generation)))
       await inParallel(keys, sweep, erased ? 4 : undefined);
   }
@@ -93,7 +101,8 @@ async function mark(
   const isErased = await catalog.erasures(generation);
   for (const extent of isMutated('points-keep-nothing') ? [] : points) {
     reachable.add(extent);
-    // If its lists cannot be read, nothing is deleted until an intact copy is back or the point has expired.
+    // If the partition lists of a restore point cannot be read, this throws. Nothing is then
+    // deleted until an intact copy is back or the point has expired.
     await reachable.addPoint(await catalog.headAt(extent), isErased);
   }
   for (const head of strays) await unlessMissing(reachable.addPoint(head, isErased));

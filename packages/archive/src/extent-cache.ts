@@ -13,12 +13,12 @@ const UNREAD_MS = 2000;
 /** A failed load is not repeated for this long, and its readers get the error. */
 const FAILED_MS = 500;
 const ROOM_RETRY_MS = 20;
-/** What an entry costs besides its bytes. */
+/** The memory overhead that is counted for each cache entry, on top of its data. */
 const ENTRY_BYTES = 512;
 
 interface Entry<Value> {
   readonly bytes: number;
-  /** Never rejects. */
+  /** Resolves when the load has succeeded or failed. Never rejects. */
   readonly loaded: Promise<void>;
   outcome?: { readonly value: Value } | { readonly error: unknown };
   loadedMs: number;
@@ -38,7 +38,7 @@ export class ExtentCache<Value extends object> {
   #unreadBytes = 0;
   #pause: Promise<void> | undefined;
 
-  /** A single part may exceed `bytesMax`. */
+  /** `bytesMax` limits the size of the cache, but a single extent may exceed it. */
   constructor(bytesMax: number, deps: ExtentCacheDeps<Value>) {
     this.#bytesMax = bytesMax;
     this.#deps = deps;
@@ -48,7 +48,7 @@ export class ExtentCache<Value extends object> {
     return this.#bytes;
   }
 
-  /** Also while it loads. */
+  /** Whether the extent is cached or is being loaded. */
   has(extent: Extent): boolean {
     return this.#find(idOf(extent)) !== undefined;
   }
@@ -68,7 +68,10 @@ export class ExtentCache<Value extends object> {
     return untilLoaded(() => this.peek(extent));
   }
 
-  /** False: there is no room for it. Half of the cache stays free for parts that somebody waits for. */
+  /**
+   * Starts to load an extent ahead of its use. Returns false if there is no room: half of the cache
+   * is kept for extents that a reader waits for.
+   */
   prefetch(extent: Extent): boolean {
     return this.has(extent) || this.#load(extent, this.#bytesMax / 2) !== undefined;
   }

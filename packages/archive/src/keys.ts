@@ -26,14 +26,19 @@ export const randomHex = (random: Random, bytes: number): string =>
 
 const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 
-/** In hex, because some file systems ignore case. */
+/**
+ * The topic id as it appears in object keys. It is in hex, because some file systems ignore case.
+ */
 export function topicKey(topicId: string): string {
   let bits = 0n;
   for (const digit of topicId) bits = (bits << 6n) | BigInt(BASE64URL.indexOf(digit));
   return (bits >> 4n).toString(16).padStart(32, '0');
 }
 
-/** A key that no other attempt uses, so that a late write harms nothing. */
+/**
+ * Returns an object key that no other upload attempt uses, so that a delayed write overwrites
+ * nothing.
+ */
 export const uniqueKey = (prefix: string, { round }: Scope, random: Random): string =>
   `${prefix}-${round}-${randomHex(random, 6)}`;
 
@@ -46,7 +51,10 @@ export function rangeKey(
   return uniqueKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
 }
 
-/** The end of a key from `uniqueKey`. Undefined: somebody else has put the object there. */
+/**
+ * Parses the garbage collection round and the random number at the end of a key from `uniqueKey`.
+ * Returns undefined for other keys: somebody else has put the object there.
+ */
 export function stampOf(key: string): { round: number; random: number } | undefined {
   const [, round, random] = /-(\d+)-([\da-f]{12})$/.exec(key) ?? [];
   if (random === undefined) return undefined;

@@ -24,7 +24,10 @@ export const extentOf = ({ extent }: ManifestEntry): Extent =>
 export const bytesOf = (entries: readonly { readonly bytes: number }[]): number =>
   entries.reduce((sum, { bytes }) => sum + bytes, 0);
 
-/** The entries of the next root. New pages go into `object`, which holds their last range and so is needed as long as they are. */
+/**
+ * Returns the entries of a manifest's root after a range with these blocks is appended. New pages
+ * are written into `object`, which holds their last range and so is needed as long as they are.
+ */
 export function withRange(
   root: readonly ManifestEntry[],
   blocks: readonly ManifestEntry[],
@@ -52,7 +55,10 @@ function addPage(entries: readonly ManifestEntry[], object: ObjectBuilder): Mani
   };
 }
 
-/** The entries that reach beyond `from`, in order. Where `opens` says so, its children stand in the place of a page. */
+/**
+ * Yields the manifest entries that end above offset `from`, in order. If `opens` returns true for a
+ * page, its children are visited in its place.
+ */
 export async function* walk(
   read: ReadPage,
   page: Extent | undefined,

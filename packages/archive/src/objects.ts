@@ -1,4 +1,4 @@
-/** A node's access to the store: it counts the requests, and checks all that it reads. */
+/** A node's access to the object store: it counts the requests, and checks all that it reads. */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import { StoreError } from '@relevo/base/object-store';
@@ -8,7 +8,7 @@ import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 
 export interface ObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
-  /** Undefined: every request is refused. */
+  /** The node's object store. Without one, every request is refused. */
   readonly objectStore?: ObjectStore | undefined;
 }
 
@@ -35,7 +35,7 @@ export class ObjectBuilder {
 }
 
 export class Objects {
-  /** Empty: this node has no store. */
+  /** Where the object store is; empty if this node has none. */
   readonly location: string;
   readonly crc32c: Crc32c;
   readonly #store: ObjectStore | undefined;
@@ -85,7 +85,7 @@ export class Objects {
     for (const { length } of parts) this.#uploaded.add(length);
   }
 
-  /** A whole object, unchecked. Undefined: there is none. */
+  /** Reads a whole object without verifying a checksum. Returns undefined if it does not exist. */
   find(key: string): Promise<Uint8Array | undefined> {
     return this.#request('get', (store) => unlessMissing(this.#get(store, key)));
   }
@@ -120,7 +120,7 @@ export class Objects {
     const names: string[] = [];
     for await (const keys of this.list(folder))
       for (const key of keys) names.push(key.slice(folder.length));
-    // File managers and sync tools leave files of their own.
+    // Skip the files that file managers and sync tools leave in a directory.
     return names.filter((name) => /^[\da-f-]+$/.test(name)).sort();
   }
 
@@ -172,7 +172,10 @@ export const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | u
 export const unavailable = (message: string): ApiError =>
   new ApiError('ARCHIVE_UNAVAILABLE', message);
 
-/** The message of a failure of the store, a log or the cluster. Anything else is a bug, and is thrown again. */
+/**
+ * Returns the message of a failure of the object store, a log or the cluster. Anything else is a
+ * bug, and is thrown again.
+ */
 export function failureOf(error: unknown): string {
   if (error instanceof StoreError || error instanceof ApiError || error instanceof RpcError)
     return error.message;

@@ -22,7 +22,10 @@ import type {
 import { BLOCK, withRange } from './manifest.ts';
 import { ObjectBuilder } from './objects.ts';
 
-/** What one request reads. A larger batch is a block of its own. */
+/**
+ * The target size of a block, the unit that one request reads from the object store. A larger batch
+ * is a block of its own.
+ */
 export const BLOCK_BYTES: number = 1024 * 1024;
 
 /** Whole batches, as a log returns them for `startOffset`. */
@@ -52,7 +55,9 @@ export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): Ma
   };
 }
 
-/** What the log says about itself when the range is complete. */
+/**
+ * The state of the local log that the manifest needs, taken when all blocks of a range are added.
+ */
 export interface LogFacts {
   readonly startOffset: number;
   readonly gapsBelow: number;
@@ -65,10 +70,16 @@ export class RangeWriter {
   readonly #crc32c: Crc32c;
   readonly #blocks: ManifestEntry[] = [];
   readonly #epochs: EpochStart[];
-  /** The log's own state is that of its end, so the state at the end of the range is rebuilt here. */
+  /**
+   * The producer state at the end of the uploaded range. It is rebuilt here, because the log has
+   * only the state at its own end.
+   */
   readonly #producers = new ProducerState(Infinity, () => 0);
 
-  /** `producers`: the snapshot that `before` names. */
+  /**
+   * `before` is the manifest that the new range continues, and `producers` is its encoded producer
+   * snapshot.
+   */
   constructor(key: string, before: Manifest, producers: Uint8Array, crc32c: Crc32c) {
     this.object = new ObjectBuilder(key, crc32c);
     this.#before = before;
@@ -81,7 +92,7 @@ export class RangeWriter {
     return this.#epochs.at(-1)?.epoch ?? -1;
   }
 
-  /** Returns the offset after the block. */
+  /** Adds a block to the range, and returns the offset after its last batch. */
   add(block: Block, nowMs: number): number {
     const { batches } = block;
     let offset = block.startOffset;
@@ -96,7 +107,7 @@ export class RangeWriter {
     return offset;
   }
 
-  /** Completes the object, and returns the new root. */
+  /** Completes the object, and returns the extent of the manifest's new root. */
   finish({ startOffset, gapsBelow, knowsProducer }: LogFacts): Extent {
     const { object } = this;
     const kept = this.#before.entries.filter(({ endOffset }) => endOffset > startOffset);

@@ -1,4 +1,7 @@
-/** The marking half of garbage collection: the objects that some pointers and points refer to. */
+/**
+ * The marking half of garbage collection: the objects that partitions' archive pointers and restore
+ * points refer to.
+ */
 import { ManifestPageCodec, PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partitionsOf } from './backups.ts';
@@ -15,19 +18,29 @@ export interface Pointer extends RemoteLog {
 }
 
 export class Reachable {
-  /** The generations that have reachable objects. */
+  /** The generations (top-level folders, one for each cluster) that have reachable objects. */
   readonly generations: Set<string> = new Set();
-  /** Blocks of tails that a seed or a pin needs, by `idOf`. */
+  /**
+   * The blocks in tail objects that a restored partition or another cluster's pin still needs, by
+   * `idOf`. They must not be erased.
+   */
   readonly borrowed: Set<string> = new Set();
-  /** The ids of the topics that points hold. */
+  /** The ids of the topics that restore points hold. */
   readonly topics: Set<string> = new Set();
-  /** Why some objects count as reachable that may not be. */
+  /**
+   * The error of a manifest page that could not be read. If it is set, some objects count as
+   * reachable that may not be.
+   */
   problem: string | undefined;
   readonly #objects: Objects;
-  /** By folder, the random parts of the keys: 100 TB are 6 million objects. */
+  /**
+   * The reachable objects, by folder. Only the random part of each key is kept, because 100 TB are
+   * 6 million objects.
+   */
   readonly #found = new Map<string, Set<number>>();
   /**
-   * The numbers of partitions with a page that cannot be read. A copy of it may come back, and after a restore it may list
+   * The partition numbers with a manifest page that cannot be read. Their objects count as
+   * reachable in all topics: a copy of the page may come back, and after a restore it may list
    * ranges in the folder of any topic.
    */
   readonly #unknown = new Set<string | undefined>();
@@ -60,7 +73,10 @@ export class Reachable {
     if (backup !== undefined) await this.#addBackup(backup, true);
   }
 
-  /** `isErased` is undefined for a pin, which keeps everything. */
+  /**
+   * Marks the objects of a restore point, except those of erased topics. `isErased` is undefined
+   * for another cluster's pin, which keeps everything.
+   */
   async addPoint(head: Head, isErased?: (topicId: string) => boolean): Promise<void> {
     for (const extent of [head.metadata, head.topics, ...head.partitions]) this.add(extent);
     await inParallel(await partitionsOf(this.#objects, head), async (backup) => {
@@ -85,7 +101,8 @@ export class Reachable {
     try {
       for (const entry of (await this.#objects.decode(page, ManifestPageCodec)).entries) {
         if (entry.endOffset <= from) continue;
-        // The blocks of a range are in the object of its page.
+        // A range's blocks are in the same object as the page that lists them, so that page need
+        // not be read.
         if (entry.height === RANGE) this.add(entry.extent);
         else await this.#addPage(entry.extent, Math.max(from, entry.startOffset));
       }

@@ -17,11 +17,14 @@ import type { Objects } from './objects.ts';
 import type { Block } from './range-writer.ts';
 import { rateLimit } from './rate-limit.ts';
 
-/** Encoded. They take about three times as much. */
+/**
+ * Limit for cached manifest pages, in encoded bytes. Decoded, they take about three times as much
+ * memory.
+ */
 const PAGE_CACHE_BYTES = 8 * 1024 * 1024;
 const READ_AHEAD_MAX = 32;
 
-/** The records of a manifest from an offset on. */
+/** The uploaded part of a partition: the records that `manifest` lists, from `startOffset` on. */
 export interface RemoteLog {
   readonly manifest: Extent | undefined;
   readonly startOffset: number;
@@ -43,7 +46,10 @@ export class RemoteLogs {
   readonly #deps: RemoteLogsDeps;
   readonly #pages: ExtentCache<Manifest>;
   readonly #blocks: ExtentCache<Uint8Array>;
-  /** How many blocks are read ahead. That doubles whenever the reader catches up with the loads. */
+  /**
+   * How many blocks are read ahead for each reader. The number doubles whenever the reader has to
+   * wait for a load.
+   */
   readonly #readAhead = new WeakMap<object, number>();
 
   constructor(options: RemoteLogsOptions, deps: RemoteLogsDeps) {
@@ -65,7 +71,8 @@ export class RemoteLogs {
         if (bytes !== into) into.set(bytes);
         return into;
       },
-      // Reading ahead may evict the very block that is being served.
+      // Release the memory a little later: reading ahead may evict the very block that is being
+      // served.
       evicted: (bytes) => timers.soon(() => memory.give(bytes)),
     });
     metrics.measure(
@@ -77,14 +84,15 @@ export class RemoteLogs {
 
   readonly page = (extent: Extent): Promise<Manifest> => this.#pages.get(extent);
 
-  /** See `ExtentCache.peek`. */
+  /** Returns a cached manifest page, or starts to load it. See `ExtentCache.peek`. */
   peekPage(extent: Extent): Manifest | Loading {
     return this.#pages.peek(extent);
   }
 
   /**
-   * The block with `offset`. Throws a StoreError. Copy its bytes before any wait,
-   * because their memory is used again. `reader` stands for those who read this partition in order.
+   * Returns the block that contains `offset`, or starts to load it. May throw a StoreError. Copy
+   * the block's bytes before any `await`, because their memory is reused. Passing a `reader`
+   * enables read-ahead: it is a key that the sequential readers of this partition share.
    */
   block(log: RemoteLog, offset: number, reader?: object): Block | Loading {
     const entry = this.#locate(log.manifest, offset);
@@ -105,12 +113,12 @@ export class RemoteLogs {
     return { startOffset: entry.startOffset, batches, aborted: entry.aborted };
   }
 
-  /** Oldest first. */
+  /** Yields the uploaded ranges of a log, oldest first. */
   ranges({ manifest, startOffset }: RemoteLog): AsyncGenerator<ManifestEntry> {
     return walk(this.page, manifest, startOffset, ({ height }) => height > RANGE);
   }
 
-  /** The size of all ranges. */
+  /** The total size of a log's uploaded ranges, in bytes. */
   async sizeOf({ manifest, startOffset: from }: RemoteLog): Promise<number> {
     const opens = ({ height, startOffset }: ManifestEntry): boolean =>
       height > RANGE && startOffset < from;
@@ -129,7 +137,7 @@ export class RemoteLogs {
     return undefined;
   }
 
-  /** -1: no record has one. */
+  /** Returns the largest timestamp of the uploaded records, or -1 if none has a timestamp. */
   async latestTimestamp({ manifest, startOffset: from }: RemoteLog): Promise<number> {
     // Also a block that starts at `from` may have earlier records, in its first batch.
     const isPartial = ({ startOffset }: ManifestEntry): boolean => startOffset <= from;
@@ -141,7 +149,10 @@ export class RemoteLogs {
     return latest;
   }
 
-  /** The records of a block, from an offset and a time on, that are later than all before them. */
+  /**
+   * Yields each record of a block that sets a new maximum timestamp. Records below offset `from` or
+   * older than `sinceMs` are ignored.
+   */
   async *#rising(
     block: ManifestEntry,
     from: number,
@@ -173,7 +184,8 @@ export class RemoteLogs {
     const at = page.entries.findIndex(({ endOffset }) => endOffset > offset);
     const [entry, next] = at < 0 ? [] : page.entries.slice(at, at + 2);
     if (entry?.height === BLOCK) return entry;
-    // Reading ahead would stop at each range until its page is there.
+    // Prefetch the manifest page of the next range. Otherwise read-ahead would stall at each range
+    // until its page is loaded.
     if (next?.height === RANGE) this.#pages.prefetch(extentOf(next));
     return this.#locate(entry?.extent, offset);
   }
@@ -187,7 +199,7 @@ export class RemoteLogs {
         offset = entry.endOffset;
       }
     } catch (error) {
-      // The reader gets the error when it comes that far.
+      // Ignore a failed read-ahead: the reader gets the error when it reaches that offset.
       if (!(error instanceof StoreError)) throw error;
     }
   }
@@ -199,7 +211,10 @@ export interface SliceLimits {
   readonly atLeastOne?: boolean;
 }
 
-/** The batches from the one with `from` on, within the limits of `PartitionLog.read`. */
+/**
+ * Returns whole batches, starting with the one that contains offset `from`. The limits work as in
+ * `PartitionLog.read`.
+ */
 export function sliceBatches(
   bytes: Uint8Array,
   from: number,

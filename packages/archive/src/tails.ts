@@ -36,7 +36,10 @@ export class TailWriter {
     this.#object = new ObjectBuilder(deps.newKey(), deps.crc32c);
   }
 
-  /** The block is stored when all calls, and then `finish`, have succeeded. */
+  /**
+   * Adds a block to the current tail object. The block is known to be stored only when all calls of
+   * `add`, and then `finish`, have succeeded.
+   */
   async add(topicId: string, block: Block): Promise<ManifestEntry> {
     this.#blocks.push({ topicId, position: this.#object.length, length: block.batches.length });
     const entry = addBlock(this.#object, { ...block, aborted: [] }, 0);
@@ -62,8 +65,9 @@ export class TailWriter {
 }
 
 /**
- * The blocks of an earlier tail that one up to `endOffset` keeps. Small ones at the end are uploaded again with the new
- * records. So after n points a tail has about log n small blocks, and each record was uploaded about log n times.
+ * Returns the blocks of an earlier restore point's tail (its newest records) that a new tail up to
+ * `endOffset` reuses. Small blocks at the end are uploaded again with the new records. So after n
+ * points a tail has about log n small blocks, and each record was uploaded about log n times.
  */
 export function reusedBlocks(
   earlier: readonly ManifestEntry[],

@@ -21,7 +21,11 @@ export interface VerifiedStep {
   readonly damaged: readonly PartitionKey[];
 }
 
-/** `checkMetadata` runs in the first step. Rejects if the store fails. */
+/**
+ * Verifies the next part of a restore point, from `cursor` on. `checkMetadata` runs in the first
+ * step. Missing and damaged objects are listed in the result; other failures of the object store
+ * reject.
+ */
 export async function verifyStep(
   objects: Objects,
   head: Head,
@@ -81,7 +85,10 @@ class Step {
     }
   }
 
-  /** Notes the blocks of a partition. Returns the offset at which the step was full, if it was. */
+  /**
+   * Adds the blocks of a partition to those that this step checks. If the step becomes full,
+   * returns the offset at which the next one continues.
+   */
   async collect(name: string, backup: PartitionBackup, from: number): Promise<number | undefined> {
     const objects = this.#objects;
     await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);

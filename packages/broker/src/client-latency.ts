@@ -10,17 +10,29 @@ import { FLOOR_BYTES_PER_SECOND, WINDOW_MS } from './copy-pace.ts';
 
 /** Clients may wait this many times as long as usual. */
 const TOLERANCE = 1.5;
-/** Added to every wait: differences far below it are noise. */
+/**
+ * Added to every measured wait, so that differences far below this time, which are noise, do not
+ * count.
+ */
 const SLACK_MS = 1;
-/** "Usual" is the geometric mean of about this many windows. */
+/** The usual wait of clients is the geometric mean over about this many measuring windows. */
 const USUAL_WINDOWS = 10;
-/** After a fast copy it only counts as this many, because the load may have changed meanwhile. */
+/**
+ * After a replica was copied fast, the usual wait weighs only as much as this many measuring
+ * windows, because the load may have changed meanwhile.
+ */
 const OUTDATED_WINDOWS = 3;
-/** The strain is a mean of about this many windows. Single ones differ so much that they would keep the pace at its floor. */
+/**
+ * The strain (recent client waits relative to the tolerated wait) is a mean over about this many
+ * measuring windows. Single windows differ so much that they would keep the copy rate at its
+ * minimum.
+ */
 const RECENT_WINDOWS = 3;
-/** Copied bytes are still on their way for this long. */
+/**
+ * How long the bytes of a replica copy count as still in flight, and so as slowing clients down.
+ */
 const DRAIN_MS = 200;
-/** Without a wait for this long, there are no clients. */
+/** If no client wait was observed for this long, the broker counts as having no clients. */
 const IDLE_MS = 1000;
 
 export class ClientLatency {
@@ -30,17 +42,20 @@ export class ClientLatency {
   #usualLog = 0;
   #learned = 0;
   #disturbedUntilMs = -Infinity;
-  /** The logarithm of the recent waits over the usual ones. */
+  /** The logarithm of the ratio of recent client waits to the usual wait. */
   #recentLog = 0;
 
-  /** A client has waited this long. */
+  /** Records how long a client has waited. */
   observe(waitedMs: number, nowMs: number): void {
     this.#roll(nowMs);
     if (this.#worstMs === undefined) this.#windowEndMs = nowMs + WINDOW_MS;
     this.#worstMs = Math.max(this.#worstMs ?? 0, waitedMs);
   }
 
-  /** A piece of a new replica was sent or received, at this pace. */
+  /**
+   * Records that data for a new replica was sent or received at this rate. Above the minimum rate,
+   * that pauses the learning of the usual wait.
+   */
   copying(bytesPerSecond: number, nowMs: number): void {
     this.#roll(nowMs);
     if (bytesPerSecond <= FLOOR_BYTES_PER_SECOND) return;
@@ -48,7 +63,10 @@ export class ClientLatency {
     this.#learned = Math.min(this.#learned, OUTDATED_WINDOWS);
   }
 
-  /** The recent waits over what is tolerated. 0: there are no clients. */
+  /**
+   * Returns the ratio of recent client waits to the tolerated wait: above 1, clients wait too long.
+   * Returns 0 if there are no clients.
+   */
   strain(nowMs: number): number {
     this.#roll(nowMs);
     return nowMs - this.#windowEndMs > IDLE_MS ? 0 : Math.exp(this.#recentLog) / TOLERANCE;
@@ -62,7 +80,8 @@ export class ClientLatency {
       this.#learned = Math.min(this.#learned + 1, USUAL_WINDOWS);
       this.#usualLog += (log - this.#usualLog) / this.#learned;
     }
-    // Clients that came during a copy are not known to be any faster without it.
+    // If no usual wait was learned yet, the clients came during a replica copy. They are not known
+    // to be any faster without the copy, so their wait counts as usual.
     const usualLog = this.#learned === 0 ? log : this.#usualLog;
     this.#recentLog += (log - usualLog - this.#recentLog) / RECENT_WINDOWS;
   }

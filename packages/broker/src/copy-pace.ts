@@ -2,32 +2,43 @@
  * How fast a leader fills the new replicas on one other broker.
  *
  * The pace applies to the backlog. What producers write to a partition meanwhile is *earned*, and
- * copied on top of it: the replica takes that much anyway once it is in sync. So the backlog
+ * copied on top of it: the replica receives that much anyway once it is in sync. So the backlog
  * shrinks at any pace and under any limit, however high the write rate is.
  *
  * Once per window the pace follows the *strain* of source and target (`ClientLatency`): it rises
- * below 1 and falls above, down to a floor. Every ten seconds it drops to the floor for a moment,
- * on all brokers at the same wall time, so that they see how long clients wait without moves.
+ * below 1 and falls above, down to a minimum. Every ten seconds it drops to that minimum for a
+ * moment, on all brokers at the same wall time, so that they see how long clients wait without
+ * moves.
  */
 
 export const WINDOW_MS = 100;
 export const FLOOR_BYTES_PER_SECOND: number = 2 ** 20;
-/** How often a waiting copy should ask again. */
+/** How often a throttled replica copy should call `CopyPace.grant` again. */
 export const GRANT_INTERVAL_MS = 10;
-/** Smaller pieces are not worth a sync of the target. */
+/**
+ * The usual minimum size of one piece of a replica copy. Smaller pieces are not worth an fsync on
+ * the target broker.
+ */
 export const PIECE_BYTES_MIN: number = 64 * 1024;
 
 const START_BYTES_PER_SECOND = 16 * 2 ** 20;
-/** The strain shows a change of the pace late, so a larger exponent would overshoot. */
+/**
+ * How strongly the copy rate reacts to client latency: each window multiplies it by
+ * `strain ** -GAIN`. The strain shows a change of the rate late, so a larger exponent would
+ * overshoot.
+ */
 const GAIN = 0.3;
-/** The most that the pace changes in one window. */
+/** The largest factor by which the copy rate rises in one window. `FALL_MAX` limits its fall. */
 const RISE_MAX = 1.25;
 const FALL_MAX = 0.5;
 const PROBE_INTERVAL_MS = 10_000;
 const PROBE_MS = 500;
-/** A pace that was not used for this long says nothing about today's load. */
+/**
+ * A copy rate that was not used for this long is reset, because it says nothing about the current
+ * load.
+ */
 const FORGET_MS = 5000;
-/** Unused time that a budget saves up. */
+/** An unused `Budget` saves up at most the bytes that its rate allows in this time. */
 const BURST_MS = 50;
 
 /** A token bucket that may go into debt, because batches are only sent whole. */
@@ -53,12 +64,12 @@ export class Budget {
   }
 }
 
-/** The right to copy one piece. */
+/** Permission to send one piece of a log to a new replica. */
 export interface Grant {
   readonly bytes: number;
   /** The lowest rate of the budgets. */
   readonly bytesPerSecond: number;
-  /** These pay for what is copied. */
+  /** The token buckets that are charged for the copied bytes. */
   readonly budgets: readonly Budget[];
 }
 
@@ -66,10 +77,16 @@ export class CopyPace {
   readonly #budget = new Budget(START_BYTES_PER_SECOND);
   #bytesPerSecond = START_BYTES_PER_SECOND;
   #adjustedMs = -Infinity;
-  /** The pace has held a copy back in this window. If not, a higher one would be untested. */
+  /**
+   * Whether the rate has delayed a copy in this window. Only then may the rate rise: otherwise a
+   * higher one would be untested.
+   */
   #hasHeldBack = false;
 
-  /** Call it before each `grant`. */
+  /**
+   * Adapts the copy rate to `strain`, which measures how much clients are slowed down. Call it
+   * before each `grant`.
+   */
   adjust(strain: number, nowMs: number, wallMs: number): void {
     const isProbing = strain > 0 && wallMs % PROBE_INTERVAL_MS < PROBE_MS;
     const elapsedMs = nowMs - this.#adjustedMs;
@@ -84,7 +101,10 @@ export class CopyPace {
     this.#budget.bytesPerSecond = isProbing ? FLOOR_BYTES_PER_SECOND : this.#bytesPerSecond;
   }
 
-  /** Undefined: not now. `limits`: those of the user. An urgent copy does not give way to clients. */
+  /**
+   * Returns permission to copy one piece, or undefined if the copy must wait. `limits` are the
+   * user's throttles. An urgent copy obeys only those, and does not slow down for clients.
+   */
   grant(limits: readonly Budget[], isUrgent: boolean, nowMs: number): Grant | undefined {
     if (!limits.every((limit) => limit.isOpen(nowMs))) return undefined;
     if (!isUrgent && !this.#budget.isOpen(nowMs)) {
@@ -93,7 +113,7 @@ export class CopyPace {
     }
     const budgets = isUrgent ? limits : [this.#budget, ...limits];
     const bytesPerSecond = Math.min(2 ** 31, ...budgets.map((each) => each.bytesPerSecond));
-    // A piece delays clients by its size, so a slow copy has small ones.
+    // The larger a piece, the longer it delays clients. So a slow copy uses small pieces.
     const smallest = Math.min(PIECE_BYTES_MIN, (bytesPerSecond * WINDOW_MS) / 1000);
     const bytes = Math.ceil(Math.max(smallest, (bytesPerSecond * GRANT_INTERVAL_MS) / 1000));
     return { bytes, bytesPerSecond, budgets };

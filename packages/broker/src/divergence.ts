@@ -67,9 +67,10 @@ export function judgePosition(
 }
 
 /**
- * Like `judgePosition`, for a follower. The leader may have deleted everything that the follower's log could be compared
- * with. That log may end with records that were never committed, so it must go, unless the follower `hasCommitted`: it
- * is in sync or an eligible leader.
+ * Compares a follower's position with the leader's log, like `judgePosition`. If the leader has
+ * deleted all records that the follower's log could be compared with, that log may end with records
+ * that were never committed. The verdict is then `outOfRange`, unless the follower `hasCommitted`:
+ * it is in sync or an eligible leader.
  */
 export function judgeFollower(
   leader: EpochHistory,

@@ -49,7 +49,10 @@ export interface LeaderStatement {
   readonly error: ErrorCode;
   readonly highWatermark: Offset;
   readonly localLogStartOffset: Offset;
-  /** Only in the answer to a subscription, and not from older brokers. */
+  /**
+   * The leader's log end. It is sent only in the answer to a subscription, and not by older
+   * brokers.
+   */
   readonly logEndOffset?: Offset | undefined;
   /** The leader may still find out that it has lost records. Default: false. */
   readonly isUnconfirmed?: boolean;
@@ -90,7 +93,7 @@ export type FollowerEffect =
 
 export interface FollowerStart {
   readonly leaderEpoch: LeaderEpoch;
-  /** The last known value on this broker. */
+  /** The last high watermark that this broker knew for the partition. */
   readonly highWatermark: Offset;
   readonly syncedEndOffset: Offset;
   /**
@@ -120,7 +123,7 @@ export class FollowerReplica {
   #refusals = 0;
   /** This leader has, or will have, a marker for each transaction that is open in our log. */
   #getsAllMarkers = false;
-  /** From the leader's answer to the last subscription. */
+  /** The leader's high watermark and log end, from its answer to the last subscription. */
   #answer: { readonly highWatermark: Offset; readonly logEndOffset: Offset } | undefined;
   #isLeaderConfirmed = false;
   #lostLeaderMs = -Infinity;
@@ -143,7 +146,10 @@ export class FollowerReplica {
     if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
     return this.#syncedEnd < answer.logEndOffset ? 'copying' : 'caughtUp';
   }
-  /** It has all that its leader is known to have committed, as an in-sync replica does. */
+  /**
+   * Whether this follower has synced all that its leader is known to have committed, as an in-sync
+   * replica has.
+   */
   get hasCommitted(): boolean {
     return this.hasAnswer && this.#syncedEnd >= this.#leaderHighWatermark;
   }
@@ -152,8 +158,8 @@ export class FollowerReplica {
     return this.#isLeaderConfirmed && this.progress === 'caughtUp';
   }
   /**
-   * When the stream broke, if this log was confirmed and had all committed records then. -Infinity if it was not,
-   * or if the leader has spoken since.
+   * When the stream to the leader broke, if this follower `isConfirmed` and had all committed
+   * records then. -Infinity otherwise, or if the leader has sent a message since.
    */
   get lostLeaderMs(): number {
     return this.#lostLeaderMs;
@@ -176,24 +182,30 @@ export class FollowerReplica {
     return this.#deadlineMs;
   }
 
-  /** The stream to the leader is open. */
+  /** Call this when the stream to the leader has opened. Begins to prepare a subscription. */
   attach(): FollowerEffect {
     assert(this.#phase === 'detached', 'attach needs phase "detached"', { phase: this.#phase });
     return this.#prepare();
   }
 
-  /** The stream is closed; its messages no longer count. */
+  /** Call this when the stream to the leader has closed. Its messages are ignored from now on. */
   detach(nowMs: number): void {
     if (this.isConfirmed && this.hasCommitted) this.#lostLeaderMs = nowMs;
     if (this.#phase !== 'stopped') this.#enter('detached');
   }
 
-  /** Final: the leader epoch changed, the partition was deleted, or its log failed. */
+  /**
+   * Stops following for good: the leader epoch changed, the partition was deleted, or its log
+   * failed.
+   */
   stop(): void {
     this.#enter('stopped');
   }
 
-  /** The whole log is durable. */
+  /**
+   * Call this after a `sync` effect, when the whole log is durable. Returns the subscription to
+   * send.
+   */
   prepared(position: StatedPosition, nowMs: number): FollowerEffect {
     assert(this.#phase === 'preparing', 'prepared needs phase "preparing"', { phase: this.#phase });
     this.#syncedEnd = position.endOffset;
@@ -218,7 +230,7 @@ export class FollowerReplica {
       return this.#restartAt(said.localLogStartOffset);
     this.#getsAllMarkers ||= said.hasBatches;
     this.#isLeaderConfirmed = said.isUnconfirmed !== true;
-    // If there are batches, they must be appended first.
+    // A message with batches resets the retry backoff only once they are appended and synced.
     if (!said.hasBatches) this.#refusals = 0;
     if (this.#phase === 'subscribing') this.#follow(said);
     if (said.highWatermark > this.#leaderHighWatermark) {

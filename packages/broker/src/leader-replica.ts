@@ -41,7 +41,7 @@ export interface PartitionState {
   readonly elr: readonly BrokerId[];
   /** Replicas whose logs cannot be used. */
   readonly offline: readonly BrokerId[];
-  /** While replicas move: those that remain at the end. */
+  /** Set during a reassignment. `to` lists the replicas that remain at its end. */
   readonly move?: { readonly to: readonly BrokerId[] } | undefined;
 }
 
@@ -58,14 +58,17 @@ export interface BrokerView {
   readonly tookUpMs?: number | undefined;
 }
 
-/** All brokers, from the same image. */
+/** Looks up a broker. All answers come from the same metadata image. */
 export type BrokerViews = (broker: BrokerId) => BrokerView | undefined;
 
 export interface LeaderReplicaOptions {
   readonly localId: BrokerId;
   /** A follower that lags for this long leaves the in-sync set. Usually 5,000. */
   readonly replicaLagMs: number;
-  /** While it is true, the high watermark stands still. Call `released` afterwards. Default: never. */
+  /**
+   * While this returns true, the high watermark does not advance. Call `LeaderReplica.released`
+   * when the hold ends. Default: never held.
+   */
   readonly isHeld?: () => boolean;
 }
 
@@ -73,24 +76,26 @@ export interface LeaderStart {
   readonly state: PartitionState;
   /** `min.insync.replicas`; limited to the number of replicas. */
   readonly minIsr: number;
-  /** Default: racks do not matter. */
+  /** How many racks the in-sync replicas must span. Default: racks do not matter. */
   readonly racks?: RackRule;
   /** End of the log when this leader epoch began. */
   readonly epochStartOffset: Offset;
   readonly syncedEndOffset: Offset;
-  /** The last known value on this broker. */
+  /** The last high watermark that this broker knew for the partition. */
   readonly highWatermark: Offset;
 }
 
 export interface FollowerReport {
   readonly brokerId: BrokerId;
-  /** Broker epoch of the stream with the report. */
+  /** The follower's broker epoch, from the stream on which the report arrived. */
   readonly brokerEpoch: BrokerEpoch;
   readonly leaderEpoch: LeaderEpoch;
   readonly syncedEndOffset: Offset;
 }
 
 /**
+ * What the leader has made of a follower's report of its durable log end.
+ *
  * `stale`: from another leader epoch or an older broker epoch; ignored.
  * `beyondEnd`: the follower claims records that this leader never had; the caller should end the
  * stream.
@@ -112,7 +117,10 @@ export interface IsrProposal {
   readonly isr: readonly IsrMember[];
   readonly joining: readonly BrokerId[];
   readonly leaving: readonly BrokerId[];
-  /** A member that the move removes has not followed this leader yet, so it may believe that it leads (P7). */
+  /**
+   * Tells the controller not to complete the reassignment yet. An in-sync replica that would be
+   * removed has not followed this leader so far, so it may believe that it still leads (P7).
+   */
   readonly keepsMove?: boolean;
 }
 
@@ -123,42 +131,49 @@ export type IsrOutcome =
       readonly isr: readonly BrokerId[];
       readonly elr: readonly BrokerId[];
     }
-  /** The controller has not applied it and will not. */
+  /** The controller has not applied the proposal, and will not. */
   | { readonly kind: 'refused' }
-  /** The controller refused it, but may still apply an earlier copy of the request. */
+  /** The controller refused the proposal, but may still apply an earlier copy of the request. */
   | { readonly kind: 'doubtful' }
   /** No answer, or the partition epoch has changed: the next image will show the result. */
   | { readonly kind: 'unknown' };
 
-/** No report in this leader epoch yet. */
+/** The `syncedEnd` of a follower that has not reported in this leader epoch yet. */
 const NO_REPORT = -1;
-/** Pause after a refusal, so that two nodes that disagree do not keep each other busy. */
+/**
+ * Pause after the controller has refused an ISR proposal, so that two nodes that disagree do not
+ * keep each other busy.
+ */
 export const PROPOSAL_PAUSE_MS = 250;
 /** How long a fenced or newly registered in-sync replica may take to report its position. */
 export const RESTART_GRACE_MS = 1_000;
 
-/** A follower may wait at most this many lag times for its broker to start it. */
+/**
+ * An empty follower whose broker is still starting other replicas stays in the in-sync set for at
+ * most this many times `replicaLagMs`.
+ */
 const TAKING_UP_LAGS_MAX = 12;
 
 interface Follower {
   readonly brokerId: BrokerId;
   brokerEpoch: BrokerEpoch;
-  /** NO_REPORT until its first report under this leader epoch. */
+  /** The follower's durable log end; NO_REPORT until its first report in this leader epoch. */
   syncedEnd: number;
-  /** The last time at which it had everything that the leader had. */
+  /** The last time at which the follower had everything that the leader had. */
   lastCaughtUpMs: number;
-  /** It has announced that it no longer copies, and has not reported since. */
+  /** The follower has announced that it no longer copies, and has not reported since. */
   hasLeft: boolean;
-  /** When it was first seen as fenced; undefined if it is not. */
+  /** When the follower's broker was first seen as fenced; undefined if it is not fenced. */
   awaySinceMs: number | undefined;
   /**
-   * While it lags: when it reaches `markOffset`, it has everything that the leader had at `markMs`.
+   * The leader's log end at the time `markMs`. A lagging follower that reaches this offset counts
+   * as caught up as of that time.
    */
   markOffset: number;
   markMs: number;
   /**
-   * The high watermark waits for it: it is in the committed or pending set, or in one that may
-   * still be applied.
+   * Whether the high watermark waits for this follower: it is in the committed or pending in-sync
+   * set, or in an earlier proposal that may still be applied.
    */
   holdsBack: boolean;
   inSync: boolean;
@@ -248,7 +263,10 @@ export class LeaderReplica {
     const racks = isMutated('leader-ignores-racks') ? undefined : this.#racks;
     return isEnoughInSync(ids, Math.max(1, this.minIsr), racks);
   }
-  /** If false, refuse acks=all before the append (NOT_ENOUGH_REPLICAS). */
+  /**
+   * Whether enough replicas are in sync to commit records. If not, refuse acks=all before the
+   * append (NOT_ENOUGH_REPLICAS).
+   */
   get hasEnoughInSync(): boolean {
     return this.areEnough(this.#isr) && this.#elr.length === 0;
   }
@@ -256,12 +274,18 @@ export class LeaderReplica {
   get isDispensable(): boolean {
     return this.areEnough(this.#isr.filter((id) => id !== this.#options.localId));
   }
-  /** If false, the end of the committed records is not known yet (OFFSET_NOT_AVAILABLE). */
+  /**
+   * Whether the high watermark is known to be the end of the committed records. If not, questions
+   * about that end get OFFSET_NOT_AVAILABLE.
+   */
   get knowsLatest(): boolean {
     return this.#highWatermark >= this.epochStartOffset && !this.#mayBeRemoved;
   }
 
-  /** Its own proposal may have ended a move. Then another leader commits without it at once, whatever its lease says. */
+  /**
+   * Whether this leader's own ISR proposal may have completed a reassignment that removes it.
+   * Another leader then commits without it at once, even if this broker's lease is still valid.
+   */
   get #mayBeRemoved(): boolean {
     const isOpen = this.#pending !== undefined || this.#doubtful.size > 0;
     return isOpen && this.#move?.to.includes(this.#options.localId) === false;
@@ -277,7 +301,10 @@ export class LeaderReplica {
     return this.peers.every((id) => this.followerEnd(id) !== undefined);
   }
 
-  /** The same for the in-sync ones. The others may be away for long. */
+  /**
+   * Whether each in-sync follower has reported its position in this epoch. Unlike `hasHeardAll`,
+   * this ignores eligible leaders, which may be away for long.
+   */
   get hasHeardInSync(): boolean {
     return this.#followers.every(({ inSync, syncedEnd }) => !inSync || syncedEnd !== NO_REPORT);
   }
@@ -374,8 +401,9 @@ export class LeaderReplica {
 
   /**
    * The in-sync set change that is needed now, if any and if none is pending. The result is pending
-   * from this call on, until `isrOutcome` or `applyState` ends it. `admits`: who may join; default: any replica.
-   * `awaitsHandOver`: the move is done but for a proposal, which may be of the same set.
+   * from this call on, until `isrOutcome` or `applyState` ends it. `admits`: who may join; default:
+   * any replica. `awaitsHandOver`: a reassignment needs only a proposal from this leader to
+   * complete, so even an unchanged set is proposed.
    */
   proposeIsr(
     brokers: BrokerViews,
@@ -469,7 +497,10 @@ export class LeaderReplica {
     return this.#commit(state, nowMs) || this.#advance();
   }
 
-  /** See `isHeld`. Returns true if the high watermark advanced. */
+  /**
+   * Call this when `isHeld` has stopped holding the high watermark. Returns true if the high
+   * watermark advanced.
+   */
   released(): boolean {
     return this.#advance();
   }
@@ -543,14 +574,16 @@ export class LeaderReplica {
   }
 
   /**
-   * A follower without any records may wait while its broker is still starting other replicas. But
-   * not forever: this may be the replica that the broker cannot start.
+   * Whether an in-sync follower has lagged for so long that it must leave the set. A follower
+   * without any records gets more time while its broker is still starting other replicas. But not
+   * forever: this may be the replica that the broker cannot start.
    */
   #isLagging(follower: Follower, brokers: BrokerViews, nowMs: number): boolean {
     if (follower.syncedEnd >= this.#logEnd) return false;
     const { replicaLagMs } = this.#options;
     const behindMs = nowMs - follower.lastCaughtUpMs;
-    // A fenced member was in sync when all brokers were gone, and may never return.
+    // A fenced member of the in-sync set was in sync when all brokers were gone. It may never
+    // return, so it gets only a short grace period.
     const isAway = brokers(follower.brokerId)?.fenced === true;
     follower.awaySinceMs = isAway ? (follower.awaySinceMs ?? nowMs) : undefined;
     const awayMs = nowMs - (follower.awaySinceMs ?? Infinity);

@@ -9,7 +9,7 @@
  */
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
 
-/** A report counts for this long. */
+/** A coordinator's report of minimum committed offsets expires after this time. */
 export const MIN_OFFSET_EXPIRY_MS = 60_000;
 
 export interface GroupMinOffset {
@@ -25,12 +25,15 @@ export interface MinOffsetReport {
   readonly sequence: number;
   /** The coordinators that the report includes: partitions of the offsets topic, with their leader epochs. */
   readonly coordinators: ReadonlyMap<number, LeaderEpoch>;
-  /** Undefined: none of their groups has committed an offset. */
+  /**
+   * The lowest offset that the broker's groups have committed in the partition; undefined if none
+   * has committed one.
+   */
   readonly minOffset: GroupMinOffset | undefined;
 }
 
 export type MinCommittedOffset =
-  /** A coordinator has not reported. */
+  /** The minimum is unknown, because some group coordinator has no current report. */
   | { readonly kind: 'unknown' }
   | { readonly kind: 'none' }
   | ({ readonly kind: 'known' } & GroupMinOffset);
@@ -47,7 +50,10 @@ export class MinCommittedOffsets {
     this.#reports.set(from, { report, heardMs: nowMs });
   }
 
-  /** `coordinators`: the leader epochs of all partitions of the offsets topic; empty: there are no groups. */
+  /**
+   * Returns the minimum committed offset of all groups. `coordinators` has the leader epochs of all
+   * partitions of the offsets topic, and is empty if there are no groups.
+   */
   lowest(coordinators: readonly LeaderEpoch[], nowMs: number): MinCommittedOffset {
     for (const [from, { heardMs }] of this.#reports) {
       if (nowMs - heardMs >= MIN_OFFSET_EXPIRY_MS) this.#reports.delete(from);
@@ -66,7 +72,7 @@ export class MinCommittedOffsets {
   }
 }
 
-/** The floor that protects the groups of both. */
+/** Returns the lower of two minimum committed offsets, or `unknown` if either is unknown. */
 export function lowerMinOffset(a: MinCommittedOffset, b: MinCommittedOffset): MinCommittedOffset {
   if (a.kind === 'unknown' || b.kind === 'none') return a;
   if (b.kind === 'unknown' || a.kind === 'none') return b;

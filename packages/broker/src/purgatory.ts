@@ -133,7 +133,9 @@ export class FetchPurgatory<Key, Fetch extends WaitingFetch<Key>> {
     }
   }
 
-  /** The fetch was answered or its caller is gone. False: it was not waiting. */
+  /**
+   * Removes a fetch that was answered or whose caller is gone. Returns false if it was not waiting.
+   */
   remove(fetch: Fetch): boolean {
     if (!this.#all.delete(fetch)) return false;
     for (const key of fetch.keys) {

@@ -40,21 +40,27 @@ import type { StatedPosition } from './divergence.ts';
 import type { FollowerProgress } from './follower-replica.ts';
 import type { LeaderReplica, PartitionState } from './leader-replica.ts';
 
-/** "Peers" are the other members of the in-sync set and the eligible leaders (`elr`). */
+/**
+ * What is known about whether a replica has all acknowledged records. Its "peers" are the other
+ * members of the in-sync set and the eligible leaders (`elr`).
+ */
 type Completeness =
   /**
-   * Every log begins here, because a disk can lose whole batches at the end of a log, or be
-   * replaced by an older copy, without a trace. It may follow, and it may be elected.
+   * Every log begins as unverified, because a disk can lose whole batches at the end of a log, or
+   * be replaced by an older copy, without a trace. The replica may follow, and it may be elected.
    */
   | { readonly kind: 'unverified' }
   /**
-   * It leads, and compares its log with that of each peer that subscribes. It tells nobody where
-   * its log ends. While it waits for peers it also does nothing that could make a short log win:
-   * it does not append, admits only peers to the in-sync set, and truncates no follower that has
-   * more. It waits for in-sync peers until they leave the set, for the others until `untilMs`.
+   * The replica leads, and compares its log with that of each peer that subscribes. It tells nobody
+   * where its log ends. While it waits for peers it also does nothing that could make a short log
+   * win: it does not append, admits only peers to the in-sync set, and truncates no follower that
+   * has more. It waits for in-sync peers until they leave the set, and for eligible leaders until
+   * `untilMs`.
    */
   | Verifying
-  /** It has lost no acknowledged records before it was opened. It may do everything. */
+  /**
+   * The log lost no acknowledged records before it was opened, so the replica has no restrictions.
+   */
   | { readonly kind: 'verified' }
   /**
    * Recovery has removed a torn tail. A disk that loses sectors looks the same as a power cut, so
@@ -63,14 +69,15 @@ type Completeness =
    */
   | ({ readonly kind: 'truncated' } & Ineligible)
   /**
-   * It has resigned because `longer` has more records. Like `truncated`, but until `untilMs` it
-   * does not lead even if all peers are offline, or if it follows another leader that is not
-   * verified, so that `longer` can take over.
+   * The replica has resigned as leader because the broker `longer` has more records. Like
+   * `truncated`, but until `untilMs` it does not lead even if all peers are offline, or if it
+   * follows another leader that is not verified, so that `longer` can take over.
    */
   | ({ readonly kind: 'behind'; readonly longer: BrokerId; readonly untilMs: number } & Ineligible)
   /**
-   * It was truncated, and has caught up with a verified leader since. It is ineligible like
-   * `truncated` until the mark is cleared, but need not be verified again after that.
+   * The log was truncated, and has caught up with a verified leader since. It is ineligible like
+   * `truncated` until the truncation mark on disk is cleared, but need not be verified again after
+   * that.
    */
   | ({ readonly kind: 'restored' } & Ineligible);
 
@@ -90,7 +97,10 @@ interface Ineligible {
 }
 
 type Condition =
-  /** The log is intact, or is being repaired. Only the log knows which: both allow the same. */
+  /**
+   * The log is intact, or is being repaired. Only the log knows which: the replica may do the same
+   * in both cases.
+   */
   | { readonly kind: 'usable' }
   /**
    * The log is damaged beyond repair, but no other replica can replace it, so it stays in use.
@@ -98,7 +108,10 @@ type Condition =
    * or without it. It goes offline as soon as it is not needed any more.
    */
   | { readonly kind: 'needed' }
-  /** Nothing is served or appended (L3, L4), and the controller is told. */
+  /**
+   * The log has failed or is damaged, so nothing is served or appended (L3, L4), and the controller
+   * is told.
+   */
   | ({ readonly kind: 'offline' } & Failure);
 
 export interface Failure {
@@ -127,20 +140,26 @@ export interface Situation {
   readonly uncleanAllowed: boolean;
   /** Whether the broker is neither fenced nor shutting down. */
   readonly isLive: (broker: BrokerId) => boolean;
-  /** As a follower of the leader in `placement`. */
+  /** How far this replica has caught up with the leader in `placement`. */
   readonly progress: FollowerProgress;
   readonly nowMs: number;
 }
 
 export interface FollowerEnd extends StatedPosition {
-  /** The follower's `ReplicaState.hadCleanEnd`. Default: false. */
+  /**
+   * Whether the follower's log was opened at the end that a clean stop had recorded
+   * (`ReplicaState.hadCleanEnd`). Default: false.
+   */
   readonly hadCleanEnd?: boolean;
 }
 
 export type SubscriptionEffect =
   /** Go on: compare the epochs, and let the follower truncate if they diverge. */
   | { readonly kind: 'compare' }
-  /** The follower cannot be elected, but may have what this log has lost. It must keep that. */
+  /**
+   * Refuse the subscription, so that the follower does not truncate. It cannot be elected, but may
+   * have records that this leader's log has lost.
+   */
   | { readonly kind: 'refuse' }
   /**
    * Stop leading, truncate, and report. What was appended after `truncateTo` is not committed, and
@@ -149,28 +168,44 @@ export type SubscriptionEffect =
   | { readonly kind: 'resign'; readonly truncateTo: Offset };
 
 /**
- * For the controller. With `mayLack`, an offline replica keeps its place in the sets. One that is
- * not offline leaves them, unless all others are offline.
+ * What a replica reports about itself to the controller. `mayLack` says that it may lack
+ * acknowledged records. With that flag, an offline replica keeps its place in the ISR or among the
+ * eligible leaders. One that is not offline loses its place, unless all other members are offline.
  */
 export interface Report {
   readonly offline: boolean;
   readonly mayLack: boolean;
 }
 
-/** `extended`: a follower has more, so the wait goes on. `over`: it has ended without all peers. */
+/**
+ * News about a new leader's wait to compare its log with those of the eligible leaders. `extended`:
+ * a follower has more records, so the wait goes on. `over`: the wait has ended although some are
+ * still away.
+ */
 export type WaitNews = 'extended' | 'over';
 /** What a damaged replica is needed for. */
 export type Need = 'leads' | 'follows' | 'none';
 
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
-/** Eligible leaders may never come back, so the wait for them is limited. */
+/**
+ * How long a new, unverified leader waits for eligible leaders to subscribe. The wait is limited
+ * because they may never come back.
+ */
 const PEER_WAIT_MS = 10_000;
-/** The same after a clean stop. Brokers that are started together still compare their logs. */
+/**
+ * How long a new leader waits for eligible leaders if both it and a follower had stopped cleanly.
+ * Brokers that are started together still compare their logs.
+ */
 const CLEAN_WAIT_MS = 1_000;
-/** How long a replica that is behind waits for the longer one to lead. */
+/**
+ * How long a replica that has resigned waits for the replica with the longer log to become leader.
+ */
 const TAKE_OVER_MS = 10_000;
-/** Each other short replica may be elected and resign first, which takes about six round trips. */
+/**
+ * Network round trips that are added to `TAKE_OVER_MS`. Each other replica with a short log may be
+ * elected and resign first, which takes about six round trips.
+ */
 const TAKE_OVER_ROUND_TRIPS = 21;
 
 const UNVERIFIED: Completeness = { kind: 'unverified' };
@@ -179,10 +214,11 @@ const USABLE: Condition = { kind: 'usable' };
 const COMPARE: SubscriptionEffect = { kind: 'compare' };
 
 const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
-  // The leader's log may turn out to be damaged.
+  // Wait for the leader's answer: its log may turn out to be damaged.
   unanswered: 'waits',
   lacking: 'leaves',
-  // It has all committed records, and the leader may still lose its disk.
+  // The follower has all committed records, so it keeps its place: the leader may still lose its
+  // disk.
   copying: 'waits',
   caughtUp: 'eligible',
 };
@@ -207,45 +243,64 @@ export class ReplicaState {
   get condition(): Condition['kind'] {
     return this.#condition.kind;
   }
-  /** Undefined unless it is offline. */
+  /** Why the replica is offline; undefined if it is not. */
   get failure(): Failure | undefined {
     return this.#condition.kind === 'offline' ? this.#condition : undefined;
   }
   get mayLead(): boolean {
     return this.#condition.kind !== 'offline' && !isIneligible(this.#completeness);
   }
-  /** Whether, as leader, it may tell where its log ends, and so verify its followers. */
+  /**
+   * Whether the log is known to have lost no acknowledged records. Only then may a leader tell
+   * where its log ends, and so verify its followers.
+   */
   get isVerified(): boolean {
     return this.#completeness.kind === 'verified';
   }
 
-  /** Whether it was opened where a clean stop had left it, and nothing has spoken against it since. */
+  /**
+   * Whether the log was opened at the end that a clean stop had recorded, and has not been found to
+   * lack records since.
+   */
   get hadCleanEnd(): boolean {
     return this.#hadCleanEnd;
   }
-  /** Whether a clean stop may record its end. Any other log may have been short before it stopped. */
+  /**
+   * Whether a clean stop may record the end of this log as trustworthy. A log that is neither
+   * verified nor was opened at such an end may have lacked records before the stop.
+   */
   get endsCleanly(): boolean {
     return this.#condition.kind === 'usable' && (this.isVerified || this.#hadCleanEnd);
   }
 
-  /** As leader. Appends would make this log, and copies of it, look like the newest. */
+  /**
+   * Whether this leader may append. It may not while it waits to compare logs with other replicas,
+   * because appends would make this log, and copies of it, look like the newest.
+   */
   mayAppend(nowMs: number): boolean {
     return !this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-appends');
   }
 
-  /** As leader: who may join the in-sync set. Outdated followers would displace the peers. */
+  /**
+   * Which followers this leader lets join the in-sync set. While it waits to compare logs, only
+   * `peers` (eligible leaders) may join, because outdated followers would displace them.
+   */
   admits(nowMs: number): 'any' | 'peers' {
     return this.#waitsForPeers(nowMs) && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
   }
 
-  /** What the controller must be told. Undefined: nothing, or not yet. */
+  /**
+   * Returns what the controller must be told about this replica, or undefined if there is nothing
+   * to tell now.
+   */
   report(situation: Situation): Report | undefined {
     const offline = this.#condition.kind === 'offline';
     const step = offline ? 'eligible' : this.#step(situation);
     if (step === 'waits') return undefined;
     if (step !== 'eligible') return { offline: step === 'ineligible', mayLack: true };
     const { isr, elr, leader, offline: reported } = situation.placement;
-    // One that was reported as ineligible has kept its place. It is not copied again until it has lost that.
+    // A failed replica that was earlier reported as ineligible has kept its place in the ISR or
+    // ELR. It is not copied again until it has lost that place.
     const mustLeave = offline && leader !== NO_BROKER && [...isr, ...elr].includes(this.#localId);
     const isKnown = reported.includes(this.#localId) === offline && !mustLeave;
     return isKnown || isMutated('damage-unreported') ? undefined : { offline, mayLack: false };
@@ -278,8 +333,9 @@ export class ReplicaState {
   // ------------------------------------------------------------------------- events in any role
 
   /**
-   * `isTruncated`: the log has the mark, from this recovery or an earlier one. `hasCleanEnd`: it ends where the
-   * last stop has recorded.
+   * Call this when the log has been opened. `isTruncated`: the log is marked as truncated, by this
+   * recovery or an earlier one. `hasCleanEnd`: it ends at the offset that the last stop has
+   * recorded.
    */
   opened(isTruncated: boolean, hasCleanEnd = false): void {
     assert(this.#completeness === UNVERIFIED, 'a log is opened before it is used');
@@ -288,7 +344,10 @@ export class ReplicaState {
     this.#completeness = { kind: 'truncated', shorter: undefined };
   }
 
-  /** The replica is compared with the image. True: it is eligible again; clear the mark on disk. */
+  /**
+   * Checks against the cluster image whether an ineligible replica may lead again. If so, returns
+   * true, and the caller must clear the truncation mark on disk.
+   */
   reconciled(situation: Situation): boolean {
     const state = this.#completeness;
     if (!isIneligible(state) || this.#step(situation) !== 'eligible') return false;
@@ -296,14 +355,17 @@ export class ReplicaState {
     return true;
   }
 
-  /** The damaged replica stays in use. True the first time. */
+  /** Records that the damaged replica stays in use. Returns true only the first time. */
   keptInUse(): boolean {
     if (this.#condition.kind !== 'usable') return false;
     this.#condition = { kind: 'needed' };
     return true;
   }
 
-  /** True the first time: later failures are consequences. */
+  /**
+   * Takes the replica offline. Returns true only for the first failure: later ones are its
+   * consequences.
+   */
   failed(failure: Failure): boolean {
     if (this.#condition.kind === 'offline') return false;
     this.#condition = { kind: 'offline', ...failure };
@@ -312,7 +374,10 @@ export class ReplicaState {
 
   // --------------------------------------------------------------------------- events as leader
 
-  /** `end`: of its records. `acceptsLoss`: an operator has declared this log complete. */
+  /**
+   * Call this when the replica becomes leader. `end`: where its records end. `acceptsLoss`: an
+   * operator has declared this log complete.
+   */
   beganToLead(leader: Leadership, end: StatedPosition, acceptsLoss: boolean, nowMs: number): void {
     const { kind } = this.#completeness;
     if (kind === 'verified') return;
@@ -329,7 +394,7 @@ export class ReplicaState {
     if (this.#completeness.kind === 'verifying') this.#completeness = UNVERIFIED;
   }
 
-  /** A follower asks to copy from `position` on. */
+  /** Decides what this leader does when a follower asks to copy from `position` on. */
   followerSubscribes(
     follower: BrokerId,
     position: FollowerEnd,
@@ -348,7 +413,8 @@ export class ReplicaState {
       if (!uncleanAllowed && !areBothClean) state.untilMs = nowMs + PEER_WAIT_MS;
       return { kind: 'refuse' };
     }
-    // The cluster never had such an epoch there: the follower's log is damaged.
+    // No follower can have records of this leader's epoch or a later one there, so the follower's
+    // log is damaged.
     if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
     if (isMutated('longer-logs-out-of-sync') && !leader.isr.includes(follower)) return COMPARE;
     if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return COMPARE;
@@ -358,7 +424,10 @@ export class ReplicaState {
     return { kind: 'resign', truncateTo: end.endOffset };
   }
 
-  /** A follower was accepted, or the sets have changed. True: it is verified from now on. */
+  /**
+   * Call this when a follower was accepted, or the ISR or ELR has changed. Returns true if that
+   * makes this leader's log verified.
+   */
   peersChanged(): boolean {
     const state = this.#completeness;
     if (state.kind !== 'verifying' || !state.leader.hasHeardAll) return false;
@@ -366,13 +435,19 @@ export class ReplicaState {
     return true;
   }
 
-  /** A record of its own epoch is committed, so all peers have followed it. */
+  /**
+   * Call this when a record of this leader's own epoch is committed. That verifies its log, because
+   * all replicas that could be elected have followed it.
+   */
   committed(): void {
     const { kind } = this.#completeness;
     if (kind === 'verifying' || kind === 'unverified') this.#completeness = VERIFIED;
   }
 
-  /** Returns each piece of news about a long wait once. */
+  /**
+   * Returns whether this leader's long wait for eligible leaders was extended or is over. Each
+   * change is returned only once, to be logged.
+   */
   takeNews(nowMs: number): WaitNews | undefined {
     const state = this.#completeness;
     if (state.kind !== 'verifying' || !state.leader.hasHeardInSync) return undefined;

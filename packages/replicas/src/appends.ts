@@ -55,8 +55,9 @@ import { InvalidRecords, refusalOf } from './refusals.ts';
 import { checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
 
 /**
- * The shortest timeout without `acks=all`, as long as clients usually wait. The timeout of a request is about the other
- * replicas: if a slow sync of this one ended it, a producer without numbers would write the batch twice.
+ * The minimum timeout of an append without `acks=all`; clients usually wait this long. A request's
+ * own timeout is meant for the wait for other replicas. If a slow local sync made the request time
+ * out, a producer without sequence numbers would write the batch twice.
  */
 const OWN_TIMEOUT_MIN_MS = 30_000;
 /** Transactions always wait for all in-sync replicas. */
@@ -228,7 +229,10 @@ export class Appends {
     }
   }
 
-  /** The batch has been checked, and all earlier ones of the partition are done. */
+  /**
+   * Appends or refuses a queued batch, once it has been checked and all earlier batches of its
+   * partition are done.
+   */
   readonly #checked = (
     partition: Partition,
     { at, bytes, header, limits, options, deadlineMs, preAppendCheck, done }: CheckedAppend,
@@ -243,7 +247,8 @@ export class Appends {
       this.#producers.enforce(led, roleOf(led).replica.leaderEpoch, header, decision);
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
-      // What the leader has added to a batch does not count, as long as all brokers can take it.
+      // If the leader's rewrite has made the batch larger, the extra bytes do not count against the
+      // size limit, as long as all brokers accept that size.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
@@ -288,7 +293,10 @@ export class Appends {
     return defined(partition, 'a partition that is not refused exists');
   }
 
-  /** Not with unclean elections: a replica outside the in-sync set could lead without our knowledge. */
+  /**
+   * Whether acks=all appends may rely on the extended lease. They may not if unclean elections are
+   * enabled: a replica outside the in-sync set could lead without our knowledge.
+   */
   #hasExtendedLease(partition: Partition | undefined): boolean {
     const { lease, image, settingsOf } = this.#deps;
     const topic = partition && image().topicsById.get(partition.topicId);
@@ -296,7 +304,10 @@ export class Appends {
     return lease.isValidOrExtended();
   }
 
-  /** Returns the limit. */
+  /**
+   * Throws MESSAGE_TOO_LARGE if the batch exceeds the partition's size limit. Returns that limit,
+   * in bytes.
+   */
   #checkSize({ name, log }: Partition, { length }: Uint8Array): number {
     const limit = batchLimit(this.#deps.image().features, log.config.maxMessageBytes);
     if (length <= limit.bytes) return limit.bytes;
@@ -368,7 +379,10 @@ export class Appends {
     }
   }
 
-  /** A repeat passes, and a batch that is out of order gets that error instead. */
+  /**
+   * Throws if the pre-append check refuses the batch. The check is skipped for a duplicate, and a
+   * batch that is out of order gets the sequence error instead.
+   */
   #runPreAppendCheck(
     partition: Partition,
     { producerKind }: AppendOptions,
@@ -379,7 +393,9 @@ export class Appends {
     const { replica } = roleOf(partition);
     let refusal = log.producers.check(header) === undefined ? preAppendCheck() : undefined;
     if (refusal === undefined) return;
-    // The producer sends the valid records with new numbers, so no later leader may have the batch (I2).
+    // After a refusal, the producer resends the valid records with new sequence numbers. That would
+    // duplicate them if a later leader had the batch (I2), so until that is ruled out, ask for a
+    // retry.
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (refusal.retriable)
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
@@ -414,8 +430,8 @@ export class Appends {
   }
 
   /**
-   * The refusal for an error before the append. Undefined: an internal error, which is not for
-   * callers.
+   * Converts an error from before the append into a refusal. Returns undefined for an internal
+   * error, which is not meant for callers.
    */
   #refusalFor(error: unknown, at: PartitionAddress): AppendRefusal | undefined {
     const partition = this.#deps.table.find(at.topicId, at.partition);
@@ -424,7 +440,9 @@ export class Appends {
       if (error.kind === 'diskFull' && partition?.leader !== undefined) {
         partition.leader.hasFullDisk = true;
       }
-      // After this refusal the producer sends the batch with new numbers, so no later leader may have it (I2).
+      // After an out-of-order error, the producer resends the batch with new sequence numbers. That
+      // would duplicate it if a later leader had it (I2), so until that is ruled out, ask for a
+      // retry.
       if (
         error.kind === 'outOfOrderSequence' &&
         partition?.leader?.replica.mayLackRecords === true

@@ -43,11 +43,16 @@ export interface CheckedBatch {
   /** Monotonic time in ms. */
   readonly deadlineMs: number;
   readonly options: Pick<AppendOptions, 'check'>;
-  /** It is set here, from `options.check`. */
+  /**
+   * The result of `options.check`. `DecompressionLanes` sets it when it has checked the records.
+   */
   readonly preAppendCheck?: PreAppendCheck | undefined;
 }
 
-/** Whether a batch that `validateBatch` has accepted must go through a lane. */
+/**
+ * Whether a batch that `validateBatch` has accepted must still be decompressed, checked or
+ * rewritten before its append.
+ */
 export const needsWork = (
   { compression, newBaseTimestamp }: CheckedHeader,
   { check }: CheckedBatch['options'],
@@ -166,7 +171,10 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     entry.batch = { ...entry.batch, bytes: rewritten };
   }
 
-  /** The same records and timestamps, in a form that every reader understands. */
+  /**
+   * Encodes a batch again with the same records and timestamps, in a form that every reader
+   * understands.
+   */
   async #rewritten(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
     const { codecs, crc32c } = this.#deps;
     const { compression, recordCount: count, maxTimestamp } = batch.header;

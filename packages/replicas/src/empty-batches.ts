@@ -7,10 +7,13 @@ import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
 
-/** For one partition of a request. The consumer's next request goes on from there. */
+/**
+ * The most reads that one fetch spends on skipping the empty batches of a partition. The consumer's
+ * next fetch goes on from there.
+ */
 const READS_MAX = 256;
 
-/** Undefined if the reader had no memory for the batches. */
+/** The batches that a read returns; undefined if the reader had no memory for them. */
 type Batches = Uint8Array | undefined | Promise<Uint8Array | undefined>;
 
 export interface SkippedEmpty {
@@ -21,12 +24,15 @@ export interface SkippedEmpty {
 
 export interface FurtherReads {
   readonly skipsEmpty: SkippedEmpty;
-  /** Nothing is read from here on. */
+  /** The offset at which reading stops (exclusive). */
   readonly end: Offset;
   readonly read: (offset: Offset) => Batches;
 }
 
-/** `batches`: whole ones, as `read` returns them. */
+/**
+ * Removes the batches without records, and reads further if no others are left. `batches` must be
+ * whole batches, as `further.read` returns them.
+ */
 export function withoutEmpty(batches: Batches, further: FurtherReads, reads = 1): Batches {
   if (batches === undefined) return undefined;
   if (batches instanceof Promise) {

@@ -20,14 +20,21 @@ import type { ReadOptions } from './partition-io.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { Watchers } from './watchers.ts';
 
-/** Changes without an event, such as the end of the lease, are noticed within this time. */
+/**
+ * How often each follower checks whether it may serve clients. This catches changes without an
+ * event, such as the end of the lease.
+ */
 const REVIEW_INTERVAL_MS = 500;
-/** After an error of the store, a follower leaves the records there to its leader for this long. */
+/**
+ * After an error of the object store, a follower leaves reads of remote records to its leader for
+ * this long.
+ */
 const STORE_PAUSE_MS = 10_000;
 /**
- * An election and a session grow by fewer round trips than this. For so long, a follower that has lost its leader keeps
- * its clients: Kafka's would wait at the silent leader for up to a minute. They miss little, because nothing more is
- * committed without an in-sync follower.
+ * For how many network round trips a follower that has lost its leader keeps serving clients.
+ * Distance adds fewer round trips than this to an election and a session timeout. Kafka's clients
+ * would otherwise wait at the silent leader for up to a minute. They miss little, because nothing
+ * more is committed without an in-sync follower.
  */
 const FAILOVER_ROUND_TRIPS = 42;
 
@@ -47,7 +54,10 @@ interface FollowerReadsDeps extends DistanceDeps {
 }
 
 class FollowerState {
-  /** The leader was last told these two offsets. */
+  /**
+   * The first offset that this follower serves, as last reported to the leader together with
+   * `logStartOffset`.
+   */
   readableFrom: Offset | undefined;
   logStartOffset = -1;
   /** Waiting fetches were last told this high watermark. */
@@ -91,7 +101,8 @@ export class FollowerReads {
     const { brokers } = image();
     if (!zone || !leader || offset > highWatermark || brokers.get(localId)?.rack === zone.rack)
       return undefined;
-    // A follower knows only epochs with records, so it may take such a position for diverging.
+    // Do not redirect a client whose last epoch is newer than the record before its offset. A
+    // follower knows only epochs with records, so it may take that position for diverging.
     if (offset > localLogStartOffset && lastEpoch > partition.epochAt(offset - 1)) return undefined;
     return leader.replica.isr.find((id) => {
       const broker = brokers.get(id);
@@ -128,7 +139,10 @@ export class FollowerReads {
     return offset >= (this.readableFrom(partition) ?? Infinity);
   }
 
-  /** Returns the fields of a position that is about to be sent. `savedStart` is the durable start of the local log. */
+  /**
+   * Returns the start offsets for the follower's next report to its leader, and notes them as sent.
+   * `savedStart` is the durable start of the local log.
+   */
   report(
     partition: Partition,
     role: FollowerRole,
@@ -137,7 +151,8 @@ export class FollowerReads {
     const state = this.#stateOf(role);
     state.readableFrom = this.readableFrom(partition);
     state.logStartOffset = partition.logStartOffset;
-    // A deletion of records waits for this start, so it also waits until this broker stops reading them from the store.
+    // Report the lower start. A deletion of records waits for it, and so also waits until this
+    // broker stops reading those records from the object store.
     const logStartOffset = Math.min(savedStart, state.logStartOffset);
     return { logStartOffset, readableFrom: state.readableFrom };
   }
@@ -151,7 +166,10 @@ export class FollowerReads {
     this.#stateOf(follower).storePausedUntilMs = this.#deps.clock.monotonicMs() + STORE_PAUSE_MS;
   }
 
-  /** The replica may have changed. It is reviewed at the end of the turn, when the leader's whole message is applied. */
+  /**
+   * Schedules a check of what a changed follower may serve. It runs at the end of the event-loop
+   * turn, when the leader's whole message is applied.
+   */
   changed(partition: Partition): void {
     this.#changed.add(partition);
     this.#deps.turn.atEnd(this.#reviewChanged);
@@ -176,7 +194,8 @@ export class FollowerReads {
     state.highWatermark = highWatermark;
     let bytes = 0;
     state.uncommitted.reach(highWatermark, (size) => (bytes += size));
-    // The size is not known for batches from before this role, or for a part of those that arrived together.
+    // `bytes` is 0 if the size of the newly committed batches is unknown: they are from before this
+    // follower role, or are only a part of those that arrived together.
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
     else if (hasMoved) watchers.followerCommitted(partition, bytes);
   }

@@ -1,4 +1,4 @@
-/** What a leader does when its disk, or those of its followers, take no more appends. */
+/** What a leader does when its disk, or those of its followers, have no room for more appends. */
 import type { BrokerId } from '@relevo/base/ids';
 import { HOW_TO_FREE_SPACE, lacksRoom } from '@relevo/log/files/free-space';
 import type { Fullness } from '@relevo/log/files/free-space';
@@ -11,7 +11,10 @@ export interface FullDisksDeps {
   readonly fullnessOf: (broker: BrokerId) => Fullness | undefined;
 }
 
-/** Updates the leader's `shortage`. Returns true if it should resign. */
+/**
+ * Checks whether full disks block writes to the partition, and updates `role.shortage`. Returns
+ * true if the leader should resign.
+ */
 export function reviewDisks(
   { log, name }: Partition,
   role: LeaderRole,
@@ -20,12 +23,14 @@ export function reviewDisks(
 ): boolean {
   const { replica, shortage } = role;
   role.shortage = undefined;
-  // Without a refused append the replica would stay in sync, get the leadership back, and resign again.
+  // The leader's full disk counts only once it has refused an append. Otherwise the replica would
+  // stay in sync after resigning, get the leadership back, and resign again.
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
   const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
   role.hasFullDisk &&= full.includes(localId);
   const haveRoom = replica.areEnough(replica.isr.filter((id) => !full.includes(id)));
-  // A full follower is in sync for a moment whenever it tries again, but nothing gets committed.
+  // The in-sync set alone does not show that writes are stuck: a follower with a full disk is in
+  // sync for a moment whenever it retries, but nothing gets committed.
   const isStuck = !replica.hasEnoughInSync || replica.highWatermark < replica.logEndOffset;
   const waitsForFollowers = isStuck && !haveRoom && full.some((id) => id !== localId);
   if (!role.hasFullDisk && !waitsForFollowers) return false;
@@ -33,6 +38,7 @@ export function reviewDisks(
     sinceMs: shortage?.sinceMs ?? nowMs,
     message: `${name} cannot be written, because the disk is full on broker ${full.join(', ')}: ${HOW_TO_FREE_SPACE}`,
   };
-  // Full brokers would pass the leadership around, and each change interrupts groups and queues.
+  // Resign only if enough in-sync replicas have room. Otherwise full brokers would pass the
+  // leadership around, and each change interrupts groups and queues.
   return role.hasFullDisk && haveRoom;
 }

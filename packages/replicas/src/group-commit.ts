@@ -17,11 +17,11 @@ export interface GroupCommitDeps {
   readonly turn: LoopTurn;
   readonly metrics: PartitionMetrics;
   readonly latency: ClientLatency;
-  /** A log was synced in this many ms. */
+  /** Called after a log was synced, with the time that the sync took. */
   readonly synced: (tookMs: number) => void;
 }
 
-/** See `Partition`. */
+/** The members of `Partition` that its group commit uses. */
 interface Owner {
   readonly isOpen: boolean;
   readonly log: PartitionLog;
@@ -36,7 +36,10 @@ export class GroupCommit {
   readonly #deps: GroupCommitDeps;
   /** When the running sync began. */
   #startedMs: number | undefined;
-  /** The last sync found no room: for records that are only in memory, or for a note about the log. */
+  /**
+   * Whether the last sync failed because the disk had no room, either for records that are only in
+   * memory or for the data directory's entry about the log.
+   */
   #lacksRoom = false;
 
   constructor(partition: Owner, deps: GroupCommitDeps) {
@@ -70,7 +73,8 @@ export class GroupCommit {
       return;
     }
     const { isJournalBacked } = log;
-    // A leader's sync is part of its acknowledgements, and nobody waits for a follower that is behind.
+    // Only the sync of an up-to-date follower counts as client latency. A leader's sync is measured
+    // with its acknowledgements, and nobody waits for a follower that is behind.
     const isWaitedFor = partition.follower?.replica.hasCommitted === true;
     const startedMs = this.#deps.clock.monotonicMs();
     this.#startedMs = startedMs;

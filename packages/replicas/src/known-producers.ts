@@ -11,7 +11,10 @@ import type { PartitionTable } from './partition-table.ts';
 export const knownProducers = (partition: Partition, clock: Clock): KnownProducer[] =>
   partition.log.producers.entries().map((entry) => describe(partition, entry, clock));
 
-/** See `PartitionIo.openTransactions`. It does not visit the other producers. */
+/**
+ * Lists the open transactions of the partitions led here, without visiting producers that have
+ * none. See `PartitionIo.openTransactions`.
+ */
 export function openTransactions(table: PartitionTable, clock: Clock): OpenTransaction[] {
   const found: OpenTransaction[] = [];
   for (const held of table.values()) {
@@ -35,7 +38,8 @@ function describe({ log }: Partition, entry: ProducerEntry, clock: Clock): Known
   };
   const batch = batches.at(-1);
   const isBatchLast = batch !== undefined && batch.lastOffset > (marker?.offset ?? -1);
-  // Batches of services have no sequence numbers, so the log does not remember them.
+  // A fallback timestamp. Batches of the brokers' own services have no sequence numbers, so the
+  // producer state does not remember them.
   const otherMs = transaction?.startedMs ?? marker?.timestamp ?? NO_TIMESTAMP;
   return {
     producerId,

@@ -29,7 +29,7 @@ export interface Subscriber {
   ended(error: ErrorCode): void;
 }
 
-/** See `Partition`. */
+/** The members of `Partition` that its leader role uses. */
 interface Owner {
   readonly name: string;
   readonly logStartOffset: Offset;
@@ -58,17 +58,20 @@ export class LeaderRole {
   readonly guards: VerificationGuards = new VerificationGuards();
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
-  /** See `LedPartition`. */
+  /** Set while full disks, here or on followers, block writes to the partition. */
   shortage: Shortage | undefined;
-  /** The size of all that it has appended. */
+  /** The total size of the batches appended in this leadership. */
   appendedBytes = 0;
-  /** When it last asked to resign, if that may still take effect. */
+  /** When this leader last asked to resign, as long as that request may still take effect. */
   resignedMs?: number | undefined;
   readonly #partition: Owner;
   /** Sizes of appended batches that are not committed yet. */
   readonly #uncommitted: ProducePurgatory<number> = new ProducePurgatory();
   readonly #deps: LeaderRoleDeps;
-  /** One uncommitted batch at a time is timed: its end, or 0, and when it was appended. */
+  /**
+   * The end offset of the uncommitted batch whose commit latency is being measured, or 0. One batch
+   * is timed at a time, from its append at `#timedMs`.
+   */
   #timedEnd = 0;
   #timedMs = 0;
 
@@ -120,7 +123,7 @@ export class LeaderRole {
     return bytes;
   }
 
-  /** Followers must learn of a new log start or high watermark, or that this log is verified. */
+  /** Tells the followers of a new log start or high watermark, or that this log is now verified. */
   boundsMoved(): void {
     for (const subscriber of this.subscribers) subscriber.boundsMoved();
   }
@@ -132,7 +135,10 @@ export class LeaderRole {
     this.waitingForOwn.expire(nowMs, timedOut);
   }
 
-  /** The leadership is over. */
+  /**
+   * Ends the leadership: refuses all waiting appends and ends the followers' subscriptions with
+   * `error`.
+   */
   end(error: ErrorCode): void {
     const refuse = (waiting: WaitingAppend): void => this.#refuse(waiting, error);
     this.waitingForAll.drain(refuse);
@@ -159,7 +165,10 @@ export class LeaderRole {
   }
 }
 
-/** The batch is in this log, but may be lost later. */
+/**
+ * The messages for errors that occur after the append: the batch is in this log, but may be lost
+ * later.
+ */
 const AFTER_APPEND: Partial<Record<ErrorCode, string>> = {
   NOT_LEADER_OR_FOLLOWER:
     'leadership moved while the batch was being replicated: the outcome is unknown; send it ' +

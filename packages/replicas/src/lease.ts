@@ -16,11 +16,17 @@ import type { ApiError } from '@relevo/base/errors';
 export interface Lease {
   /** Whether records may be served and acknowledged now. */
   isValid(): boolean;
-  /** Enough for what is safe even if another broker leads: reads of committed records, and acks=all. */
+  /**
+   * Whether the lease is valid, or is extended because the broker stalls. That is enough for what
+   * is safe even if another broker leads: reads of committed records, and acks=all.
+   */
   isValidOrExtended(): boolean;
-  /** Whether this broker knows now where its logs end, and which offsets they do not have. */
+  /**
+   * Whether the lease was confirmed so recently that this broker cannot have been fenced. Only then
+   * does it know where its logs end, and which offsets they do not have.
+   */
   isCertain(): boolean;
-  /** Asks the controller. Resolves when `isCertain`, or after a timeout. */
+  /** Asks the controller to confirm the lease. Resolves when `isCertain`, or after a timeout. */
   untilCertain(): Promise<void>;
   /** Why the lease is not valid, and what to do. */
   whyInvalid(): string;

@@ -36,20 +36,23 @@ export interface LoadReporterDeps {
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
-  /** Undefined while the broker is not registered, or opens the logs of its last run. */
+  /**
+   * This broker's epoch; undefined while it is not registered, or is opening the logs of its last
+   * run.
+   */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly replicas: () => Iterable<Partition>;
   readonly copies: () => readonly CopyProgress[];
-  /** Rejects if the outcome is unknown. */
+  /** Sends a load report to the active controller. Rejects if the outcome is unknown. */
   readonly send: (request: ReportLoadRequest) => Promise<ReportLoadResponse>;
 }
 
 interface Measured {
   bytes: number;
   writeBytesPerSecond: number;
-  /** What the controller has. */
+  /** The size and write rate that were last sent to the controller. */
   sent: ReplicaLoad | undefined;
-  /** The last round in which the replica was usable. */
+  /** The last round of measurements in which the replica was usable. */
   round: number;
 }
 
@@ -61,7 +64,10 @@ export class LoadReporter {
   #round = 0;
   #measuredMs = 0;
   #sequence = 0;
-  /** The last report that arrived; undefined: the next one starts over. */
+  /**
+   * The last report that reached the controller. If undefined, the next report lists all replicas
+   * again.
+   */
   #last: { readonly term: number; readonly atMs: number; readonly copies: number } | undefined;
   #timer: TimerHandle | undefined;
   #closed = false;
@@ -147,7 +153,7 @@ export class LoadReporter {
       page.set(topicId, entry);
       return entry;
     };
-    // These come first: a replica may have left and come back.
+    // Removed replicas are listed first, because a replica may have left and come back.
     for (const [partition, known] of this.#measured) {
       if (known.round === round) continue;
       this.#measured.delete(partition);

@@ -1,7 +1,9 @@
 import type { Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 
-/** What the leader of a partition keeps only for groups. */
+/**
+ * The expired records that the leader of a partition keeps only because groups have not read them.
+ */
 export interface Kept {
   readonly bytes: number;
   /** The group that is furthest behind; empty: unknown, or nothing is kept. */
@@ -16,11 +18,14 @@ export interface LogSize {
   readonly sizeBytes: number;
   readonly logStartOffset: number;
   readonly logEndOffset: number;
-  /** Each offset is known to be a record outside of transactions. */
+  /**
+   * Whether each offset is known to hold a record outside of transactions, so that offsets count
+   * records.
+   */
   readonly isContiguous: boolean;
   /** Why the log cannot be used or is not open yet; empty: it is in use. */
   readonly unavailable: string;
-  /** See `Retention.kept`. */
+  /** The bytes that retention keeps only because groups need them. See `Retention.kept`. */
   readonly keptBytes: number;
   readonly keptFor: string;
 }
@@ -30,7 +35,10 @@ export interface TopicLogs {
   readonly partitions: readonly LogSize[];
 }
 
-/** The replicas on this broker by topic, as far as they are in `names`; empty: all. */
+/**
+ * Returns the sizes of this broker's logs for the topics in `names`, or for all topics if it is
+ * empty.
+ */
 export function logSizes(
   table: PartitionTable,
   names: ReadonlySet<string>,
@@ -68,7 +76,10 @@ export function logSizes(
   return [...byTopic].map(([topic, partitions]) => ({ topic, partitions }));
 }
 
-/** Within a segment, records count as equally large. */
+/**
+ * Estimates the size of the local log from `offset` on. Within a segment, records count as equally
+ * large.
+ */
 export function bytesFrom({ log }: Partition, offset: number): number {
   let bytes = 0;
   for (const { baseOffset, nextOffset, sizeBytes } of log.segments) {

@@ -29,7 +29,7 @@ import type { ReplicaReports } from './integrity/replica-reports.ts';
 import type { Retention } from './cleanup/retention.ts';
 import { TurnPace } from './turn-pace.ts';
 
-/** A sync that takes longer hangs: another replica should lead. */
+/** A sync that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
 export const TICK_MS = 500;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
@@ -67,7 +67,10 @@ export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
 
 export class Maintenance {
   readonly #deps: MaintenanceDeps;
-  /** Not by name: a replica that has moved away and back has a new log. */
+  /**
+   * The high watermark last checkpointed for each replica. The key is not the name, because a
+   * replica that has moved away and back has a new log.
+   */
   readonly #checkpointed = new WeakMap<Partition, Offset | undefined>();
   /** When a damaged replica may be copied again. */
   readonly #rebuilds = new Map<
@@ -187,7 +190,10 @@ export class Maintenance {
     metrics.watermarkLag.set(lag);
   }
 
-  /** New replicas that are still being filled do not make it so. */
+  /**
+   * Whether fewer replicas are in sync than the replication factor. New replicas that a
+   * reassignment is still filling do not count as missing.
+   */
   #isUnderReplicated({ topicId, number }: Partition, isr: readonly BrokerId[]): boolean {
     const known = storedPartition(this.#deps.image(), topicId, number);
     return known !== undefined && isr.length < replicationFactorOf(known);
@@ -202,7 +208,8 @@ export class Maintenance {
     const known = storedPartition(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
-    // Its successor commits without it, so it cannot know the end of the log any more (P7).
+    // The next leader commits without this one, which must therefore stop reporting the end of the
+    // log (P7).
     if (partition.leader !== undefined)
       partition.leader.resignedMs = this.#deps.clock.monotonicMs();
     proposals.resign(partition);

@@ -1,4 +1,7 @@
-/** The log of a mirrored partition takes nothing but the runs of its mirror, because any other batch would take their offsets. */
+/**
+ * The log of a mirrored partition accepts only the batches that its mirror copies from the source,
+ * because any other batch would take their offsets.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNotMirrored } from '@relevo/controller/mirror-rules';
@@ -7,7 +10,10 @@ import { nextOffsetAt, recordCountAt, sizeInBytesAt } from '@relevo/record/batch
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
-/** During the last step of a promotion, clients get an error that they retry. */
+/**
+ * Throws if the partition is mirrored, and so read-only. During the last step of its promotion, the
+ * error is one that clients retry.
+ */
 export function checkWritable(
   image: ClusterImage,
   { topicId, number, name, leader }: Partition,
@@ -20,7 +26,10 @@ export function checkWritable(
   throw new ApiError('LEADER_NOT_AVAILABLE', `${name} is being promoted: try again shortly`);
 }
 
-/** A full disk may take only the first batches of the run. The followers must get those too. */
+/**
+ * Appends consecutive batches from a mirror's source, and sends them to the followers. If the disk
+ * has room for only the first batches, the followers still get those.
+ */
 export function appendRun(
   partition: Partition,
   role: LeaderRole,

@@ -27,9 +27,9 @@ export interface HeldPartition {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly number: number;
-  /** Its topic is deleted, but can be restored. */
+  /** Whether the partition's topic is deleted, but can still be restored. */
   readonly isHidden: boolean;
-  /** `orders-3`. */
+  /** The partition's name, such as `orders-3`. */
   readonly name: string;
   /** For metrics: must be told which batches are sent to consumers. */
   readonly traffic: { fetched(batches: Uint8Array): void };
@@ -40,7 +40,7 @@ export interface LedPartition {
   readonly held: HeldPartition;
   readonly leaderEpoch: LeaderEpoch;
   readonly logStartOffset: Offset;
-  /** Records below it are only in the store. */
+  /** The first offset on the disk. Records below it are only in the object store. */
   readonly localLogStartOffset: Offset;
   /** Records below it are committed. */
   readonly highWatermark: Offset;
@@ -50,22 +50,27 @@ export interface LedPartition {
   /** From here on, each offset is known to be a record outside of transactions, so offsets count records. */
   readonly contiguousFrom: number;
   readonly isr: readonly BrokerId[];
-  /** False: appends with acks -1 are refused, because too few replicas are in sync. */
+  /** Whether enough replicas are in sync. If not, appends with acks -1 are refused. */
   readonly hasEnoughInSync: boolean;
   /** A replica that could be elected may have uncommitted records that this log lacks. */
   readonly mayLackRecords: boolean;
-  /** Only its mirror may write to it. */
+  /**
+   * Whether the partition is mirrored from another cluster. Only its mirror may then write to it.
+   */
   readonly isMirrored: boolean;
-  /** `max.message.bytes`, as far as the cluster can carry it. */
+  /**
+   * The size limit of a batch: `max.message.bytes`, capped at what the cluster's feature level
+   * allows.
+   */
   readonly batchBytesMax: number;
-  /** Set while full disks, here or on followers, keep it from being written. */
+  /** Set while full disks, here or on followers, keep the partition from being written. */
   readonly shortage?: Shortage | undefined;
 }
 
 export type FollowedPartition = Pick<LedPartition, 'held' | 'highWatermark' | 'lastStableOffset'>;
 
 export interface Shortage {
-  /** On the monotonic clock. */
+  /** When full disks began to block writes, on the monotonic clock. */
   readonly sinceMs: number;
   /** Which disks are full, and what to do. */
   readonly message: string;
@@ -88,8 +93,9 @@ export type Acks = -1 | 0 | 1;
 
 export interface AppendOptions {
   /**
-   * Only services of the brokers write to internal topics. They may append markers, and transactional
-   * batches without sequence numbers; the producer epochs of these are not checked.
+   * Who sends the batch. Only services of the brokers write to internal topics. They may append
+   * markers, and transactional batches without sequence numbers; the producer epochs of these are
+   * not checked.
    */
   readonly origin: 'client' | 'service';
   readonly acks: Acks;
@@ -107,8 +113,9 @@ export interface AppendOptions {
   /** The size limit of the batch, within `sizeLimits`. Default: `max.message.bytes` of the topic. */
   readonly maxBytes?: number | undefined;
   /**
-   * From `verify`. A client's batch that begins a transaction in this partition needs it. Without a
-   * valid one it is refused with INVALID_TXN_STATE. Services need none.
+   * The guard that `PartitionIo.verify` has returned. A client's batch that begins a transaction in
+   * this partition needs it. Without a valid one it is refused with INVALID_TXN_STATE. Services
+   * need none.
    */
   readonly guard?: VerificationGuard | undefined;
   readonly check?: RecordCheck | undefined;
@@ -123,13 +130,14 @@ export type RecordSource = Pick<
 export type RecordCheck = (open: () => RecordSource) => Promise<PreAppendCheck | undefined>;
 
 /**
- * It is called only if the batch would be appended now, and may refuse it. So the repeat of a stored batch succeeds, even
- * if the rules have changed since.
+ * A last check of a batch, which returns an error to refuse it. It is called only if the batch
+ * would be appended now. So the repeat of a stored batch succeeds, even if the rules have changed
+ * since.
  */
 export type PreAppendCheck = () => ApiError | undefined;
 
 export interface RecordError {
-  /** The position in the batch or call, from 0. */
+  /** The position of the refused record in its batch or call, from 0. */
   readonly index: number;
   readonly message: string;
 }
@@ -142,13 +150,19 @@ export interface VerificationGuard {
   readonly kind: 'guard';
 }
 
-/** `ongoing`: the producer has an open transaction here at that epoch, so nobody must be asked. */
+/**
+ * The result of `PartitionIo.verify`. `ongoing`: the producer has an open transaction here at that
+ * epoch, so its coordinator need not be asked.
+ */
 export type Verification = 'ongoing' | VerificationGuard | ReadRefusal;
 
 /** Ends the transaction of a producer in one partition. */
 export interface TransactionMarker {
   readonly producerId: number;
-  /** With version 2 this is the bumped epoch: it is above that of the transaction's batches. */
+  /**
+   * With `transaction.version` 2 this is the bumped epoch: it is above that of the transaction's
+   * batches.
+   */
   readonly producerEpoch: number;
   readonly result: 'commit' | 'abort';
   /** The leader epoch of the coordinator's partition; -1: an operator aborts the transaction. */
@@ -162,7 +176,10 @@ export interface Appended {
   readonly baseOffset: Offset;
   /** The leader epoch under which the batch was written; for a duplicate, that of the original. */
   readonly leaderEpoch: LeaderEpoch;
-  /** -1 unless the topic has message.timestamp.type=LogAppendTime. */
+  /**
+   * The broker's timestamp for the batch; -1 unless the topic has
+   * message.timestamp.type=LogAppendTime.
+   */
   readonly logAppendTimeMs: number;
   /** If the batch is a duplicate, the latest timestamp of the original; else undefined. */
   readonly repeatedTimestampMs: number | undefined;
@@ -174,11 +191,14 @@ export interface Appended {
 export interface AppendRefusal extends Refusal {
   readonly kind: 'refused';
   /**
-   * `unknown`: the batch is in this log, but may be lost later. Send it again with the same
-   * sequence.
+   * Whether the refused batch was written. `unknown`: it is in this log, but may be lost later.
+   * Send it again with the same sequence.
    */
   readonly written: 'no' | 'unknown';
-  /** The indexes in the batch of the records that are wrong; default: it is not about single records. */
+  /**
+   * The indexes in the batch of the invalid records. Absent if the refusal is not about single
+   * records.
+   */
   readonly records?: readonly number[];
   /** The records that a `RecordCheck` has refused. */
   readonly recordErrors?: readonly RecordError[];
@@ -191,7 +211,7 @@ export type ReadEnd = 'stable' | 'committed';
 
 /** Where a client runs that can read from followers (KIP-392). */
 export interface ClientZone {
-  /** The rack is never empty. */
+  /** The client's rack; never empty. */
   readonly rack: string;
   /** The client can reach only brokers with a listener of this name. */
   readonly listener: string;
@@ -212,9 +232,9 @@ export interface ReadOptions {
   /** Return the first batch even if it is larger than `maxBytes`. */
   readonly atLeastOne: boolean;
   /**
-   * `logEnd`: also records that are not committed yet. Only for coordinators that load their state,
-   * and wait until it is committed. `stable`: only below the last stable offset, for
-   * read_committed. Default: committed.
+   * How far to read. `logEnd`: also records that are not committed yet. Only for coordinators that
+   * load their state, and wait until it is committed. `stable`: only below the last stable offset,
+   * for read_committed. Default: committed.
    */
   readonly upTo?: ReadEnd | 'logEnd';
   /** Leaves out batches that compaction has emptied; see `empty-batches.ts`. Default: none. */
@@ -233,7 +253,7 @@ export interface ReadRecords {
   readonly held: HeldPartition;
   /** Whole batches as stored on disk. The first may start before the requested offset. */
   readonly batches: Uint8Array;
-  /** As of the start of the read. */
+  /** The high watermark at the start of the read. */
   readonly highWatermark: Offset;
   readonly lastStableOffset: Offset;
   /** The aborted transactions that overlap the batches, for a `BatchFilter`. Empty unless `upTo` is `stable`. */
@@ -257,7 +277,7 @@ export interface Diverging {
 
 export interface ReadRefusal extends Refusal {
   readonly kind: 'refused';
-  /** The object store has failed, so another leader would not help. */
+  /** Set if the read failed in the object store, so another leader would not help. */
   readonly isOfStore?: true;
 }
 
@@ -276,8 +296,9 @@ interface Found {
 
 export interface OffsetQuery extends LogQuery {
   /**
-   * The log start, the high watermark, the first record at or after a time (ms since 1970), or the first one with the
-   * latest timestamp of all. For tiered logs: the first offset on the disk, the last one in the store, and the one after that.
+   * Which offset to find: the log start, the high watermark, the first record at or after a time
+   * (ms since 1970), or the first one with the latest timestamp of all. For tiered logs: the first
+   * offset on the disk, the last one in the object store, and the one after that.
    */
   readonly spec:
     | 'earliest'
@@ -292,11 +313,17 @@ export interface OffsetQuery extends LogQuery {
 }
 
 export interface FoundOffset extends Found {
-  /** -1: no committed record has that time or a later one. */
+  /**
+   * The offset that was found; -1 if there is none, as when no committed record has the requested
+   * time or a later one.
+   */
   readonly offset: number;
   /** The record's timestamp; -1 for `earliest` and `latest`. */
   readonly timestampMs: number;
-  /** The epoch of the record there, or of the last one before; -1: there is none. See `ReadOptions.lastEpoch`. */
+  /**
+   * The leader epoch of the record at `offset`, or of the last one before it; -1 if there is none.
+   * See `ReadOptions.lastEpoch`.
+   */
   readonly recordEpoch: LeaderEpoch;
 }
 
@@ -309,7 +336,7 @@ export interface EpochQuery extends LogQuery {
 export interface FoundEpochEnd extends Found {
   /** The latest epoch up to the one in the query; -1: the log has none that old, or the epoch is still to come. */
   readonly epoch: number;
-  /** The offset after its last record; -1 if there is no epoch. */
+  /** The offset after the epoch's last record; -1 if no epoch was found. */
   readonly endOffset: number;
 }
 
@@ -319,19 +346,22 @@ export type EpochOutcome = FoundEpochEnd | ReadRefusal;
 export interface KnownProducer {
   readonly producerId: number;
   readonly producerEpoch: number;
-  /** -1: it has written no batch at this epoch. */
+  /** The producer's last sequence number; -1 if it has written no batch at this epoch. */
   readonly lastSequence: number;
   readonly lastTimestampMs: number;
-  /** Of its last marker; -1: there was none. */
+  /** The coordinator epoch of the producer's last transaction marker; -1 if there was none. */
   readonly coordinatorEpoch: number;
-  /** Undefined: it has no open transaction here. */
+  /** The producer's open transaction in this partition, if it has one. */
   readonly transaction: TransactionStart | undefined;
 }
 
 /** Where and when a transaction began in a partition. */
 export interface TransactionStart {
   readonly firstOffset: Offset;
-  /** When this replica appended or last loaded it, in ms since 1970. Record timestamps are not used. */
+  /**
+   * When this replica appended or last loaded the transaction's first batch, in ms since 1970.
+   * Record timestamps are not used.
+   */
   readonly startedMs: number;
 }
 
@@ -367,7 +397,10 @@ export interface PartitionWatcher {
    * topic was deleted. Pending appends were refused before this call.
    */
   lost?(partition: HeldPartition): void;
-  /** This is `committed` for a follower that serves clients. */
+  /**
+   * Like `committed`, but called when the high watermark of a follower that serves clients
+   * advances.
+   */
   readonly followerCommitted?: PartitionWatcher['committed'];
   /** A follower may have stopped serving clients, or has more records of unknown size. */
   followerChanged?(partition: HeldPartition): void;
@@ -388,7 +421,10 @@ export interface MirroredLogs {
 export interface PartitionIo {
   readonly mirrored: MirroredLogs;
 
-  /** False: another broker may lead any of the partitions already, so nothing may be answered (see `Lease`). */
+  /**
+   * Whether this broker's lease is valid. If not, another broker may lead any of its partitions
+   * already, so nothing may be answered (see `Lease`).
+   */
   hasLease(): boolean;
 
   /** Whether this broker leads the partition, and no other leader can have committed more (P7). */
@@ -397,13 +433,19 @@ export interface PartitionIo {
   /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
   untilCertain(): Promise<void>;
 
-  /** Undefined: this broker does not lead the partition. */
+  /** Returns the partition's current state, or undefined if this broker does not lead it. */
   led(at: PartitionAddress): LedPartition | undefined;
 
-  /** Returns undefined unless this broker follows the partition, and may serve clients. */
+  /**
+   * Returns the partition's offsets if this broker follows it and may serve clients, else
+   * undefined.
+   */
   followed(at: PartitionAddress): FollowedPartition | undefined;
 
-  /** Like `led`, but also for a hidden topic, whose open transactions must still end. */
+  /**
+   * Like `led`, but also for a hidden (deleted, but restorable) topic, whose open transactions must
+   * still end.
+   */
   ledForMarkers(at: PartitionAddress): LedPartition | undefined;
 
   /**
@@ -445,13 +487,18 @@ export interface PartitionIo {
   /** Reads committed batches. Returns a promise only if the bytes are not in memory. */
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome>;
 
-  /** One outcome per query, in order. Results are current when the promise resolves. */
+  /**
+   * Looks up offsets, like Kafka's ListOffsets. Returns one outcome per query, in order. Results
+   * are current when the promise resolves.
+   */
   offsetsFor(queries: readonly OffsetQuery[]): Promise<readonly OffsetOutcome[]>;
 
-  /** Where leader epochs end (KIP-101). Like `offsetsFor`. */
+  /**
+   * Looks up where leader epochs end (KIP-101). Returns one outcome per query, like `offsetsFor`.
+   */
   epochEnds(queries: readonly EpochQuery[]): Promise<readonly EpochOutcome[]>;
 
-  /** Least recently active first. */
+  /** Lists the producers that the partition knows, the least recently active first. */
   producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal;
 
   /**
@@ -471,12 +518,14 @@ export interface PartitionIo {
    */
   damageReported(at: PartitionAddress, offset: number): void;
 
-  /** How far the groups that are coordinated on this broker have read. */
+  /**
+   * Tells this broker's leaders how far the groups that are coordinated on this broker have read.
+   */
   reportMinCommittedOffsets(report: ReportFloorsRequest): void;
 
   /** Notifies `watcher` about all partitions. Call the returned function to stop. */
   watch(watcher: PartitionWatcher): () => void;
 }
 
-/** Partitions in one report. */
+/** The most partitions in one report of minimum committed offsets. */
 export const MIN_OFFSETS_PER_REPORT_MAX = 5_000;

@@ -100,7 +100,7 @@ import { Watchers } from './watchers.ts';
 export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
   readonly objects: Objects;
   readonly codecs: CompressionCodecs;
-  /** Opened and closed by the caller. */
+  /** The broker's data directory. The caller opens and closes it. */
   readonly directory: LogDirectory;
   /** Proposes in-sync sets to the active controller. Rejects if the outcome is unknown. */
   readonly alterPartitions: AlterPartitions;
@@ -114,9 +114,9 @@ export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   /** Valid while the controller has answered a heartbeat within the session timeout. */
   readonly lease: Lease;
-  /** A log was synced in this many ms, so the disk works. */
+  /** Called with the duration of a successful sync of a log, which shows that the disk works. */
   readonly synced: (tookMs: number) => void;
-  /** Default: no broker has a throttle. */
+  /** Looks up a broker's throttle for reassignments. Default: no broker has a throttle. */
   readonly throttleOf?: ThrottleOf;
 }
 
@@ -149,7 +149,7 @@ export interface PartitionsStatus {
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
   /** Damaged replicas that are in use, with what happens to them. */
   readonly damaged: PartitionsStatus['offline'];
-  /** Since the start. */
+  /** The number of segments repaired since the broker started. */
   readonly repairedSegments: number;
   readonly stray: readonly string[];
   /** Partitions that changed in the image and are not processed yet. */
@@ -323,7 +323,10 @@ export class PartitionManager implements PartitionIo {
     );
   }
 
-  /** For followers and group coordinators. Clients use `PartitionIo`. */
+  /**
+   * The RPC routes that other nodes call, such as followers and group coordinators. Clients use
+   * `PartitionIo`.
+   */
   routes(): Route[] {
     return [
       ...this.#server.routes(),
@@ -337,7 +340,10 @@ export class PartitionManager implements PartitionIo {
     this.#minOffsets.report(report);
   }
 
-  /** Replicas lead or follow once the image shows this broker with its current epoch. */
+  /**
+   * Starts the background work. Replicas lead or follow once the image shows this broker with its
+   * current epoch.
+   */
   start(): void {
     this.#reconciler.start();
     this.#maintenance.start();
@@ -370,7 +376,10 @@ export class PartitionManager implements PartitionIo {
     }
   }
 
-  /** Clients lose a hidden topic at once. A restored one comes back with its next leader epoch. */
+  /**
+   * Makes a hidden (deleted, but restorable) topic unavailable to clients at once. A restored topic
+   * comes back with its next leader epoch.
+   */
   #hide(topic: StoredTopic | undefined): void {
     topic?.partitions.forEach((_, number) => {
       const partition = this.#table.find(topic.id, number);
@@ -494,7 +503,7 @@ export class PartitionManager implements PartitionIo {
     };
   }
 
-  /** The sizes of the logs of these topics; empty: of all. */
+  /** The sizes of the logs of these topics, or of all topics if the set is empty. */
   logSizes(topics: ReadonlySet<string>): readonly TopicLogs[] {
     return logSizes(this.#table, topics, (partition) => this.#retention.kept(partition));
   }
@@ -513,12 +522,18 @@ export class PartitionManager implements PartitionIo {
     return this.#table.find(topicId, partition);
   }
 
-  /** For the checkpoint that the owner of the data directory writes at shutdown. */
+  /**
+   * The high watermarks by partition name, for the checkpoint that the owner of the data directory
+   * writes at shutdown.
+   */
   highWatermarks(): ReadonlyMap<string, Offset> {
     return this.#maintenance.highWatermarks();
   }
 
-  /** For the same shutdown, after `close`: the ends of the logs that have lost nothing. */
+  /**
+   * The ends of the logs that are known to have lost nothing, to be recorded at shutdown. Call it
+   * after `close`.
+   */
   cleanEnds(): readonly LogEnd[] {
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < MOVES_LEVEL) return [];
     return [...this.#table.values()]
@@ -597,7 +612,10 @@ export class PartitionManager implements PartitionIo {
     return awaitsHandOver({ image: known, conditions: conditionsOf(image), rules });
   }
 
-  /** All from one image (P4), except this broker's own state, which it knows best. */
+  /**
+   * A broker's epoch and fencing, for deciding who may join an in-sync set. Both come from one
+   * image (P4), except for this broker, which knows its own state best.
+   */
   readonly #brokerView = (id: BrokerId): BrokerView | undefined => {
     const broker = this.#deps.image().brokers.get(id);
     if (broker === undefined) return undefined;

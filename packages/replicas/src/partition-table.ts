@@ -9,7 +9,7 @@ export class PartitionTable {
     return this.#all.size;
   }
 
-  /** In insertion order. */
+  /** All replicas on this broker, in insertion order. */
   values(): Iterable<Partition> {
     return this.#all;
   }

@@ -83,7 +83,7 @@ export interface PartitionDeps extends GroupCommitDeps, DistanceDeps {
 export interface FollowerRole {
   readonly leaderId: BrokerId;
   readonly replica: FollowerReplica;
-  /** A move was adding this replica when the role began. */
+  /** Whether a reassignment was adding this replica when it became a follower. */
   readonly isNew: boolean;
 }
 
@@ -91,13 +91,16 @@ const ZERO = 0 as Offset;
 
 export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   readonly topicId: Uuid;
-  /** These three follow the image; see `StoredTopic`. */
+  /**
+   * The topic's name. Like `isHidden` and `restoredAfterEpoch`, it is updated from the image; see
+   * `StoredTopic`.
+   */
   topic = '';
   isHidden = false;
   restoredAfterEpoch: number | undefined;
   readonly storageName: string;
   readonly number: number;
-  /** `orders-3`. */
+  /** The partition's name, such as `orders-3`. */
   readonly name: string;
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
@@ -138,7 +141,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get failure(): string | undefined {
     return this.state.failure?.reason;
   }
-  /** Part of the log is damaged, but the replica stays in use: it is being repaired, or needed. */
+  /**
+   * Part of the log is damaged, but the replica stays in use: it is being repaired, or no other
+   * replica can replace it.
+   */
   get isDamagedInPart(): boolean {
     return this.failure === undefined && this.#log?.damage !== undefined;
   }
@@ -151,7 +157,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get highWatermark(): Offset {
     return this.#highWatermark;
   }
-  /** Not below the log start: retention may delete the first records of an open transaction. */
+  /**
+   * The last stable offset, but not below the local log start: retention may delete the first
+   * records of an open transaction.
+   */
   get lastStableOffset(): Offset {
     const { transactions, localLogStartOffset } = this.log;
     const stable = Math.max(
@@ -166,19 +175,25 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   get isMirrored(): boolean {
     return readOnlyTopic(this.#deps.image(), this.topicId) !== undefined;
   }
-  /** Whether its settings let uploaded records leave the disk. */
+  /** Whether the topic's settings let uploaded records leave the disk. */
   get isTiered(): boolean {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);
     return topic !== undefined && isTiered(image, topic, this.#deps.settingsOf(topic));
   }
-  /** The log start for clients. The records from here to `localLogStartOffset` are only in the store. */
+  /**
+   * The log start for clients. The records from here to `localLogStartOffset` are only in the
+   * object store.
+   */
   get logStartOffset(): Offset {
     const { isTiered: countsStore, manifest, startOffset } = this.pointer;
     if (!countsStore) return this.localLogStartOffset;
     return (manifest ? startOffset : Math.max(startOffset, this.localLogStartOffset)) as Offset;
   }
-  /** Of the local log, which is all that replication knows. */
+  /**
+   * The first offset on the disk. Replication knows only this start, and nothing of the object
+   * store.
+   */
   get localLogStartOffset(): Offset {
     return this.log.localLogStartOffset;
   }
@@ -206,7 +221,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   // -------------------------------------------------------------------------------- lifecycle
 
-  /** `highWatermark`: from the checkpoint of the last run. `isTruncated`: by a recovery. */
+  /**
+   * Attaches the opened log. `highWatermark` is from the checkpoint of the last run, and
+   * `isTruncated` says that a recovery has truncated the log.
+   */
   opened(
     log: PartitionLog,
     highWatermark: Offset,
@@ -220,7 +238,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.logLoaded();
   }
 
-  /** The log was opened, or filled from the store, while the replica had no role. */
+  /**
+   * Moves the high watermark into the bounds of the log. Call it after the log was opened, or
+   * loaded from the object store, while the replica had no role.
+   */
   logLoaded(): void {
     const { localLogStartOffset, syncedEndOffset } = this.log;
     this.#highWatermark = Math.min(
@@ -229,7 +250,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     ) as Offset;
   }
 
-  /** The replica is compared with the image. True: its truncation no longer matters. */
+  /**
+   * Compares a replica whose log was truncated with the image. Returns true if it has now become
+   * eligible to lead again.
+   */
   reconciled(): boolean {
     const situation = this.state.mayLead ? undefined : this.#situation();
     return situation !== undefined && this.state.reconciled(situation);
@@ -279,8 +303,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * The log has a leader epoch that the cluster never had. The CRC of a batch does not cover that field, so recovery
-   * cannot see the damage. False: the replica is offline.
+   * Handles a leader epoch in the log that the cluster never had. The CRC of a batch does not cover
+   * that field, so recovery cannot see the damage. Truncates the log if an operator has accepted
+   * the loss. Otherwise takes the replica offline, and returns false.
    */
   #removeDamagedEpoch({ epoch, startOffset }: EpochEntry, current: LeaderEpoch): boolean {
     const { log } = this;
@@ -316,7 +341,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.roleChanged(this);
   }
 
-  /** The partition has no leader, or the broker stops. */
+  /**
+   * Stops leading or following, for example because the partition has no leader, or the broker
+   * stops.
+   */
   becomeIdle(error: ErrorCode = 'NOT_LEADER_OR_FOLLOWER'): void {
     if (this.#leader === undefined && this.#follower === undefined) return;
     this.#leaveRole(error);
@@ -324,8 +352,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * The log has failed, or could not be opened (L3, L4). `advice`: what the operator should do, if it
-   * does not follow from the reason.
+   * Takes the replica offline, because its log has failed, or could not be opened (L3, L4).
+   * `advice`: what the operator should do, if it does not follow from the reason.
    */
   fail(
     reason: string,
@@ -364,16 +392,22 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     if (damage !== undefined && !this.damageFound(damage)) this.log.giveUp();
   }
 
-  /** As leader: the follower needs records from `from` on, which are damaged. */
+  /**
+   * As leader: logs once that a follower cannot catch up, because the records from `from` on are
+   * damaged here.
+   */
   cannotCopy(follower: BrokerId, from: Offset): void {
     if (!this.isDamagedInPart || this.#notCopied.has(follower)) return;
-    // A repair is running, and may succeed.
+    // Log nothing yet while a running repair may still succeed.
     if (this.state.condition !== 'needed' && this.log.repair.missing.length === 0) return;
     this.#notCopied.add(follower);
     logCannotCopy(this.#deps.logger, this.name, follower, from);
   }
 
-  /** The partition is gone from this broker, or the broker stops. */
+  /**
+   * Ends the replica's role, and detaches and returns its log. It is called when the partition is
+   * gone from this broker, or its log is to be replaced.
+   */
   forget(): PartitionLog | undefined {
     this.becomeIdle();
     const log = this.#log;
@@ -393,17 +427,26 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return this.state.isVerified;
   }
 
-  /** Does not read the clock in the usual case: this is asked for every batch. */
+  /**
+   * Whether this leader may append now. This is asked for every batch, so the usual case does not
+   * read the clock.
+   */
   get mayAppend(): boolean {
     return this.state.isVerified || this.state.mayAppend(this.#deps.clock.monotonicMs());
   }
 
-  /** A follower was accepted, or the peers have changed. */
+  /**
+   * Checks whether this leader's log is now verified, and if so tells the followers. Call it when a
+   * follower was accepted, or the ISR or ELR has changed.
+   */
   reviewPeers(): void {
     if (this.state.peersChanged()) this.#leader?.boundsMoved();
   }
 
-  /** A follower asks to copy from `position` on. If the result is `resign`, that has happened. */
+  /**
+   * Handles a follower's request to copy from `position` on. If the result is `resign`, this
+   * replica has already stopped leading.
+   */
   followerSubscribes(follower: BrokerId, position: FollowerEnd): SubscriptionEffect['kind'] {
     const uncleanAllowed = this.#situation()?.uncleanAllowed === true;
     const nowMs = this.#deps.clock.monotonicMs();
@@ -437,7 +480,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.reviewIsr(this);
   }
 
-  /** The controller's response to a proposal made under `replica`'s epoch. */
+  /**
+   * Applies the controller's response to an ISR proposal, unless the leadership of `replica` has
+   * ended.
+   */
   settleProposal(
     replica: LeaderReplica,
     proposal: IsrProposal,
@@ -454,7 +500,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   // -------------------------------------------------------------------------------- as follower
 
-  /** The follower core has advanced. Its high watermark is the partition's. */
+  /**
+   * Call this after the `FollowerReplica` has changed. The partition takes over its high watermark
+   * and progress.
+   */
   followerMoved(role: FollowerRole): void {
     if (this.#follower !== role) return;
     this.#highWatermark = role.replica.highWatermark;
@@ -525,7 +574,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     leader?.end(error);
   }
 
-  /** Undefined: the image does not have the partition any more. */
+  /**
+   * Collects the facts that `ReplicaState` decides on. Returns undefined if the image does not have
+   * the partition any more.
+   */
   #situation(): Situation | undefined {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);
@@ -551,7 +603,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 }
 
-/** Earlier epochs of this replica's own leadership may have no records. */
+/**
+ * The log end, and the leader epoch of the last record. The log's latest epoch may differ: earlier
+ * epochs of this replica's own leadership may have no records.
+ */
 function endOfRecords({
   epochEntries,
   localLogStartOffset,

@@ -95,7 +95,11 @@ export class ProducerChecks {
     this.#returning.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
   }
 
-  /** An append never waits for the object store: this starts the load, and the producer retries. */
+  /**
+   * Returns the offset at which the partition was restored, which is the end of `lastEpoch`. An
+   * append never waits for the object store: if that is needed, this starts the load and throws,
+   * and the producer retries.
+   */
   #restoreOffset(partition: Partition, lastEpoch: number): number {
     try {
       const end = this.#deps.remote.endOfEpoch(partition, lastEpoch as LeaderEpoch);

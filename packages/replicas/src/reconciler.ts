@@ -6,7 +6,7 @@
  *     the image says                      this broker
  *     ──────────────                      ───────────
  *     led here, new leader epoch          opens the log, starts leading
- *     led here, but the store has more    idle, until the log is filled (`archive/store-loads.ts`)
+ *     led here, object store has more     idle, until the log is loaded (`archive/store-loads.ts`)
  *     led here, same epoch                takes over the in-sync set
  *     led elsewhere, new epoch            follows
  *     no leader                           keeps the log, idle
@@ -51,7 +51,10 @@ import type { RecoveryProgress } from './integrity/recoveries.ts';
 import type { StrayDirectories } from './cleanup/stray-directories.ts';
 import { UnplacedLogs } from './cleanup/unplaced-logs.ts';
 
-/** Time for partitions per event-loop turn. Heartbeats and Raft run between the turns. */
+/**
+ * How long the reconciler may work in one event-loop turn. Heartbeats and Raft run between the
+ * turns.
+ */
 const TURN_MS = 10;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
@@ -102,7 +105,10 @@ export class Reconciler {
   /** The defaults that `#settings` were made with. */
   #defaults: TopicSettings;
   readonly #byName = new Map<string, Partition>();
-  /** Logs without room on the disk, already logged. */
+  /**
+   * The names of logs that could not be opened because the disk is full, and for which this was
+   * logged.
+   */
   readonly #waitingForSpace = new Set<string>();
   /** Replicas that are ineligible to lead, not logged yet. */
   readonly #ineligible = new Set<string>();
@@ -272,7 +278,10 @@ export class Reconciler {
 
   // ------------------------------------------------------------------------------- one partition
 
-  /** A disk error of one partition must not affect the others. */
+  /**
+   * Reconciles one partition. A disk error takes only that replica offline, and does not affect
+   * other partitions.
+   */
   #reconcileAlone(key: Key): void {
     try {
       this.#reconcile(key);
@@ -295,8 +304,8 @@ export class Reconciler {
       return;
     }
     const replica = partition ?? this.#host(topic, key.partition);
-    // Undefined: a deleted log of the same name is still being removed. `#host` adds the partition
-    // again after that.
+    // `replica` is undefined while a deleted log of the same name is still being removed. `#host`
+    // queues the partition again after that.
     if (replica === undefined || replica.failure !== undefined) return;
     replica.topicChanged(topic);
     const settings = this.settingsOf(topic);
@@ -311,7 +320,8 @@ export class Reconciler {
 
   #host(topic: StoredTopic, number: number): Partition | undefined {
     const partition = new Partition(topic, number, this.#deps.partition);
-    // A replica of a deleted topic with the same name that is still in the queue.
+    // A replica of a deleted topic with the same name may still be queued for deletion. Delete it
+    // first.
     const other = this.#byName.get(partition.name);
     if (other !== undefined) this.#delete(other);
     const deleting = this.#unplaced.busy(partition.name);
@@ -340,7 +350,8 @@ export class Reconciler {
       this.#setForeignAside(partition);
       const isKnown = directory.isNoted(name, topicId);
       if (wanted.offline.includes(this.#deps.localId) && !isKnown) {
-        // The failed disk has lost the mark, but the cluster metadata has it.
+        // The cluster metadata says that this replica is offline, but the failed disk has lost its
+        // own record of that.
         directory.distrust(name, topicId);
       }
       if (directory.found(name) === undefined) this.#opened(partition, directory.openLog(options));
@@ -405,8 +416,8 @@ export class Reconciler {
     const { directory, image } = this.#deps;
     const foreignId = directory.found(partition.name)?.topicId;
     if (foreignId === undefined || foreignId === partition.topicId) return;
-    // This log did belong to the partition, so its topic id file is damaged. Opening the log will
-    // report that.
+    // If this log is known to have held the partition's records, its topic id file is damaged.
+    // Opening the log will report that.
     if (directory.heldRecords(partition.name, partition.topicId)) return;
     if (image().storedTopics.has(foreignId)) return;
     const why = `it belongs to topic id ${foreignId}, which was deleted`;
@@ -475,7 +486,7 @@ export class Reconciler {
     if (this.#tally.names.length <= NAMES_MAX) this.#tally.names.push(name);
   }
 
-  /** Logs one line when all logs are open. */
+  /** Logs one warning for all replicas that are ineligible to lead, once all logs are open. */
   #reportIneligible(): void {
     if (this.#ineligible.size === 0 || this.recovering !== undefined) return;
     this.#deps.logger.warn(
@@ -520,13 +531,16 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
   partition.groupCommit.request();
 }
 
-/** Names every field, so that the compiler reports a new setting that is missing here. */
+/**
+ * Builds a log's configuration from its topic's settings. It names every field, so that the
+ * compiler reports a new setting that is missing here.
+ */
 const logConfigOf = (
   { topic, topicId }: Partition,
   settings: TopicSettings,
   deps: ReconcilerDeps,
 ): Required<LogConfig> => ({
-  // Every internal topic but the audit log is a coordinator's.
+  // Coordinators' logs may use the disk's reserve. Those are all internal topics but the audit log.
   usesReserve: deps.image().storedTopics.get(topicId)?.internal === true && topic !== AUDIT_TOPIC,
   producerIdExpirationMs: deps.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,

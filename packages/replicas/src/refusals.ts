@@ -34,7 +34,7 @@ export function refusalOf(
       };
 }
 
-/** The same, if this broker does not lead the partition. */
+/** The refusal for a request about a partition that this broker does not lead. */
 export function notLeaderRefusal(
   image: ClusterImage,
   at: PartitionAddress,

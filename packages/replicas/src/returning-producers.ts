@@ -13,14 +13,19 @@ import type { LeaderEpoch } from '@relevo/base/ids';
 import { isSequenceBefore } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 
-/** How long earlier batches have to show up. Some clients give up after three retries, 100 ms apart. */
+/**
+ * How long a producer that the log has forgotten is refused, so that its earlier batches can
+ * arrive. It is short because some clients give up after three retries, 100 ms apart.
+ */
 const SETTLE_MS = 250;
-/** After this time without an attempt, a producer begins anew. */
+/** A producer's refused batch is forgotten after this time without another attempt. */
 const FORGET_MS = 60_000;
-/** Above this number, the one that was seen first is forgotten. */
+/**
+ * The most producers that are tracked. Above this number, the one that was seen first is forgotten.
+ */
 const RETURNING_PRODUCERS_MAX = 10_000;
 
-/** The oldest open batch of a producer, as far as this broker knows. */
+/** The oldest unacknowledged batch of a producer, as far as this broker knows. */
 interface Seen {
   readonly leaderEpoch: LeaderEpoch;
   readonly producerEpoch: number;
@@ -30,7 +35,7 @@ interface Seen {
 }
 
 export class ReturningProducers {
-  /** By partition and producer id. */
+  /** The oldest refused batch of each producer, by partition and producer id. */
   readonly #seen = new Map<string, Seen>();
 
   /** Whether a batch that `decideBatch` calls `resumed` may be appended now. If not, it is noted as refused. */
@@ -47,7 +52,10 @@ export class ReturningProducers {
     return true;
   }
 
-  /** The batch was refused, and will come again. */
+  /**
+   * Notes that the batch was refused, and will be retried. Returns the producer's oldest refused
+   * batch.
+   */
   refused(partition: string, leaderEpoch: LeaderEpoch, header: BatchHeader, nowMs: number): Seen {
     const { producerEpoch, baseSequence: sequence } = header;
     const key = keyOf(partition, header);

@@ -14,7 +14,7 @@ import { logSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import { TopicTraffic, Traffic } from './topic-traffic.ts';
 
-/** No topic can have this name. */
+/** The label for all topics without series of their own. No topic can have this name. */
 const OTHER_TOPICS = '(other)';
 const ALL_TOPICS: ReadonlySet<string> = new Set();
 
@@ -30,7 +30,9 @@ export class TopicMetrics {
   readonly #topicsMax: number;
   readonly #topics = new Map<Uuid, { readonly name: string; readonly traffic: TopicTraffic }>();
   readonly #others = new Traffic();
-  /** Names of the topics with series of their own; undefined: topics have come or gone since. */
+  /**
+   * Cached names of the topics with series of their own; undefined after topics have come or gone.
+   */
   #shown: ReadonlySet<string> | undefined;
 
   constructor(deps: TopicMetricsDeps, topicsMax: number) {
@@ -69,7 +71,7 @@ export class TopicMetrics {
     );
   }
 
-  /** Counts for all partitions of the topic. */
+  /** Returns the traffic counters that all partitions of the topic share. */
   trafficOf(topicId: Uuid, name: string): TopicTraffic {
     const known = this.#topics.get(topicId);
     if (known !== undefined) return known.traffic;

@@ -17,7 +17,10 @@ export class Traffic {
 
 /** Counts what clients write to a topic and read from it, on this broker. */
 export class TopicTraffic {
-  /** Its own numbers, or those of all other topics. */
+  /**
+   * The counters that the traffic is added to: the topic's own, or those shared by all topics
+   * without series of their own.
+   */
   into: Traffic = new Traffic();
   /** `into` has been scraped as a series of this topic. */
   isExposed = false;

@@ -16,7 +16,10 @@ import type { Partition } from './partition.ts';
 const INT16_MAX = 2 ** 15 - 1;
 const INT32_MAX = 2 ** 31 - 1;
 
-/** Whether this sender may append a batch with these attributes. */
+/**
+ * Throws unless the batch's sender may append a batch with these attributes (control,
+ * transactional).
+ */
 export function checkKind(header: BatchHeader, options: AppendOptions, image: ClusterImage): void {
   const isFromClient = options.origin === 'client';
   if (header.isControl && (isFromClient || !header.isTransactional)) {
@@ -38,7 +41,10 @@ export function checkKind(header: BatchHeader, options: AppendOptions, image: Cl
   );
 }
 
-/** A client's batch may only begin a transaction with a valid guard. Call it right before the append. */
+/**
+ * Throws if a client's batch would begin a transaction without a valid verification guard. Call it
+ * right before the append.
+ */
 export function checkGuard(
   { name, log }: Partition,
   { guards }: LeaderRole,
@@ -48,7 +54,7 @@ export function checkGuard(
   const { producerId, producerEpoch } = header;
   if (log.producers.isInTransaction(producerId, producerEpoch)) return;
   if (guards.isValid(producerId, producerEpoch, guard)) return;
-  // A repeated batch appends nothing.
+  // A repeated batch needs no guard, because it appends nothing.
   if (!log.producers.isNew(header)) return;
   throw new ApiError(
     'INVALID_TXN_STATE',
@@ -57,7 +63,10 @@ export function checkGuard(
   );
 }
 
-/** The control batch for a marker, which may come from an operator. */
+/**
+ * Encodes a transaction marker as a control batch. Its numbers are checked, because it may come
+ * from an operator.
+ */
 export function encodeMarker(
   { producerId, producerEpoch, coordinatorEpoch, result }: TransactionMarker,
   timestampMs: number,

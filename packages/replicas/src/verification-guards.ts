@@ -10,11 +10,14 @@
 import { EPOCH_BUMP_VERSION } from '@relevo/log/segment/markers';
 import type { TransactionMarker, VerificationGuard } from './partition-io.ts';
 
-/** Above this number the oldest guard is void. Guards of refused batches are never used. */
+/**
+ * The most verification guards per partition; above this number the oldest becomes void. A limit is
+ * needed because the guards of refused batches are never used up.
+ */
 const GUARDS_MAX = 10_000;
 
 interface Guard extends VerificationGuard {
-  /** The highest producer epoch that it was taken for. */
+  /** The highest producer epoch that this guard was taken for. */
   epoch: number;
 }
 
@@ -38,12 +41,15 @@ export class VerificationGuards {
     return current !== undefined && current === guard && epoch <= current.epoch;
   }
 
-  /** The producer's transaction has begun or ended in the log. */
+  /** Voids the producer's guard, because its transaction has begun or ended in the log. */
   remove(producerId: number): void {
     this.#byProducer.delete(producerId);
   }
 
-  /** A marker of version 2 has the epoch of the next transaction, whose guard stays valid. */
+  /**
+   * Voids the producer's guard when a marker arrives. With `transaction.version` 2, a marker has
+   * the epoch of the next transaction, whose guard stays valid.
+   */
   markerArrived({ producerId, producerEpoch, transactionVersion }: TransactionMarker): void {
     const epoch = this.#byProducer.get(producerId)?.epoch ?? -1;
     if (transactionVersion < EPOCH_BUMP_VERSION || epoch < producerEpoch) this.remove(producerId);

@@ -1,4 +1,4 @@
-/** What the files in this folder share. */
+/** The options, dependencies and helpers that the parts of a broker's archive share. */
 import type { Catalog } from '@relevo/archive/catalog';
 import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
@@ -14,7 +14,10 @@ import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
 export interface ArchiveOptions extends RemoteLogsOptions {
-  /** Restore points are made regularly, so all topics upload. */
+  /**
+   * Whether restore points are made regularly. If so, all topics are uploaded, not only tiered
+   * ones.
+   */
   readonly backsUp: boolean;
   /** `archive.range.bytes`. */
   readonly rangeBytes: number;
@@ -39,15 +42,21 @@ export interface ArchiveParts extends ArchiveEnvironment {
   readonly options: ArchiveOptions;
   readonly catalog: Catalog;
   readonly remote: RemoteLogs;
-  /** One for each range in memory. */
+  /** Limits concurrent uploads: each range that is held in memory takes one slot. */
   readonly slots: Semaphore;
-  /** Within the broker's rate, and only into the store of its cluster. */
+  /**
+   * Uploads an object within the broker's rate limit. Rejects if this node's object store is not
+   * that of its cluster.
+   */
   readonly put: (object: ObjectBuilder) => Promise<void>;
   /** See `PointerCommits.propose`. */
   readonly propose: (proposal: PointerProposal) => Promise<void>;
 }
 
-/** False: the log lacks records that are uploaded, or has others in their place, as after an unclean election. */
+/**
+ * Whether the local log continues the partition's uploaded records. It does not if it lacks
+ * uploaded records or has others in their place, as after an unclean election.
+ */
 export function continuesUploads(partition: Partition, pointer: ArchivePointer): boolean {
   const { manifest, endOffset, lastEpoch } = pointer;
   if (partition.logEndOffset < endOffset) return false;

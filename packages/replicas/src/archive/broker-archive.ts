@@ -1,4 +1,7 @@
-/** Connects the parts in this folder, and gives each leader its next piece of work. See packages/archive/README.md. */
+/**
+ * A broker's side of tiered storage and restore points. It connects the parts in this folder, and
+ * schedules the uploads and remote retention of each leader. See packages/archive/README.md.
+ */
 import { Catalog } from '@relevo/archive/catalog';
 import { failureOf, unavailable } from '@relevo/archive/objects';
 import type { ObjectBuilder } from '@relevo/archive/objects';
@@ -29,7 +32,10 @@ import { Uploader, startingAt } from './uploader.ts';
 
 const TICK_MS = 500;
 const RANGES_AT_ONCE = 4;
-/** Partitions that upload, apply retention or wait for the controller. */
+/**
+ * How many partitions may run an archive job at a time: upload, apply retention or wait for the
+ * controller.
+ */
 const JOBS_AT_ONCE = 32;
 const RETRY = { initialMs: 500, maxMs: 10_000 };
 const PROBLEMS_MAX = 5;
@@ -42,7 +48,7 @@ export interface BrokerArchiveDeps extends ArchiveEnvironment, PointerCommitsDep
 interface Led {
   readonly uploader: Uploader;
   readonly retention: RemoteRetention;
-  /** Set while retention is to run. */
+  /** Set while a run of retention on the uploaded records is pending. */
   expiry?: Expiry | undefined;
   /** Where the uploads ended when the topic was first seen not to be tiered. All replicas have the records from there on. */
   localFrom?: number | undefined;
@@ -61,7 +67,10 @@ export class BrokerArchive {
   readonly #led = new WeakMap<LeaderRole, Led>();
   /** The log start of each tiered follower when it last deleted segments. */
   readonly #followed = new WeakMap<Partition, number>();
-  /** The generation that was found in this node's store. */
+  /**
+   * The cluster's generation (its folder), once it was found registered in this node's object
+   * store.
+   */
   #registered = '';
   readonly #untilAllowed: (bytes: number) => Promise<void>;
   #timer: TimerHandle | undefined;
@@ -124,7 +133,10 @@ export class BrokerArchive {
     ];
   }
 
-  /** Call it with each image. Nothing runs in a cluster without a store. */
+  /**
+   * Call this after each change of the cluster image. Starts the periodic archive work once the
+   * cluster has an object store.
+   */
   imageChanged(): void {
     if (this.#deps.image().archive === undefined) return;
     this.#timer ??= this.#deps.timers.after(TICK_MS, this.#tick);
@@ -142,14 +154,20 @@ export class BrokerArchive {
     return this.#find(partition)?.uploader.startsInPointer ?? hasRemotePart(partition.pointer);
   }
 
-  /** Compaction may not pass this offset, nor remove tombstones, while the log is read for an upload. Infinity: it is not. */
+  /**
+   * The offset up to which the log is being read for an upload; Infinity if it is not. Meanwhile
+   * compaction may not pass this offset, nor remove tombstones.
+   */
   readsUpTo(partition: Partition): number {
     if (isMutated('compaction-passes-point')) return Infinity;
     const uploadsTo = this.#find(partition)?.uploader.uploadsTo ?? Infinity;
     return Math.min(uploadsTo, this.points.limitOf(partition));
   }
 
-  /** Has a leader apply retention to its uploads soon. Returns what the last run has kept for groups. */
+  /**
+   * Schedules retention for a leader's uploaded records. Returns how many bytes the last run has
+   * kept only because groups need them.
+   */
   expire(partition: Partition, expiry: Expiry): number {
     if (partition.leader === undefined || partition.pointer.manifest === undefined) return 0;
     const led = this.#of(partition);
@@ -157,7 +175,10 @@ export class BrokerArchive {
     return led.retention.keptBytes;
   }
 
-  /** What must happen before a leader deletes its records below `offset`. Ask again after it, until there is nothing. */
+  /**
+   * Starts the next step that the archive needs before a leader deletes its records below `offset`.
+   * Await the step and call this again, until it returns undefined.
+   */
   beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
     if (offset <= partition.logStartOffset) return undefined;
     if (this.points.limitOf(partition) < Infinity) return this.points.makeWay(partition);
@@ -173,7 +194,8 @@ export class BrokerArchive {
     for (const partition of table.values()) {
       if (partition.leader !== undefined) this.#review(this.#of(partition));
       if (partition.follower === undefined || !partition.pointer.isTiered) continue;
-      // A fast producer fills a small disk between two regular runs of retention.
+      // Apply retention as soon as the follower's log start has moved: a fast producer fills a
+      // small disk between two regular runs.
       if (this.#followed.get(partition) !== partition.localLogStartOffset)
         applyRetention(partition);
       this.#followed.set(partition, partition.localLogStartOffset);
@@ -214,7 +236,7 @@ export class BrokerArchive {
     if (!uploader.leads || !partition.knowsLatest || partition.isHidden) return undefined;
     const { pointer, isTiered, logStartOffset } = partition;
     const isMarked = (): boolean => this.points.limitOf(partition) < Infinity;
-    // The point uploads what is due.
+    // A restore point is about to read this partition, and uploads what is due itself.
     if (isMarked()) return undefined;
     if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
     if (logStartOffset > partition.localLogStartOffset && logStartOffset <= partition.highWatermark)
@@ -292,6 +314,9 @@ export class BrokerArchive {
   }
 }
 
-/** Only there is it known which transactions were aborted. */
+/**
+ * Uploads end at the last stable offset, because only below it is it known which transactions were
+ * aborted.
+ */
 const stableEndOf = (partition: Partition): number =>
   isMutated('uploads-pass-stable-offset') ? partition.highWatermark : partition.lastStableOffset;

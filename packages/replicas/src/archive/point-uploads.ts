@@ -3,8 +3,9 @@
  *
  *     prepared ──hold──> high watermarks stand still ──upload──> tails are being uploaded ──> done
  *
- * The controller asks for the upload when all brokers hold. If each still holds then, all their marks were true at one
- * moment (B2). Appends and replication go on meanwhile; only acknowledgements wait.
+ * The controller asks for the upload when all brokers hold. If each still holds then, the offsets
+ * that they have noted were all current at one moment (B2). Appends and replication go on
+ * meanwhile; only acknowledgements wait.
  */
 import { tailsFolder, uniqueKey } from '@relevo/archive/keys';
 import { bytesOf } from '@relevo/archive/manifest';
@@ -22,20 +23,34 @@ import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import type { Uploader } from './uploader.ts';
 
-/** The longest that acknowledgements wait for a controller that has failed. */
+/**
+ * The longest time for which a restore point holds the high watermarks still. It limits how long
+ * acknowledgements wait if the controller fails.
+ */
 const HOLD_MS = 500;
 const IMAGE_POLL_MS = 10;
 const IMAGE_WAIT_MS = 2000;
 const PARTITIONS_AT_ONCE = 4;
-/** Partitions are read at this rate, so that producers do not notice; faster if all would take longer than `SPREAD_S`. */
+/**
+ * A restore point reads partitions at this rate, so that producers do not notice; faster if all
+ * would take longer than `SPREAD_S`.
+ */
 const PARTITIONS_PER_S = 50;
 const SPREAD_S = 10;
-/** This number of partitions is uploaded without a pause. */
+/**
+ * A restore point uploads this many partitions before the rate limit `PARTITIONS_PER_S` applies.
+ */
 const UNPACED = 32;
-/** How long a deletion of records waits for the point. After that, the point fails. */
+/**
+ * How long a deletion of records waits for a restore point to read them. After that, the point
+ * fails.
+ */
 const YIELD_MS = 2000;
 
-/** A partition at the moment of the point. */
+/**
+ * A partition's leader epoch, high watermark and last stable offset at the moment of a restore
+ * point.
+ */
 interface Mark {
   readonly uploader: Uploader;
   readonly leaderEpoch: number;
@@ -47,14 +62,14 @@ interface Mark {
 interface Attempt {
   readonly id: string;
   readonly all: readonly Mark[];
-  /** The partitions that are not read yet. */
+  /** The partitions that this restore point has not read yet. */
   readonly marks: Map<Partition, Mark>;
   readonly tails: TailWriter;
 }
 
 interface EarlierTail extends PartitionBackup {
   readonly pointId: string;
-  /** The version of the pointer. */
+  /** The version of the partition's archive pointer when this tail was uploaded. */
   readonly version: number;
   readonly removedBelow: number;
 }
@@ -62,7 +77,10 @@ interface EarlierTail extends PartitionBackup {
 export class PointUploads {
   readonly #parts: ArchiveParts;
   readonly #uploaderOf: (partition: Partition) => Uploader;
-  /** That of the last attempt, and that of the last one before it that became a point. */
+  /**
+   * For each leadership, the uploaded tails whose blocks may be reused: the tail of the last
+   * attempt, and that of the last attempt before it that became a restore point.
+   */
   readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
   #prepared = '';
   #attempt: Attempt | undefined;
@@ -77,12 +95,18 @@ export class PointUploads {
     return this.#hold !== undefined && !isMutated('watermarks-not-held');
   }
 
-  /** Until a point has read the partition, neither ranges nor compaction may pass this offset. Infinity: none waits. */
+  /**
+   * The offset that neither uploads nor compaction may pass until the running restore point has
+   * read the partition. Infinity if no point is waiting to read it.
+   */
   limitOf(partition: Partition): number {
     return this.#attempt?.marks.get(partition)?.stable ?? Infinity;
   }
 
-  /** Records of the partition are about to be deleted, so the point reads it now, or never. */
+  /**
+   * Call this before records of the partition are deleted. A running restore point then reads the
+   * partition at once, and fails if that takes too long.
+   */
   async makeWay(partition: Partition): Promise<void> {
     const attempt = this.#attempt;
     const mark = attempt?.marks.get(partition);
@@ -93,7 +117,10 @@ export class PointUploads {
     attempt.marks.delete(partition);
   }
 
-  /** Does all that may be slow or fail, so that the hold is short. */
+  /**
+   * Does all preparation for a restore point that may be slow or fail, so that the high watermarks
+   * are held only briefly.
+   */
   async prepare({ pointId, metadataIndex }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
@@ -144,7 +171,9 @@ export class PointUploads {
     }
   }
 
-  /** Default: any point. */
+  /**
+   * Ends the work on a restore point, by default the running one, and releases the high watermarks.
+   */
   cancel(pointId: string | undefined = this.#attempt?.id): void {
     if (pointId === this.#prepared) this.#prepared = '';
     if (pointId !== this.#attempt?.id) return;
@@ -161,7 +190,10 @@ export class PointUploads {
       if (partition.leader?.replica.released() === true) partition.watermarkMoved();
   }
 
-  /** Marks all partitions that the image gives to this broker. */
+  /**
+   * Notes the current offsets of all partitions that this broker leads according to the image.
+   * Throws if one does not know yet what is committed.
+   */
   #marks(): Map<Partition, Mark> {
     const { image, table, localId } = this.#parts;
     const marks = new Map<Partition, Mark>();
@@ -196,7 +228,8 @@ export class PointUploads {
     const { uploaded, removedBelow } = uploader;
     const { version } = partition.pointer;
     const { manifest, startOffset, endOffset: manifestEnd } = uploaded;
-    // Only a point in the metadata keeps its blocks from garbage collection.
+    // Reuse only the tail of a restore point that is in the metadata: other blocks may be garbage
+    // collected.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const isContinued =

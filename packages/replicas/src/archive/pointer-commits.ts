@@ -1,4 +1,7 @@
-/** Sends the new pointers of all partitions to the controller, many in one request, until their outcome is known. */
+/**
+ * Sends the new archive pointers of all partitions to the controller, many in one request, until
+ * their outcome is known.
+ */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
@@ -17,13 +20,13 @@ export interface PointerCommitsDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
-  /** Rejects if the outcome is unknown. */
+  /** Sends new archive pointers to the active controller. Rejects if the outcome is unknown. */
   readonly commitPointers: (request: CommitPointersRequest) => Promise<CommitPointersResponse>;
 }
 
 export class PointerCommits {
   readonly #deps: PointerCommitsDeps;
-  /** At most one for each leadership. The first ones are being sent. */
+  /** The unsettled proposals, at most one for each leadership. Those at the front are in flight. */
   readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
   #closed = false;
 
@@ -31,7 +34,10 @@ export class PointerCommits {
     this.#deps = deps;
   }
 
-  /** Resolves when the image shows whether it was accepted, or when the broker stops. */
+  /**
+   * Proposes a partition's new archive pointer. Resolves when the image shows whether the
+   * controller has accepted it, or when the broker stops.
+   */
   propose(proposal: PointerProposal): Promise<void> {
     return new Promise((settled) => {
       if (this.#queue.push({ proposal, settled }) === 1) void this.#send();

@@ -1,4 +1,7 @@
-/** Answers about the offsets of a partition that lie below its local log. All may fail with a StoreError. */
+/**
+ * Reads and lookups for the offsets of a partition that are only in the object store. All may fail
+ * with a StoreError.
+ */
 import { Loading, untilLoaded } from '@relevo/archive/loading';
 import type { Block } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
@@ -19,12 +22,15 @@ export class RemoteReads {
     this.#remote = remote;
   }
 
-  /** Returns the cached block with `offset`, and reads ahead. Copy its bytes before any wait. */
+  /**
+   * Returns the cached block that contains `offset`, or starts to load it, and reads ahead. Copy
+   * its bytes before any `await`, because their memory is reused.
+   */
   blockAt(partition: Partition, offset: number): Block | Loading {
     return this.#remote.block(partition.pointer, offset, partition);
   }
 
-  /** The batch with `offset`. */
+  /** Returns a copy of the uploaded batch that contains `offset`. */
   batchAt({ pointer }: Partition, offset: number): Promise<Block> {
     return untilLoaded(() => {
       const block = this.#remote.block(pointer, offset);
@@ -33,7 +39,9 @@ export class RemoteReads {
     });
   }
 
-  /** Like `PartitionLog.offsetForTimestamp`, for both parts of the log. */
+  /**
+   * Like `PartitionLog.offsetForTimestamp`, but searches the object store as well as the local log.
+   */
   async offsetForTimestamp(
     partition: Partition,
     wanted: number | 'latest',
@@ -61,7 +69,10 @@ export class RemoteReads {
     return found !== undefined && found.offset < upTo ? found : undefined;
   }
 
-  /** Where an epoch ends. The local log has forgotten those before its start. */
+  /**
+   * Returns where a leader epoch ends. Epochs from before the local log start are looked up in the
+   * manifest, because the local log has forgotten them.
+   */
   endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | Loading {
     const { manifest, isTiered, lastEpoch, endOffset } = partition.pointer;
     const local = partition.endOffsetForEpoch(epoch);
@@ -74,7 +85,7 @@ export class RemoteReads {
       return local;
     const root = this.#remote.peekPage(manifest);
     if (root instanceof Loading) return root;
-    // They were taken from batches, and have passed their checksum.
+    // Safe cast: the epochs were taken from batches, and the manifest has passed its checksum.
     const epochs = LeaderEpochCache.of(root.epochs as readonly EpochEntry[]);
     return epochs.endOffset(epoch, endOffset as Offset);
   }

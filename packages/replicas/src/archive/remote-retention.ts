@@ -1,6 +1,7 @@
 /**
- * Moves the start of a partition's pointer, by whole ranges. In a tiered log, `retention.ms` and `retention.bytes` decide;
- * a mere backup follows the local log. Garbage collection deletes the objects.
+ * Retention for uploaded records: advances the start of a partition's archive pointer, by whole
+ * ranges. In a tiered log, `retention.ms` and `retention.bytes` decide; the backup of an untiered
+ * log follows the local log start. Garbage collection deletes the objects.
  */
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
@@ -9,24 +10,32 @@ import type { ArchiveParts } from './archive-parts.ts';
 import { startingAt } from './uploader.ts';
 import type { Uploader } from './uploader.ts';
 
-/** Ranges that one run looks at. */
+/** The most uploaded ranges that one run of retention looks at. */
 const RANGES_MAX = 100_000;
 
 type Range = Pick<ManifestEntry, 'endOffset' | 'bytes' | 'endsMs'>;
 
-/** From the retention of the broker, which knows what groups still need. */
+/**
+ * The callbacks for one run of remote retention. They come from the broker's `Retention`, which
+ * knows what groups still need.
+ */
 export interface Expiry {
-  /** Asked just before the change. */
+  /**
+   * Returns which records must be kept for groups. It is called just before the log start is moved.
+   */
   readonly holdNow: () => RetentionHold | undefined;
   readonly deleted: (despite: RetentionHold | undefined) => void;
 }
 
 export class RemoteRetention {
-  /** What the last run kept only for groups. */
+  /** The size of the expired ranges that the last run kept only because groups need them. */
   keptBytes = 0;
   readonly #uploader: Uploader;
   readonly #parts: Pick<ArchiveParts, 'clock' | 'remote'>;
-  /** The first range, as long as the pointer starts at `from`. It spares a request in each run. */
+  /**
+   * The oldest uploaded range, valid while the archive pointer starts at `from`. Caching it saves a
+   * request to the object store in each run.
+   */
   #oldest: { readonly from: number; readonly range: Range } | undefined;
 
   constructor(uploader: Uploader, parts: Pick<ArchiveParts, 'clock' | 'remote'>) {
@@ -42,7 +51,10 @@ export class RemoteRetention {
     return this.#isExpired(this.#oldest.range, this.#spareBytes(pointer.bytes));
   }
 
-  /** Call it `exclusively`. */
+  /**
+   * Moves the start of the archive pointer past the expired ranges. Call it within
+   * `Uploader.exclusively`.
+   */
   async run({ holdNow, deleted }: Expiry, isPaused: () => boolean): Promise<void> {
     const uploader = this.#uploader;
     const { remote } = this.#parts;
@@ -91,7 +103,10 @@ export class RemoteRetention {
     return spareBytes >= range.bytes || (retentionMs >= 0 && this.#ageMs(range) > retentionMs);
   }
 
-  /** `dueBytes`: the size of this range and of the expired ones after it. */
+  /**
+   * Whether an expired range must be kept for groups. `dueBytes` is the size of this range and of
+   * the expired ones after it.
+   */
   #isHeld(range: Range, hold: RetentionHold, dueBytes: number, spareBytes: number): boolean {
     if (hold.yieldsToSize === true && spareBytes >= range.bytes) return false;
     return (

@@ -1,9 +1,9 @@
 /**
- * Brings a log up to what the store has, before it leads. That is needed in two cases:
+ * Loads a log from the object store before its replica leads. That is needed in two cases:
  *
  *   - A restored partition gets the tail of its point, or all records if it is compacted. Followers then copy as usual. Any
  *     replica has a prefix of the same batches, so the next leader goes on wherever its log ends.
- *   - After an unclean election the store wins over a shorter log, which starts again at the end of the uploads.
+ *   - After an unclean election the object store wins: a shorter log restarts after the uploads.
  */
 import { readBackup } from '@relevo/archive/backups';
 import { failureOf, unavailable } from '@relevo/archive/objects';
@@ -52,7 +52,10 @@ export class StoreLoads {
     this.#deps = deps;
   }
 
-  /** False: the replica may not lead yet, and has no role until `ready` is called. */
+  /**
+   * Whether the log needs nothing from the object store, so that the replica may lead. If not, this
+   * starts the load, and the replica has no role until `ready` is called.
+   */
   isReady(partition: Partition, leaderEpoch: number, ready: () => void): boolean {
     const known = this.#storeLoads.get(partition);
     if (known?.leaderEpoch === leaderEpoch) return known.isDone;
@@ -87,7 +90,7 @@ export class StoreLoads {
     while (isWanted() && !storeLoad.isDone) {
       try {
         await this.#slots.run(() => this.#fill(partition, log));
-        // Outside the slot, so that many logs share a sync.
+        // Sync after the concurrency slot is released, so that many logs share a sync.
         await log().sync();
         if (!isWanted()) break;
         partition.logLoaded();
@@ -109,7 +112,7 @@ export class StoreLoads {
 
   async #fill(partition: Partition, log: OwnLog): Promise<void> {
     const { pointer } = partition;
-    // Drops an epoch of its own that has no records.
+    // Drops an epoch of this replica's own leadership that has no records.
     log().truncateTo(log().logEndOffset);
     if (pointer.seed !== undefined) await this.#restore(partition, pointer.seed, log);
     log();
@@ -143,7 +146,10 @@ export class StoreLoads {
     if (outcomes !== undefined) this.#endTransactions(log(), backup, outcomes);
   }
 
-  /** Each leader writes the same bytes, so the markers can have the epoch of the point. */
+  /**
+   * Appends markers for the transactions that were open at the restore point. Each leader writes
+   * the same bytes, so the markers can have the leader epoch of the point.
+   */
   #endTransactions(
     log: PartitionLog,
     backup: PartitionBackup,
@@ -169,7 +175,8 @@ export class StoreLoads {
     const { objects, crc32c, logger } = this.#deps;
     const root = await objects.decode(pointer.manifest, ManifestCodec);
     const known = decodeSnapshot(await objects.read(root.producers), crc32c) ?? [];
-    // The uploads know how their transactions ended, and nobody will write those markers again.
+    // Treat no transaction as open: the uploaded blocks record how their transactions ended, and
+    // nobody will write those markers again.
     const producers = known.map((entry) => ({ ...entry, openFrom: undefined }));
     logger.warn('the store has records that this leader lacks: its log starts again after them', {
       partition: partition.name,

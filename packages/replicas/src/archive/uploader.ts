@@ -1,6 +1,7 @@
 /**
- * The uploads of one leadership, and all changes that it makes to its partition's pointer. A leader knows what is uploaded
- * from its first moment, because the controller accepts no pointer of an earlier epoch after the election.
+ * The uploads of one leadership, and all changes that it makes to its partition's archive pointer.
+ * A leader knows what is uploaded from its first moment, because the controller accepts no pointer
+ * of an earlier epoch after the election.
  */
 import { rangeKey } from '@relevo/archive/keys';
 import type { Scope } from '@relevo/archive/keys';
@@ -22,10 +23,13 @@ import type { Partition } from '../partition.ts';
 import { continuesUploads } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 
-/** Between distant nodes a commit takes longer than an upload, so with one for each range a backlog would only grow. */
+/**
+ * How many ranges are uploaded per commit of the archive pointer if nodes are far apart. A commit
+ * then takes longer than an upload, so with one for each range a backlog would only grow.
+ */
 const DISTANT_RANGES_PER_COMMIT = 16;
 
-/** The part of a pointer that describes its manifest. */
+/** The part of an archive pointer that describes its manifest. */
 export type Uploaded = Pick<
   ArchivePointer,
   'manifest' | 'startOffset' | 'endOffset' | 'lastEpoch' | 'bytes'
@@ -37,7 +41,10 @@ export class Uploader {
   readonly #parts: ArchiveParts;
   readonly #jobs = new Semaphore(1);
   readonly #commits = new Semaphore(1);
-  /** The outcome of a proposal is open that would fix the log start for clients. Until then it must not move here. */
+  /**
+   * Whether the proposal of a tiered pointer is in flight. That pointer would set the log start for
+   * clients, so the local log start must not move until the outcome is known.
+   */
   #isTiering = false;
   #uploadsTo = Infinity;
   /** Since when there are records to upload. */
@@ -53,7 +60,10 @@ export class Uploader {
     return this.partition.leader === this.#role;
   }
 
-  /** Whether the log start for clients moves by a change of the pointer, and not by one of the local log. */
+  /**
+   * Whether the log start for clients moves by a change of the archive pointer, and not by one of
+   * the local log.
+   */
   get startsInPointer(): boolean {
     return this.#isTiering || hasRemotePart(this.partition.pointer);
   }
@@ -63,7 +73,10 @@ export class Uploader {
     return this.#uploadsTo;
   }
 
-  /** What the next range continues. A mere backup starts over if it no longer fits the log. */
+  /**
+   * The uploaded records that the next range continues. The backup of an untiered log starts over,
+   * empty, if it no longer matches the log.
+   */
   get uploaded(): Uploaded {
     const { partition } = this;
     const { pointer, log, logStartOffset } = partition;
@@ -77,7 +90,10 @@ export class Uploader {
     return fits ? startingAt(pointer, logStartOffset) : nothingAt(logStartOffset);
   }
 
-  /** A copy of the log that ends below this offset cannot be continued: it might never get a tombstone or a marker. */
+  /**
+   * The offset below which compaction may have removed tombstones or transaction markers. A backup
+   * that ends below it cannot be continued, because it might never get them.
+   */
   get removedBelow(): number {
     const { tombstonesRemovedBelow, markersRemovedBelow } = this.partition.log.compaction;
     if (isMutated('backup-lacks-tombstones')) return 0;
@@ -93,13 +109,17 @@ export class Uploader {
     const nowMs = clock.monotonicMs();
     this.#waitingSinceMs ??= nowMs;
     const bytes = Math.max(1, bytesFrom(partition, from) - bytesFrom(partition, upTo));
-    // Local retention rolls the segments that it wants to delete.
+    // A rolled segment makes the upload due, because local retention rolls the segments that it
+    // wants to delete.
     const hasRolled = partition.isTiered && from < (partition.log.segments.at(-1)?.baseOffset ?? 0);
     const isOld = nowMs - this.#waitingSinceMs >= options.rangeMs;
     return bytes >= options.rangeBytes || hasRolled || isOld ? bytes : 0;
   }
 
-  /** Uploads, retention and restore points take turns. */
+  /**
+   * Runs `job` under this partition's archive lock, so that uploads, retention and restore points
+   * take turns. Rejects if the leadership is over.
+   */
   exclusively<Result>(job: () => Promise<Result>): Promise<Result> {
     return this.#jobs.run(() => {
       this.checkLeads();
@@ -107,7 +127,10 @@ export class Uploader {
     });
   }
 
-  /** Uploads the next ranges below `upTo`, which must be stable. Call it `exclusively`. */
+  /**
+   * Uploads the next ranges below `upTo`, which must not be above the last stable offset. Call it
+   * within `exclusively`.
+   */
   async upload(upTo: number): Promise<void> {
     const { partition } = this;
     const scope = this.#scope;
@@ -117,7 +140,8 @@ export class Uploader {
     let rangesLeft = this.#parts.roundTripMs ? DISTANT_RANGES_PER_COMMIT : 1;
     this.#uploadsTo = upTo;
     try {
-      // Only a copy of all that was compacted can be continued.
+      // Upload the whole compacted part of the log before the commit: a backup that ends within it
+      // cannot be continued.
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (
         after.endOffset < Math.min(upTo, this.#compactedBelow()) ||
@@ -143,8 +167,8 @@ export class Uploader {
   }
 
   /**
-   * Batches of the local log, at least one. Rejects if this leadership is over, because the log may be truncated then.
-   * `taken` gets their memory, to be given back.
+   * Reads at least one batch from the local log. Rejects if this leadership is over, because the
+   * log may be truncated then. Pooled buffers are added to `taken`, for the caller to release.
    */
   async read(
     from: number,
@@ -164,7 +188,7 @@ export class Uploader {
     const end = endOffsetOf(read);
     if (end === undefined || from < log.localLogStartOffset)
       throw unavailable(`offset ${from} of ${name} was deleted during its upload`);
-    // A view would keep all that the log has read in memory.
+    // Copy a small result: a view would keep the whole read buffer in memory.
     const batches = 2 * read.length < read.buffer.byteLength ? new Uint8Array(read) : read;
     if (batches === read) taken.push(last);
     else memory.give(last);
@@ -172,8 +196,9 @@ export class Uploader {
   }
 
   /**
-   * Changes the pointer, unless `change` returns undefined. Rejects if the controller refuses. `scope`: that in which
-   * the upload of a new manifest began.
+   * Changes the partition's archive pointer through the controller, unless `change` returns
+   * undefined. Rejects if the controller refuses. With a new manifest, `scope` names the garbage
+   * collection round in which its upload began.
    */
   commit(
     change: (current: ArchivePointer) => Partial<ArchivePointer> | undefined,
@@ -208,7 +233,7 @@ export class Uploader {
     });
   }
 
-  /** Deletes locally what the pointer has deleted. */
+  /** Deletes the local records that lie below the start of the archive pointer. */
   followStart(): void {
     const { logStartOffset, localLogStartOffset, highWatermark, log } = this.partition;
     if (logStartOffset <= localLogStartOffset || logStartOffset > highWatermark) return;
@@ -274,7 +299,10 @@ const nothingAt = (offset: number): Uploaded => ({
   bytes: 0,
 });
 
-/** Without the records below `offset`. The size is corrected by the next look of retention. */
+/**
+ * Returns `uploaded` without the records below `offset`. The next run of retention corrects its
+ * size.
+ */
 export function startingAt(uploaded: Uploaded, offset: number): Uploaded {
   if (offset <= uploaded.startOffset) return uploaded;
   return offset < uploaded.endOffset ? { ...uploaded, startOffset: offset } : nothingAt(offset);

@@ -59,7 +59,7 @@ export class CleanerMetrics {
     );
   }
 
-  /** All logs were looked at. */
+  /** Updates the gauges after the cleaner has scanned all logs. */
   looked(totals: {
     readonly dirtyShare: number;
     readonly uncleanable: number;
@@ -72,7 +72,7 @@ export class CleanerMetrics {
     this.#delay.set(totals.delayMs / 1000);
   }
 
-  /** A log was compacted, or could not be. */
+  /** Records the outcome of one compaction pass over a log. */
   passed(end: PassEnd, of: { readonly seconds: number; readonly mapShare: number }): void {
     if (end.kind === 'failed') this.#failures.add(1);
     if (end.kind !== 'done') return;

@@ -23,11 +23,13 @@ import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import { TurnPace } from '../turn-pace.ts';
 
-/** After a failed pass, a log waits this long. */
+/** Delay before a log is compacted again after a failed or interrupted pass. */
 const RETRY_MS = 60_000;
-/** Computing time per event-loop turn. */
+/** How long compaction may compute in one event-loop turn. */
 export const CLEANER_SLICE_MS = 3;
-/** Pauses that are shorter cost more than they delay. */
+/**
+ * The shortest pause with which compaction is throttled. Shorter ones cost more than they delay.
+ */
 const PAUSE_MIN_MS = 2;
 
 export interface CleanerOptions {
@@ -121,7 +123,10 @@ export class Cleaner {
     return next;
   }
 
-  /** Not while another copy, on a broker or in the store, may have the values without getting their tombstones. */
+  /**
+   * Whether compaction may remove tombstones. It may not while another copy, on a broker or in the
+   * object store, could have the values and never get their tombstones.
+   */
   #dropsTombstones(partition: Partition): boolean {
     const { isComplete, archive } = this.#deps;
     return (
@@ -131,7 +136,10 @@ export class Cleaner {
     );
   }
 
-  /** Undefined: the log is not compacted, or cannot be. */
+  /**
+   * Returns how much of the log awaits compaction. Undefined if its topic is not compacted, or the
+   * log cannot be compacted now.
+   */
   #dirtOf(partition: Partition, nowMs: number): Dirt | undefined {
     if (!partition.isOpen || partition.failure !== undefined) return undefined;
     const { log, highWatermark } = partition;
@@ -141,7 +149,7 @@ export class Cleaner {
       const end = Math.min(highWatermark, this.#deps.archive.readsUpTo(partition));
       return log.compaction.dirt(end as Offset, nowMs);
     } catch (error) {
-      // If the log went offline, that was reported.
+      // Skip this log. If the error took it offline, the log has reported that itself.
       if (error instanceof LogError) return undefined;
       throw error;
     }
@@ -175,7 +183,7 @@ export class Cleaner {
       dueMs += ((bytesRead + bytesWritten) / this.#options.bytesPerSecond) * 1000;
       await this.#pause(dueMs - clock.monotonicMs(), pace);
       if (this.#closed) {
-        // Removes the temporary file.
+        // Ending the pass early removes its temporary file.
         await pieces.return({ kind: 'interrupted' });
         return;
       }
@@ -191,7 +199,10 @@ export class Cleaner {
     });
   }
 
-  /** The partition may have another log by now, or none. */
+  /**
+   * Logs the outcome of a pass, and delays the next one if it did not complete. It gets the log
+   * itself, because the partition may have another log by now, or none.
+   */
   #ended(
     { name, log }: { readonly name: string; readonly log: PartitionLog },
     end: PassEnd,
@@ -203,7 +214,8 @@ export class Cleaner {
       logger.debug('compacted a log', { partition: name, upTo, fromBytes, toBytes, seconds });
       return;
     }
-    // Interruptions are rare too, and the cause may last.
+    // An interrupted pass is delayed like a failed one: interruptions are rare too, and the cause
+    // may last.
     this.#retries.set(log, clock.monotonicMs() + RETRY_MS);
     if (end.kind === 'interrupted') return;
     logger.warn('could not compact a log; will retry', { partition: name, why: end.why });

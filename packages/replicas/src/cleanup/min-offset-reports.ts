@@ -1,6 +1,7 @@
 /**
- * Takes the reports of group coordinators about the partitions led here: which records their groups have not read yet.
- * Retention asks for the result. A new leader knows nothing until all coordinators have reported.
+ * Receives the reports of group coordinators about the partitions led here: which records their
+ * groups have not read yet. Retention asks for the result. A new leader knows nothing until all
+ * coordinators have reported.
  */
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import { ApiError } from '@relevo/base/errors';
@@ -36,7 +37,10 @@ export interface MinOffsetReportsDeps {
 
 export class MinOffsetReports {
   readonly #deps: MinOffsetReportsDeps;
-  /** What is known ends with the leadership. */
+  /**
+   * The reported minimum committed offsets. They are kept by leadership, and forgotten when it
+   * ends.
+   */
   readonly #minOffsets = new WeakMap<LeaderRole, Record<CoordinatorTopic, MinCommittedOffsets>>();
 
   constructor(deps: MinOffsetReportsDeps) {
@@ -62,7 +66,10 @@ export class MinOffsetReports {
     );
   }
 
-  /** The same for share groups only. Without `group.protects.retention`, only those that have had delayed jobs count. */
+  /**
+   * The lowest offset of the partition that a share group still needs. Without
+   * `group.protects.retention`, only share groups that have had delayed jobs count.
+   */
   lowestOfShareGroups(role: LeaderRole): MinCommittedOffset {
     return this.#lowestOf(role, SHARE_STATE_TOPIC);
   }
@@ -105,7 +112,8 @@ export class MinOffsetReports {
     };
     for (const { topicId, partitions } of request.topics) {
       for (const stated of partitions) {
-        // Leaders move: the sender learns of it from its own image.
+        // Skip partitions that are not led here. The sender learns of the new leader from its own
+        // image.
         const role = table.find(topicId, stated.partition)?.leader;
         if (role === undefined) continue;
         this.#minOffsetsOf(role, name).heard(

@@ -23,7 +23,7 @@ import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import { refusalOf } from '../refusals.ts';
 
-/** Deletions that wait for followers. More are refused. */
+/** The most record deletions that may wait for followers at a time. More are refused. */
 const WAITING_MAX = 100_000;
 
 export interface RecordDeletionsDeps {
@@ -77,14 +77,17 @@ export class RecordDeletions {
     }
   }
 
-  /** The log of a follower durably starts there. */
+  /** Records a follower's durable log start, and answers the deletions that were waiting for it. */
   followerStarts({ leader: role }: Partition, follower: BrokerId, start: Offset): void {
     if (role === undefined || role.followerStarts.get(follower) === start) return;
     role.followerStarts.set(follower, start);
     for (const deletion of this.#waiting.get(role) ?? []) this.#review(deletion);
   }
 
-  /** Call it regularly: replicas leave the in-sync set, and requests time out. */
+  /**
+   * Answers the deletions that have timed out, or that waited for a replica that has left the
+   * in-sync set. Call it regularly.
+   */
   expire(nowMs: number): void {
     for (const deletion of this.#all()) {
       this.#review(deletion);
@@ -141,7 +144,7 @@ export class RecordDeletions {
     this.#count += 1;
   }
 
-  /** False: it has an outcome already. */
+  /** Removes a deletion from the waiting ones. Returns false if it was answered already. */
   #remove(deletion: Deletion): boolean {
     const ofRole = this.#waiting.get(deletion.role);
     if (ofRole?.delete(deletion) !== true) return false;

@@ -4,7 +4,7 @@
  * In topics with `group.protects.retention`, the leader keeps what a group has not read yet, up to the topic's limits (G3).
  * Followers delete only what their leader has deleted, so that a new leader still has the records:
  *
- *     coordinators ──floors──> leader ──log start──> followers
+ *     coordinators ──minimum committed offsets──> leader ──log start──> followers
  *
  * In all other topics, retention by time waits in the same way for share groups that have had delayed jobs.
  * When the disk is almost full, retention waits for no group.
@@ -36,7 +36,7 @@ import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
-/** Replicas per event-loop turn. */
+/** How many replicas retention handles in one event-loop turn. */
 const PER_TURN = 100;
 
 export interface RetentionDeps {
@@ -66,14 +66,18 @@ export class Retention {
     this.#deps = deps;
   }
 
-  /** Goes through all replicas, some in each turn. */
+  /** Applies retention to all replicas, spread over several event-loop turns. */
   run(): void {
     this.#applySome([...this.#deps.table.values()], 0, 0);
   }
 
-  /** Returns how many bytes are kept only for groups. */
+  /**
+   * Applies retention to one replica. Returns how many bytes are kept only because groups need
+   * them.
+   */
   applyTo(partition: Partition): number {
-    // Nobody reports what groups and queues still need of a hidden topic.
+    // Hidden (deleted, but restorable) topics are skipped, because nobody reports what groups and
+    // queues still need of them.
     if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return 0;
     try {
       const keptBytes = this.#apply(partition);
@@ -90,7 +94,7 @@ export class Retention {
     }
   }
 
-  /** Call it every few seconds: when the disk is almost full, whatever may go must go at once. */
+  /** Runs retention at once if the disk is almost full. Call it every few seconds. */
   reviewSpace(): void {
     const { space, logger } = this.#deps;
     const endsHolds = this.#keptBytes > 0 && space.isLow;
@@ -104,7 +108,7 @@ export class Retention {
     if (endsHolds || space.isShort) this.run();
   }
 
-  /** As of the last run. */
+  /** What the last run of retention has kept of the partition only because groups need it. */
   kept({ leader }: Partition): Kept {
     return (leader && this.#kept.get(leader)) ?? NOTHING_KEPT;
   }
@@ -134,7 +138,8 @@ export class Retention {
     const holdNow = (): RetentionHold | undefined =>
       this.#holdOf(partition, (bytes) => (keptBytes = bytes));
     const isPaused = this.#isPaused(partition);
-    // Only the leader knows whether the records before this follower's start will be in the store.
+    // A follower of a tiered log deletes nothing by itself: only the leader knows whether the
+    // records before the follower's start will be in the object store.
     const waits = isPaused || archive.startsInPointer(partition) || (!role && partition.isTiered);
     const hold = waits ? keepFrom(before) : holdNow();
     log.applyRetention(clock.wallMs(), highWatermark, hold);
@@ -146,7 +151,10 @@ export class Retention {
     return keptBytes;
   }
 
-  /** After a restore, until a restore point has read the log, and while its start follows the source of a mirror. */
+  /**
+   * Whether retention is paused for the partition. It is paused after a restore, while a restore
+   * point waits to read the log, and while the log start follows the source of a mirror.
+   */
   #isPaused(partition: Partition): boolean {
     const { archive, clock, space } = this.#deps;
     if (archive.points.limitOf(partition) < Infinity) {
@@ -158,12 +166,18 @@ export class Retention {
     return seed !== undefined || (clock.wallMs() < pausedUntilMs && !this.#needsRoom(partition));
   }
 
-  /** A tiered log makes room without losing records. */
+  /**
+   * Whether the disk is so full that retention must delete records that it would otherwise keep. A
+   * tiered log need not: it makes room without losing records.
+   */
   #needsRoom({ isTiered, pointer }: Partition): boolean {
     return this.#deps.space.isLow && !(isTiered && hasRemotePart(pointer));
   }
 
-  /** `local.retention.*`. Followers only roll their segments by it, and delete what their leader has deleted. */
+  /**
+   * Applies `local.retention.*` to a tiered log. Followers only roll their segments by these
+   * settings, and delete what their leader has deleted.
+   */
   #applyLocal(partition: Partition): void {
     const { clock, space } = this.#deps;
     const { log, leader: role, highWatermark, pointer, localLogStartOffset: before } = partition;
@@ -199,7 +213,10 @@ export class Retention {
     this.#kept.set(role, { bytes, group: lowest.kind === 'known' ? lowest.group : '' });
   }
 
-  /** Undefined: retention waits for nobody. */
+  /**
+   * Returns which records retention must keep for groups, and within what limits. Undefined if it
+   * need keep none.
+   */
   #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const settings = this.#settingsOf(partition);
     if (settings === undefined || this.#needsRoom(partition)) return undefined;
@@ -220,7 +237,10 @@ export class Retention {
     };
   }
 
-  /** Extends the retention time by the longest delay at most. */
+  /**
+   * Returns which records retention must keep for the delayed jobs of share groups. That extends
+   * the retention time by at most the longest possible delay.
+   */
   #holdForDelays(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const { image, minOffsets, lease } = this.#deps;
     const { leader: role, logStartOffset: start, log, topicId } = partition;
@@ -233,7 +253,10 @@ export class Retention {
     return { from, bytesMax: Infinity, ageMaxMs, yieldsToSize: true, kept };
   }
 
-  /** An old leader that does not know of its successor yet may have missed new groups. */
+  /**
+   * The minimum committed offset of the partition's groups. It is unknown without a valid lease: an
+   * old leader that does not know of its successor yet may have missed new groups.
+   */
   #lowest(role: LeaderRole): MinCommittedOffset {
     const { minOffsets, lease } = this.#deps;
     return lease.isValid() ? minOffsets.lowest(role) : { kind: 'unknown' };

@@ -18,7 +18,7 @@ import type { Leftover } from '@relevo/log/files/partition-directory';
 const SCAN_INTERVAL_MS = 1_000;
 /** Delay before a failed removal is tried again. */
 const RETRY_MS = 60_000;
-/** Directories named in a log line. */
+/** The most directories that one log line names. */
 const NAMES_MAX = 5;
 
 export interface StrayDirectoriesDeps {
@@ -51,8 +51,8 @@ export class StrayDirectories {
   }
 
   /**
-   * A delta does not contain topics that were created and deleted within it, but the deleted ids
-   * do.
+   * Schedules a scan if topics were deleted. It uses the image's deleted topic ids, because a
+   * metadata delta omits topics that were both created and deleted within it.
    */
   imageChanged({ deletedTopics }: ClusterImage): void {
     if (deletedTopics === this.#seen) return;
@@ -120,7 +120,10 @@ export class StrayDirectories {
     this.#scanIn(Math.max(SCAN_INTERVAL_MS, nextMs - clock.monotonicMs()));
   }
 
-  /** The delay starts when a directory is first seen. */
+  /**
+   * Sets the removal time of each new leftover directory. The delay starts when a directory is
+   * first seen.
+   */
   #note(strays: readonly Leftover[], nowMs: number): void {
     const { logger, delayMs, directory } = this.#deps;
     const names = new Set(strays.map((stray) => stray.directory));

@@ -31,7 +31,7 @@ import type { StrayDirectories } from './stray-directories.ts';
 
 /** Delay before a failed deletion is tried again. */
 const RETRY_MS = 10_000;
-/** Directories named in a log line. */
+/** The most directories that one log line names. */
 const NAMES_MAX = 5;
 
 export interface UnplacedLogsDeps {
@@ -58,12 +58,18 @@ export class UnplacedLogs {
     this.#deps = deps;
   }
 
-  /** The logs that are kept for the operator. */
+  /**
+   * The names of logs that belong to no replica of this broker, and are kept for the operator to
+   * remove.
+   */
   get stray(): readonly string[] {
     return this.#stray.filter((name) => this.#deps.directory.log(name) === undefined);
   }
 
-  /** Sorts what the last run has left. Must be called before any log is opened. */
+  /**
+   * Decides which logs from the broker's last run are to be deleted, forgotten or kept as stray.
+   * Must be called before any log is opened.
+   */
   start(): void {
     const { directory, image, localId, logger, strays } = this.#deps;
     for (const lost of directory.lost) {
@@ -106,7 +112,10 @@ export class UnplacedLogs {
     return this.#waiting.size > 0 && this.#waiting.has(keyOf(topicId, partition));
   }
 
-  /** Deletes the log that waits, if the other replicas can do without it. Returns its name then. */
+  /**
+   * Deletes the leftover log of a partition that has moved away, if the other replicas can do
+   * without it. Returns the log's name if so.
+   */
   reconcile(topicId: Uuid, partition: number): string | undefined {
     const { image, localId, settingsOf } = this.#deps;
     const key = keyOf(topicId, partition);
@@ -158,7 +167,10 @@ export class UnplacedLogs {
     });
   }
 
-  /** Resolves when the name is free for a new log. Undefined: it is. */
+  /**
+   * If a log of this name is being deleted or closed, returns a promise that resolves when the name
+   * is free. Otherwise returns undefined.
+   */
   busy(name: string): Promise<void> | undefined {
     return this.#busy.get(name);
   }
@@ -167,8 +179,8 @@ export class UnplacedLogs {
   forget(name: string): void {
     const { directory, logger } = this.#deps;
     directory.forget(name).catch((error: unknown) => {
-      // It is forgotten in memory. After a restart the log counts as lost again, and is handled
-      // again.
+      // The log is forgotten only in memory. After a restart it counts as lost again, and is
+      // handled again.
       logger.warn(
         'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
         { partition: name, why: messageOf(error) },
@@ -176,7 +188,10 @@ export class UnplacedLogs {
     });
   }
 
-  /** Goes by the name if the topic id is unreadable. */
+  /**
+   * Finds a directory's partition in the image: by topic id, or by topic name if the id is
+   * unreadable.
+   */
   #placementOf({ topic, topicId, partition }: PartitionDirectory): PartitionImage | undefined {
     const { storedTopics, topicsByStorageName } = this.#deps.image();
     const known =

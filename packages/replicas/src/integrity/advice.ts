@@ -3,7 +3,7 @@ import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { Failure, Need, Situation, WaitNews } from '@relevo/broker/replica-state';
 
-/** Partitions named in one log line. */
+/** The most partitions that one log line names. */
 const NAMES_MAX = 10;
 
 /** What to do about a replica on this broker whose log cannot be used. */
@@ -82,7 +82,10 @@ const WAIT_WARNINGS: Readonly<Record<WaitNews, { event: string; do: string }>> =
   },
 };
 
-/** Logs one line for all these partitions, if there are any. */
+/**
+ * Logs one warning for all named partitions, whose new leaders have waited long for absent
+ * replicas. Does nothing if there are none.
+ */
 export function warnOfWait(logger: Logger, news: WaitNews, names: readonly string[]): void {
   if (names.length === 0) return;
   const { event, do: advice } = WAIT_WARNINGS[news];

@@ -49,7 +49,10 @@ export class DamageChecks {
     this.#deps = deps;
   }
 
-  /** `offset`: where the damaged data began. */
+  /**
+   * Handles a report that data from this leader arrived damaged, by checking the log. `offset` is
+   * where the damaged data began.
+   */
   reported(partition: Partition, offset: number, by: Reporter): void {
     const isClient = by === 'client';
     const kind = isClient ? 'client' : 'follower';
@@ -78,7 +81,7 @@ export class DamageChecks {
       },
       (error: unknown) => {
         settled();
-        // The log has reported its damage.
+        // A LogError needs no handling here: the log has reported its damage itself.
         if (!(error instanceof LogError)) throw error;
       },
     );

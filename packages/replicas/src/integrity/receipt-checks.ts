@@ -1,6 +1,6 @@
 /**
- * Limits the work for receipts, which any client can cause: one request at a time, for a limited
- * time, at a limited rate.
+ * Limits the work of verifying produce receipts, which any client can cause: one request at a time,
+ * for a limited time, at a limited rate.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Clock, Timers } from '@relevo/base/ports';
@@ -9,11 +9,11 @@ import type { ReceiptClaim } from '@relevo/record/receipt-token';
 import { ReceiptReader } from './receipt-reader.ts';
 import type { ReceiptCheck, ReceiptReaderDeps } from './receipt-reader.ts';
 
-/** Requests that run or wait. */
+/** The most requests to verify receipts that may run or wait at a time. */
 const REQUESTS_MAX = 8;
 /** After this time a request is answered with the findings so far. */
 const REQUEST_MS = 500;
-/** About 64 MiB/s. */
+/** The rate limit for reading records to verify receipts: about 64 MiB/s. */
 const BYTES_PER_MS = 64 * 1024;
 
 interface ReceiptChecksDeps extends Omit<ReceiptReaderDeps, 'pause'> {
@@ -30,7 +30,10 @@ export class ReceiptChecks {
     this.#deps = deps;
   }
 
-  /** The findings for the first claims, at least one. Rejects with THROTTLED. */
+  /**
+   * Compares receipts with the logs, in order, until the request's time is up. Returns at least the
+   * first one's finding. Rejects with THROTTLED if too many requests are waiting.
+   */
   async check(claims: readonly ReceiptClaim[]): Promise<readonly ReceiptCheck[]> {
     if (this.#requests >= REQUESTS_MAX) {
       const message = `this broker already has ${REQUESTS_MAX} requests to verify receipts: try again shortly`;

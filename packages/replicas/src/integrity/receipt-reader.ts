@@ -20,10 +20,10 @@ import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 
-/** Records skipped between two pauses. */
+/** How many records a search within a batch skips before it yields to the event loop. */
 const RECORDS_PER_TURN = 10_000;
 
-/** See `ReceiptFinding` in admin.proto. */
+/** The result of comparing a receipt with one replica. See `ReceiptFinding` in admin.proto. */
 export interface ReceiptCheck {
   readonly state:
     | 'UNAVAILABLE'
@@ -55,13 +55,13 @@ interface OpenBatch extends Pick<ReceiptCheck, 'committed' | 'aborted'> {
   readonly header: BatchHeader;
   readonly leadsEpoch: number | undefined;
   readonly cursor: RecordCursor;
-  /** False: the cursor has passed the last record. */
+  /** Whether the cursor is at a record; false once it has passed the last one. */
   hasRecord: boolean;
   /** The last offset that was looked for. The cursor cannot go back. */
   sought: number;
 }
 
-/** Serves one request. Receipts with rising offsets in one batch share a read. */
+/** Verifies the receipts of one request. Receipts with rising offsets in one batch share a read. */
 export class ReceiptReader {
   /** Bytes read and compared so far, after decompression. */
   bytes = 0;
@@ -99,7 +99,8 @@ export class ReceiptReader {
       return last;
     }
     const { log } = partition;
-    // A young log is read from memory until it has its own files.
+    // Flush first, so that the disk is checked: a journal-backed log is read from memory until it
+    // has its own files.
     if (log.isInJournal) await log.flush();
     const isRemote = (): boolean => offset < log.localLogStartOffset && partition.pointer.isTiered;
     const remote = isRemote() ? await this.#deps.remote.batchAt(partition, offset) : undefined;
@@ -123,7 +124,8 @@ export class ReceiptReader {
   async #compare(batch: OpenBatch, claim: ReceiptClaim): Promise<ReceiptCheck> {
     const { header, cursor, committed = false, aborted = false } = batch;
     const lost = isFinal(batch.leadsEpoch, claim);
-    // A gap has the epoch of the batch after it, so this also covers removed records.
+    // A gap left by compaction has the leader epoch of the batch after it, so the epoch check also
+    // covers removed records.
     const epoch = header.partitionLeaderEpoch;
     if (claim.leaderEpoch >= 0 && epoch !== claim.leaderEpoch) {
       const message = `the offset was written in leader epoch ${epoch}, not ${claim.leaderEpoch}`;
@@ -135,7 +137,8 @@ export class ReceiptReader {
       batch.hasRecord = cursor.next();
     }
     if (!batch.hasRecord || cursor.offset > claim.offset) return { state: 'COMPACTED' };
-    // Counted, because a request may name one large record many times.
+    // Each comparison counts towards the rate limit, because a request may name one large record
+    // many times.
     this.bytes += cursor.end - cursor.start;
     const isEqual = recordCrcOf(cursor, this.#deps.crc32c) === claim.recordCrc;
     if (header.isControl || (!isEqual && !isMutated('receipt-record-uncompared'))) {
@@ -145,7 +148,10 @@ export class ReceiptReader {
   }
 }
 
-/** Undefined: the offset is in the durable part of a usable log. */
+/**
+ * Returns the finding for a receipt if it needs no read of the log. Undefined if the offset is in
+ * the durable part of a usable log, and so must be read.
+ */
 function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck | undefined {
   const { failure } = partition.state;
   if (failure !== undefined)
@@ -166,11 +172,17 @@ function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck
   };
 }
 
-/** Undefined: the replica does not lead, or may still hand over to one with a longer log. */
+/**
+ * The epoch in which this replica leads. Undefined if it does not lead, or may still hand over to a
+ * replica with a longer log.
+ */
 const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
   knowsLatest ? leader?.replica.leaderEpoch : undefined;
 
-/** A replaced leader may not know that its successor has written the record. */
+/**
+ * Whether this replica may declare a receipt's record lost: only as leader in the receipt's epoch
+ * or a later one. A replaced leader may not know that its successor has written the record.
+ */
 const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
   (leadsEpoch !== undefined && leadsEpoch >= leaderEpoch) || isMutated('any-replica-calls-lost');
 

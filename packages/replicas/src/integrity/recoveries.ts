@@ -21,7 +21,7 @@ export interface RecoveriesDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly directory: LogDirectory;
-  /** Must not throw. */
+  /** Called when a log has been opened. Must not throw. */
   readonly opened: (partition: Partition, log: PartitionLog) => void;
   readonly failed: (partition: Partition, error: unknown) => void;
 }
@@ -47,7 +47,7 @@ export class Recoveries {
     this.#pace = new TurnPace(deps);
   }
 
-  /** Undefined: no log is being opened. */
+  /** How many logs are open so far, and out of how many; undefined if no log is being opened. */
   get progress(): RecoveryProgress | undefined {
     const left = this.#waiting.size + this.#running.size;
     return left === 0 ? undefined : { open: this.#done, of: this.#done + left };
@@ -72,7 +72,7 @@ export class Recoveries {
     if (this.#waiting.has(partition)) this.#prioritized.add(partition);
   }
 
-  /** The log is not needed any more. An opening that has started is completed. */
+  /** Removes a log from the queue of logs to open. An opening that has started is completed. */
   drop(partition: Partition): void {
     this.#waiting.delete(partition);
     this.#prioritized.delete(partition);

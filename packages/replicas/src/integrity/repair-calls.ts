@@ -9,10 +9,16 @@ import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
 const DEADLINE_MS = 5_000;
-/** Reads for other brokers at a time. Each broker sends one at a time. */
+/**
+ * The most concurrent reads that this broker serves for the repairs of other brokers. Each broker
+ * sends one at a time.
+ */
 const READS_MAX = 16;
 
-/** Any open replica answers, whatever its role: the caller checks the leader epochs. */
+/**
+ * The route that serves batches for the repair of another replica. Any open replica answers,
+ * whatever its role: the caller checks the leader epochs.
+ */
 export function repairRoute(table: PartitionTable): Route {
   let reads = 0;
   return route(methods.readBatches, async ({ topicId, partition: number, offset }) => {
@@ -34,7 +40,7 @@ export function repairRoute(table: PartitionTable): Route {
 
 export interface RemoteReplicaOptions {
   readonly id: BrokerId;
-  /** Undefined: the broker is down. */
+  /** The address of the replica's broker; undefined if that broker is down. */
   readonly address: string | undefined;
   readonly isInSync: boolean;
   readonly partition: Pick<Partition, 'topicId' | 'number'>;
@@ -57,7 +63,10 @@ export class RemoteReplica implements RepairPeer {
     this.#state = options.address === undefined ? 'silent' : 'answers';
   }
 
-  /** `tooOld`: its version does not have the call. */
+  /**
+   * Whether the replica's broker answers repair reads. `tooOld`: its version does not have that
+   * call.
+   */
   get state(): 'answers' | 'silent' | 'tooOld' {
     return this.#state;
   }

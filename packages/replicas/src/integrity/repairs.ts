@@ -20,18 +20,21 @@ import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import { RemoteReplica } from './repair-calls.ts';
 
-/** The pause between attempts doubles within these limits. */
+/** The first pause between attempts to repair a log. It doubles up to `PAUSE_MAX_MS`. */
 const PAUSE_MIN_MS = 100;
 const PAUSE_MAX_MS = 5_000;
 /**
- * A leader hands over if its repair takes longer. It does not do so at once: as a follower it may
- * have to truncate its log, which fails in a damaged segment.
+ * A leader resigns if the repair of its log takes longer than this. It does not do so at once: as a
+ * follower it may have to truncate its log, which fails in a damaged segment.
  */
 const HAND_OVER_MS = 500;
-/** If a segment needs this many repairs within the time, repairs do not help. */
+/**
+ * If a segment is damaged again after this many repairs within `REPEATS_WITHIN_MS`, repairs do not
+ * help and are given up.
+ */
 const REPEATS_MAX = 5;
 const REPEATS_WITHIN_MS = 600_000;
-/** A repair that has not ended by then is logged as an error. */
+/** A repair that has not ended after this time is logged as an error. */
 const STUCK_MS = 60_000;
 const REMEMBERED_MAX = 100;
 
@@ -67,7 +70,7 @@ export class Repairs {
     this.#deps = deps;
   }
 
-  /** Segments repaired since the start. */
+  /** The number of segments repaired since the broker started. */
   get repaired(): number {
     return this.#repaired;
   }
@@ -99,7 +102,10 @@ export class Repairs {
     return this.#open.has(partition);
   }
 
-  /** Whether another replica should lead. That does not help if nobody has the records. */
+  /**
+   * Whether a repair takes so long that another replica should lead. False if no replica has the
+   * damaged records, because another leader would not help then.
+   */
   isSlow(partition: Partition, nowMs: number): boolean {
     const repair = this.#open.get(partition);
     return repair?.reported === '' && nowMs - repair.sinceMs > HAND_OVER_MS;
@@ -148,7 +154,9 @@ export class Repairs {
     return isOpen && log.state === 'online' && !this.#closed;
   }
 
-  /** Returns why no later attempt can succeed, if that is so. */
+  /**
+   * Tries once to repair each damaged segment. If no later attempt can succeed, returns the reason.
+   */
   async #attempt(repair: Repair): Promise<string | undefined> {
     const { clock, logger, metrics } = this.#deps;
     const { partition, log } = repair;
@@ -185,7 +193,8 @@ export class Repairs {
     const inSync = this.#peers.filter(({ isInSync }) => isInSync);
     if (last === undefined || inSync.length === 0) return undefined;
     if (inSync.some(({ state }) => state === 'tooOld')) return 'other brokers run an older version';
-    // The followers could never get past these records.
+    // Give up if a leader's missing records are not replicated yet: its followers could never get
+    // past them.
     const blocks = partition.leader !== undefined && last.from >= partition.highWatermark;
     return blocks ? 'the damaged records were not replicated yet' : undefined;
   }
@@ -220,7 +229,10 @@ export class Repairs {
     });
   }
 
-  /** Each record has an intact copy, but the batches of the replicas do not fit together. */
+  /**
+   * Logs an error, once, if a repair takes too long although each record has an intact copy. The
+   * batches of the replicas then do not fit together.
+   */
   #reportIfStuck(repair: Repair): void {
     const { clock, logger } = this.#deps;
     if (repair.isStuck || clock.monotonicMs() - repair.sinceMs < STUCK_MS) return;
@@ -232,7 +244,7 @@ export class Repairs {
     });
   }
 
-  /** The in-sync replicas come first. */
+  /** The other replicas, from which a repair can read. The in-sync ones come first. */
   #peersOf(partition: Partition): RemoteReplica[] {
     const { image, localId, transport } = this.#deps;
     const known = storedPartition(image(), partition.topicId, partition.number);

@@ -21,7 +21,7 @@ import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
-/** Replicas in one request. */
+/** The most replicas that one request reports to the controller. */
 export const REPORTS_PER_REQUEST = 5_000;
 /** Delay before a request with unknown outcome is repeated. */
 const UNKNOWN_RETRY_MS = 250;
@@ -33,7 +33,7 @@ export interface ReplicaReportsDeps {
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
   readonly directory: Pick<LogDirectory, 'mustWrite' | 'writeNotes'>;
-  /** Undefined until this broker is registered. */
+  /** This broker's epoch; undefined until it is registered. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly reportReplicas: (request: ReportReplicasRequest) => Promise<ReportReplicasResponse>;
 }
@@ -41,7 +41,10 @@ export interface ReplicaReportsDeps {
 export class ReplicaReports {
   readonly #deps: ReplicaReportsDeps;
   readonly #queue = new Set<Partition>();
-  /** The disk has refused their note. Such a log is not to be trusted anyway, so its next report does not wait. */
+  /**
+   * Replicas whose offline state could not be written to the disk. Such a log is not to be trusted
+   * anyway, so its next report does not wait for that write.
+   */
   readonly #withoutNote = new WeakSet<Partition>();
   #isSending = false;
   #closed = false;
@@ -50,7 +53,10 @@ export class ReplicaReports {
     this.#deps = deps;
   }
 
-  /** Must be called when the replica has failed or works again, and periodically. */
+  /**
+   * Queues a report if the image does not show the replica's real state. Must be called when the
+   * replica has failed or works again, and periodically.
+   */
   review(partition: Partition): void {
     if (this.#closed || this.#reportOf(partition) === undefined) return;
     this.#queue.add(partition);
@@ -62,7 +68,10 @@ export class ReplicaReports {
     this.#queue.clear();
   }
 
-  /** Undefined: the image is right, or it does not show the current broker epoch yet. */
+  /**
+   * Returns what to report about the replica. Undefined if the image already shows its state, or
+   * does not show the current broker epoch yet.
+   */
   #reportOf(partition: Partition): ReplicaReport | undefined {
     const { image, localId, brokerEpoch } = this.#deps;
     const { topicId, number, failure, isOpen } = partition;
@@ -114,7 +123,8 @@ export class ReplicaReports {
   };
 
   /**
-   * An ineligible replica is reported only when its note is on disk: after a restart, an offline replica without a
+   * Whether a report must wait until the replica is noted as offline on disk. That of a replica
+   * that is only ineligible to lead must wait: after a restart, an offline replica without that
    * note counts as failed. A failed replica does not wait for its disk.
    */
   #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {

@@ -150,7 +150,10 @@ export class Scrubber {
     return passes;
   }
 
-  /** Undefined: the log is empty. */
+  /**
+   * Starts a scrub pass over the log, and schedules the next one. Returns undefined if the log is
+   * empty or not online.
+   */
   #begin(log: PartitionLog): LogScrub | undefined {
     const passes = this.#passes.get(log);
     const nowMs = this.#deps.clock.monotonicMs();

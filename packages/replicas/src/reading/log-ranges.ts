@@ -37,7 +37,7 @@ export type RangeRead =
       readonly aborted: readonly AbortedTransaction[];
     }
   | { readonly kind: 'loading'; readonly loading: Loading }
-  /** `ReadOptions.allocate` has refused. */
+  /** `ReadOptions.allocate` has refused to provide memory for the batches. */
   | { readonly kind: 'noMemory' }
   /** The reader skips empty batches, and there are no others before `nextOffset`. */
   | { readonly kind: 'onlyEmpty'; readonly nextOffset: Offset }
@@ -94,7 +94,10 @@ export class LocalRange implements LogRange {
   }
 }
 
-/** Each read is served from one cached block, which lists its own aborted transactions. */
+/**
+ * Reads the offsets that are only in the object store. Each read is served from one cached block,
+ * which lists its own aborted transactions.
+ */
 export class RemoteRange implements LogRange {
   readonly #remote: RemoteReads;
 
@@ -138,7 +141,10 @@ const withLocalAborts = (
   aborted: upTo === 'stable' ? abortedIn(partition, offset, batches) : NONE_ABORTED,
 });
 
-/** Transactions that were aborted during the read begin after the batches, so they are not listed. */
+/**
+ * Lists the aborted transactions that overlap the batches. Those that were aborted during the read
+ * begin after the batches, so they are not listed.
+ */
 function abortedIn(
   { log, follower }: Partition,
   from: number,

@@ -31,7 +31,10 @@ import type { Partition } from '../partition.ts';
 import { assertKnowsLatest, endOf, refused } from './read-checks.ts';
 import type { ReadChecks } from './read-checks.ts';
 
-/** A larger request continues in the next turn of the event loop, so that it holds up no others. */
+/**
+ * The most queries that are answered in one event-loop turn. A larger request continues in the next
+ * turn, so that it holds up no other requests.
+ */
 const QUERIES_PER_TURN = 500;
 const ANY_EPOCH = -1;
 
@@ -142,7 +145,10 @@ export class PartitionQueries {
     }
   }
 
-  /** The outcome, if this broker still leads under the same epoch and is certain of it. */
+  /**
+   * Returns `outcome` if this broker is certain that it still leads under the same epoch, else a
+   * refusal.
+   */
   #stillTrue<Answer extends object>(
     at: PartitionAddress | undefined,
     outcome: Led<Answer> | ReadRefusal,
@@ -151,7 +157,8 @@ export class PartitionQueries {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, outcome.leaderEpoch, partition);
     if (refusal !== undefined) return refused(refusal);
-    // Replicas take their new roles some turns after the image has changed.
+    // Check the image too: replicas take their new roles some event-loop turns after it has
+    // changed.
     const topic = partition && this.#deps.image().topicsById.get(partition.topicId);
     const isCurrent = topic?.partitions[at.partition]?.leaderEpoch === outcome.leaderEpoch;
     if (this.#deps.readChecks.isCertain && isCurrent) return outcome;
@@ -214,7 +221,7 @@ async function endOfEpoch(
   assertKnowsLatest(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
   return untilLoaded(() => {
-    // Also after a wait: the replica may be gone.
+    // Check again after each wait for the object store: the replica may be gone.
     assertKnowsLatest(partition);
     return remote.endOfEpoch(partition, asked as LeaderEpoch);
   });

@@ -34,7 +34,10 @@ import type { ReadChecks } from './read-checks.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-/** One attempt at a read. Its whole answer is based on these two offsets, which are taken at its start. */
+/**
+ * One attempt at a read. Its whole answer is based on the high watermark and the last stable offset
+ * at its start.
+ */
 interface Attempt {
   readonly at: PartitionAddress;
   readonly options: ReadOptions;
@@ -114,7 +117,10 @@ export class PartitionReader {
     }
   }
 
-  /** Returns undefined if the client's position is in this log. Throws if it is out of range. */
+  /**
+   * Checks the client's offset and last epoch. Returns undefined if they are in this log, and a
+   * result if they diverge or epochs must be loaded first. Throws if the offset is out of range.
+   */
   #checkPosition(attempt: Attempt): AttemptResult | undefined {
     const { partition, options, highWatermark, lastStableOffset } = attempt;
     const from = this.#deps.readChecks.divergence(partition, options);
@@ -160,7 +166,8 @@ export class PartitionReader {
       case 'movedToStore':
         return { kind: 'retry', options };
       case 'onlyEmpty': {
-        // A leader's redirect would now be for another offset than the client has asked for.
+        // A leader retries without the zone: a redirect to a follower would now be for another
+        // offset than the client has asked for.
         const zone = attempt.isAtFollower ? options.zone : undefined;
         return {
           kind: 'retry',

@@ -93,22 +93,24 @@ export class ReadChecks {
     );
     if (verdict.kind !== 'diverging') return undefined;
     this.#assertCertain(partition);
-    // It may be this log that has lost the records.
+    // An unverified leader reports no divergence, because its own log may be the one that has lost
+    // records.
     if (!partition.state.isVerified && !isMutated('unconfirmed-leader-diverges'))
       assertKnowsLatest(partition);
     return verdict.from;
   }
 
   /**
-   * Nothing is served between the high watermark and the log end, but that is no error: a new
-   * leader may not know yet how far the old one had committed. An offset outside the log is only
-   * out of range if this broker knows that it still leads, and what was committed before its epoch.
+   * Throws if `offset` is outside the log. Nothing is served between the high watermark and the log
+   * end, but that is no error: a new leader may not know yet how far the old one had committed. An
+   * offset outside the log is only out of range if this broker knows that it still leads, and what
+   * was committed before its epoch.
    */
   checkRange(partition: Partition, offset: Offset): void {
     const { logStartOffset, logEndOffset, name } = partition;
     if (offset >= logStartOffset && offset <= logEndOffset) return;
     if (!this.isCertain || !partition.knowsLatest) {
-      // Renew it for the next attempt.
+      // Renew the lease for the client's next attempt.
       void this.#deps.lease.untilCertain();
       const message =
         `this broker has no offset ${offset} of ${name}, but its log may be outdated: it has just become ` +
@@ -140,7 +142,7 @@ export class ReadChecks {
 
   #assertCertain({ name }: Partition): void {
     if (this.isCertain) return;
-    // Renew it for the next attempt.
+    // Renew the lease for the client's next attempt.
     void this.#deps.lease.untilCertain();
     const message = `this broker cannot confirm that it still leads ${name}: try again shortly`;
     throw new ApiError('OFFSET_NOT_AVAILABLE', message);
@@ -162,7 +164,10 @@ export function assertKnowsLatest({ knowsLatest, name }: Partition): void {
   throw new ApiError('OFFSET_NOT_AVAILABLE', message);
 }
 
-/** The checks refuse every partition that this broker lacks, so `refusal` is undefined only through a bug. */
+/**
+ * Wraps a refusal as the outcome of a read. The checks refuse every partition that this broker
+ * lacks, so `refusal` is undefined only through a bug.
+ */
 export const refused = (refusal: Refusal | undefined): ReadRefusal => ({
   kind: 'refused',
   code: refusal?.code ?? 'UNKNOWN_SERVER_ERROR',

@@ -27,7 +27,7 @@ import { storedPartition } from '@relevo/controller/partition-image';
 import type { Partition } from '../partition.ts';
 import type { LoopTurn } from '../loop-turn.ts';
 
-/** Proposals in one request. */
+/** The most ISR proposals in one request to the controller. */
 export const PROPOSALS_PER_REQUEST = 5_000;
 /**
  * Delay before a request with unknown outcome is sent again. Usually the image shows the outcome
@@ -80,7 +80,10 @@ export class IsrProposals {
     this.#add({ kind: 'proposal', partition, replica, proposal, inDoubt: false });
   }
 
-  /** The disk is full, and the image says that this broker leads the partition. */
+  /**
+   * Asks the controller to elect another leader, by proposing the in-sync set without this broker.
+   * It is used when the disk is full, a sync hangs or a repair is slow.
+   */
   resign(partition: Partition): void {
     this.#add({ kind: 'resignation', partition });
   }
@@ -135,7 +138,10 @@ export class IsrProposals {
     );
   };
 
-  /** Undefined: the proposal is outdated. */
+  /**
+   * Converts a queued proposal or resignation for the request. Returns undefined if it is outdated,
+   * or if no other replica could take over.
+   */
   #encode(item: Item): PartitionProposal | undefined {
     const { topicId, number: partition } = item.partition;
     if (item.kind === 'resignation') return this.#encodeResignation(topicId, partition);
@@ -197,7 +203,7 @@ function meaningOf(outcome: PartitionOutcome, item: Item): IsrOutcome {
     case 'NONE':
       return {
         kind: 'accepted',
-        // As committed by the controller.
+        // Safe casts: the controller has committed these values.
         partitionEpoch: outcome.partitionEpoch as IsrProposal['partitionEpoch'],
         isr: outcome.isr as BrokerId[],
         elr: outcome.elr as BrokerId[],

@@ -63,9 +63,14 @@ import type { LoopTurn } from '../loop-turn.ts';
 
 /** How many bytes of batches the leader may send ahead of the appends here. */
 export const CREDIT_BYTES: number = 16 * 1024 * 1024;
-/** Credit is returned in portions of this size, or with the next acknowledgement. */
+/**
+ * Flow-control credit is returned to the leader in portions of this size, or with the next
+ * acknowledgement.
+ */
 const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
-/** Positions in one message. */
+/**
+ * The most partition positions (subscriptions and acknowledgements) in one message to the leader.
+ */
 const POSITIONS_MAX = 1_000;
 /** Delay before fetching batches again for which the disk had no room. */
 export const DISK_FULL_RETRY_MS = 5_000;
@@ -90,15 +95,18 @@ export interface LeaderLinkDeps extends LocalHealthDeps {
 interface Followed {
   readonly partition: Partition;
   readonly role: FollowerRole;
-  /** Handle on the current stream; 0: not subscribed. */
+  /** The number that identifies this subscription on the current stream; 0 if not subscribed. */
   handle: number;
-  /** The log start of the leader. */
+  /** The leader's local log start, as it has last sent it. */
   leaderStart: Offset;
   /** The last append or sync failed because the disk is full, and this was logged. */
   isDiskFull: boolean;
   /** The last batches were damaged, and this was logged. */
   gotDamage: boolean;
-  /** Parts that wait until the log can take them; undefined: nothing waits. */
+  /**
+   * Parts of the leader's messages that wait until the log is ready to append them; undefined if
+   * none wait.
+   */
   held: LeaderPart[] | undefined;
 }
 
@@ -120,9 +128,12 @@ export class LeaderLink {
   #retryMs = Infinity;
   #lastMessageMs = 0;
   #closed = false;
-  /** The leader has filled a new replica here, so it wants to know the strain. */
+  /**
+   * Whether the leader has sent throttled data for a new replica here. If so, messages to it report
+   * the strain: how much this broker's clients are slowed down.
+   */
   #isPaced = false;
-  /** As the last message has told it. */
+  /** How full this broker's disk is, as last reported to the leader. */
   #fullness: Fullness = { isDiskFull: false, isReserveUsed: false };
   // Contents of the next message.
   #positions: FollowerPosition[] = [];
@@ -154,7 +165,9 @@ export class LeaderLink {
     return this.#followed.has(partition);
   }
 
-  /** Replaces what was followed for this partition before. */
+  /**
+   * Starts to replicate the partition from this leader, replacing any earlier subscription for it.
+   */
   follow(partition: Partition, role: FollowerRole): void {
     assert(!this.#closed, 'a closed link cannot follow partitions');
     this.#forget(partition);
@@ -172,7 +185,7 @@ export class LeaderLink {
     else if (this.#redial === undefined) this.#dial();
   }
 
-  /** The partition has another leader, or its log is gone. */
+  /** Stops replicating the partition, because it has another leader, or its log is gone. */
   unfollow(partition: Partition): void {
     const had = this.#forget(partition);
     if (had !== undefined) this.#leave(had);
@@ -214,8 +227,9 @@ export class LeaderLink {
   }
 
   /**
-   * The disk has no room to make the appended batches durable. No further append may come to be
-   * refused, because the producers wait for these batches.
+   * Handles a sync that found the disk full: unsubscribes, and retries later. This cannot be left
+   * to the next refused append, which may never come because the producers wait for the unsynced
+   * batches.
    */
   syncRefused(partition: Partition, error: LogError): void {
     const followed = this.#followed.get(partition);
@@ -386,8 +400,9 @@ export class LeaderLink {
   }
 
   /**
-   * Parts wait while the files of a new log are created, and while the log notes that it may have the
-   * same gaps as a compacted leader.
+   * Holds back a part of the leader's message if the log is not ready for it, and returns true if
+   * so. Parts wait while the files of a new log are created, and while the log records that it may
+   * have the same gaps as a compacted leader.
    */
   #mustHold(followed: Followed, part: LeaderPart): boolean {
     if (followed.held !== undefined) {
@@ -473,7 +488,7 @@ export class LeaderLink {
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
       if (isDamage(error)) this.#reportDamage(followed);
-      // Part of it may have been appended, so continuing would leave a gap.
+      // Some of the batches may have been appended and others not, so continuing would leave a gap.
       this.#refused(followed, error, 'cannot append what the leader sent');
     }
   }
@@ -494,7 +509,7 @@ export class LeaderLink {
     role.replica.appendFailed(this.#deps.clock.monotonicMs(), isFull ? DISK_FULL_RETRY_MS : 0);
     if (isFull) this.#leave(followed);
     else if (followed.handle !== 0) this.#byHandle.delete(followed.handle);
-    // A full disk is logged once for all partitions.
+    // A full disk is logged once for each partition, not at each retry.
     if (isFull && followed.isDiskFull) return;
     followed.isDiskFull = isFull;
     const facts = { partition: partition.name, leader: this.leaderId, why: messageOf(error) };
@@ -505,7 +520,10 @@ export class LeaderLink {
     followed.gotDamage = isDamage(error);
   }
 
-  /** `producers`: of a leader that says where the log is to begin. */
+  /**
+   * Carries out an effect of the `FollowerReplica`. `producers` is the leader's producer snapshot,
+   * for a log that must restart at the leader's log start.
+   */
   #perform(followed: Followed, effect: FollowerEffect, producers?: Uint8Array): void {
     const { partition, role } = followed;
     switch (effect.kind) {
@@ -558,7 +576,10 @@ export class LeaderLink {
     partition.fail(reason, false, advice);
   }
 
-  /** Returns false if the log has failed, or if this will be tried again. */
+  /**
+   * Truncates or restarts the log as `effect` says. Returns false if the log has failed, or if this
+   * will be tried again.
+   */
   #truncate(
     followed: Followed,
     effect: Extract<FollowerEffect, { kind: 'truncate' | 'restart' }>,

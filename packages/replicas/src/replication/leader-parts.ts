@@ -5,7 +5,9 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 
-/** False: call `makeReady` before the part is appended. */
+/**
+ * Whether the log can append this part of a leader's message now. If not, call `makeReady` first.
+ */
 export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
   log.acceptsNow(part.batches.length) &&
   part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
@@ -22,7 +24,10 @@ export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
 export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.gapsBelow && log.logEndOffset > log.localLogStartOffset;
 
-/** Prepares the log for these parts. More may be added while this runs. */
+/**
+ * Prepares the log to append these parts of the leader's messages: creates its files, and allows
+ * the leader's compaction gaps. `parts` may grow while this runs.
+ */
 export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
   await log.make('urgent');
   for (const { gapsBelow, markersRemovedBelow } of parts) {

@@ -1,6 +1,6 @@
 /**
- * Where the logs of followers start: records that the leader has deleted go here too. The leader learns from each position
- * that a follower reports which start is durable there.
+ * Moves the log starts of followers, which delete the records that their leader has deleted. Each
+ * position that a follower reports tells the leader which start is durable there.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
@@ -20,7 +20,7 @@ export class LogStarts {
     this.#deps = deps;
   }
 
-  /** The start that a crash does not undo. */
+  /** The local log start that is saved on disk, so that a crash does not undo it. */
   saved({ name, localLogStartOffset }: Partition): Offset {
     return localLogStartOffset === 0 ? localLogStartOffset : this.#deps.directory.savedStart(name);
   }

@@ -1,4 +1,7 @@
-/** The new replicas of moves that this broker fills as leader: their limits, and how far they are. */
+/**
+ * Tracks the throttles and the progress of the replicas that reassignments add to partitions led by
+ * this broker.
+ */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import { Budget } from '@relevo/broker/copy-pace';
@@ -13,9 +16,15 @@ import type { PartitionTable } from '../partition-table.ts';
 
 /** The rate of a copy is the average over about this time. */
 const RATE_WINDOW_MS = 5000;
-/** A target that leaves its leader waiting for this long is an obstacle. */
+/**
+ * A new replica that leaves its leader waiting for this long is reported as an obstacle to its
+ * reassignment.
+ */
 const SILENCE_MAX_MS = 5000;
-/** A backlog that has grown by this much is not just between two pieces. */
+/**
+ * If a new replica's backlog has grown by this much, producers are outrunning the copy. Less may
+ * just be the growth between two pieces.
+ */
 const OUTRUN_BYTES = 32 * 2 ** 20;
 
 export interface NewReplicasDeps {
@@ -23,9 +32,12 @@ export interface NewReplicasDeps {
   readonly table: PartitionTable;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
-  /** Default: no broker has one. */
+  /** Looks up a broker's throttle for reassignments. Default: no broker has one. */
   readonly throttleOf?: ThrottleOf;
-  /** The end of what the target was sent; undefined: it has not subscribed. */
+  /**
+   * The offset up to which the partition was sent to the target broker; undefined if that broker
+   * has not subscribed.
+   */
   readonly sentTo: (target: BrokerId, partition: Partition) => number | undefined;
 }
 
@@ -35,7 +47,7 @@ interface Seen {
   readonly firstMs: number;
   readonly atMs: number;
   readonly end: number;
-  /** When the target last had no reason to be waited for. */
+  /** When the new replica last made progress, or had confirmed all that it was sent. */
   readonly activeMs: number;
   readonly remainingBytes: number;
   readonly leastBytes: number;
@@ -53,12 +65,15 @@ export class NewReplicas {
     this.#deps = deps;
   }
 
-  /** Undefined: the follower is not a new replica that is still being filled. */
+  /**
+   * Returns the throttles for copying the partition to this follower. Undefined unless the follower
+   * is a new replica that is still being filled.
+   */
   limitsOf({ topicId, number }: Partition, follower: BrokerId): readonly Budget[] | undefined {
     return this.#current().get(keyOf(topicId, number, follower))?.limits;
   }
 
-  /** Call it about once per second. */
+  /** Measures and returns the progress of each new replica. Call it about once per second. */
   progress(): readonly CopyProgress[] {
     const { clock, table, sentTo } = this.#deps;
     const atMs = clock.monotonicMs();
@@ -94,7 +109,7 @@ export class NewReplicas {
     if (image === this.#image) return this.#copies;
     this.#image = image;
     const { copies, shares } = copiesLedBy(image, localId, throttleOf);
-    // A budget keeps its debt when its rate changes.
+    // Reuse the token buckets, so that each keeps its debt when its rate changes.
     const earlier = this.#budgets;
     this.#budgets = new Map();
     this.#copies = new Map();

@@ -15,9 +15,15 @@ import type { LoopTurn } from '../loop-turn.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 
-/** Bytes of backlog that the target may have been sent and not have synced. */
+/**
+ * Limit for the bytes of backlog that were sent to the target broker and that it has not synced
+ * yet.
+ */
 const UNSYNCED_BYTES_MAX = 8 * 2 ** 20;
-/** Ordinary followers that catch up on the same stream count as this much strain. */
+/**
+ * The strain that is assumed while ordinary followers catch up on the same stream. It is above 1,
+ * so new replicas slow down for them.
+ */
 const GIVE_WAY = 2;
 
 export interface PacedCopiesDeps {
@@ -26,24 +32,32 @@ export interface PacedCopiesDeps {
   readonly turn: LoopTurn;
   readonly metrics: PartitionMetrics;
   readonly latency: ClientLatency;
-  /** See `NewReplicas`. */
+  /**
+   * Returns the throttles of a new replica, or undefined for any other follower. See `NewReplicas`.
+   */
   readonly limitsOf: (partition: Partition, follower: BrokerId) => readonly Budget[] | undefined;
 }
 
-/** See `Subscription`. */
+/** The members of a follower's `Subscription` that pacing uses. */
 export interface PacedCopy {
   readonly partition: Partition;
   readonly role: LeaderRole;
   readonly sent: Offset;
   readonly hasEnded: boolean;
-  /** Appended since the copy began, and not yet made up for; see `CopyPace`. */
+  /**
+   * Bytes that producers have appended since the copy began, and that it may still send on top of
+   * its paced rate; see `CopyPace`.
+   */
   earnedBytes: number;
-  /** How much the next read may take; undefined: it is not paced. */
+  /** The size limit of the next read for this follower; undefined if the follower is not paced. */
   pieceBytes: number | undefined;
 }
 
 export class PacedCopies<Copy extends PacedCopy> {
-  /** As the target has last reported it. */
+  /**
+   * How much the target broker's clients are slowed down (`ClientLatency.strain`), as it has last
+   * reported.
+   */
   targetStrain = 0;
   readonly #target: BrokerId;
   readonly #deps: PacedCopiesDeps;
@@ -53,19 +67,25 @@ export class PacedCopies<Copy extends PacedCopy> {
   /** The piece that is being read; one at a time, because its size is only known afterwards. */
   #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
-  /** For copies that start again: how many of the leader's `appendedBytes` they have made up for. */
+  /**
+   * For copies that start again: the leader's `appendedBytes` minus the copy's unused
+   * `earnedBytes`. The new subscription gets its earned bytes back from this.
+   */
   readonly #madeUpFor = new WeakMap<LeaderRole, number>();
   #givesWayUntilMs = -Infinity;
   #timer: TimerHandle | undefined;
 
-  /** `release`: the copy may read its next piece. */
+  /** `release` is called when a copy may read its next piece of the log. */
   constructor(target: BrokerId, deps: PacedCopiesDeps, release: (copy: Copy) => void) {
     this.#target = target;
     this.#deps = deps;
     this.#release = release;
   }
 
-  /** The follower is behind. It is released at once, unless it is a new replica. */
+  /**
+   * Adds a follower that is behind. It may read at once, unless it is a new replica, which waits
+   * for its turn.
+   */
   add(copy: Copy): void {
     const { clock, turn, limitsOf } = this.#deps;
     const { appendedBytes } = copy.role;
@@ -83,7 +103,10 @@ export class PacedCopies<Copy extends PacedCopy> {
     this.#let(copy, undefined);
   }
 
-  /** A batch was appended that could not be pushed. */
+  /**
+   * Lets a copy send `bytes` on top of its paced rate, because a batch of that size was appended
+   * and could not be pushed to the follower.
+   */
   earned(copy: Copy, bytes: number): void {
     copy.earnedBytes += bytes;
     if (copy.earnedBytes >= PIECE_BYTES_MIN && this.#waiting.has(copy))
@@ -91,14 +114,17 @@ export class PacedCopies<Copy extends PacedCopy> {
   }
 
   /**
-   * Retention has deleted the copy's next records, so it starts again at the log start. It keeps what
-   * it has earned. Otherwise each new start could cost it more than a low limit lets it gain.
+   * Retention has deleted the copy's next records, so it starts again at the log start. It keeps
+   * its `earnedBytes`. Otherwise each new start could cost it more than a low limit lets it gain.
    */
   overtaken({ role, earnedBytes }: Copy): void {
     this.#madeUpFor.set(role, role.appendedBytes - earnedBytes);
   }
 
-  /** A piece was read for a released copy. Returns the pace to tell the target; 0: none. */
+  /**
+   * Accounts for a piece that was read for a copy. Returns the rate to tell the target broker, in
+   * bytes per second, or 0 if the piece was not paced.
+   */
   took(copy: Copy, bytes: number): number {
     if (copy.pieceBytes === undefined) return 0;
     const { clock, latency, metrics, turn } = this.#deps;
@@ -147,7 +173,8 @@ export class PacedCopies<Copy extends PacedCopy> {
         this.#let(copy, undefined);
         continue;
       }
-      // A partition that refuses writes needs this replica more than its clients need the disk.
+      // The copy is urgent if too few replicas are in sync: a partition that refuses writes needs
+      // this replica more than its clients need the disk.
       const grant = this.#pace.grant(limits, !copy.role.replica.hasEnoughInSync, nowMs);
       if (grant === undefined) continue;
       this.#granted = { copy, grant };

@@ -91,7 +91,10 @@ export class ReplicationServer {
     return this.#sessions.get(follower);
   }
 
-  /** See `BrokerView`. */
+  /**
+   * When the broker last made progress in starting its replicas of partitions led here. See
+   * `BrokerView`.
+   */
   tookUpMs(broker: BrokerId): number | undefined {
     return this.#tookUpMs.get(broker);
   }
@@ -329,7 +332,8 @@ export class ReplicationServer {
       session.refuse(handle, leaderEpoch, 'FENCED_LEADER_EPOCH');
       return;
     }
-    // A new replica may learn of a move first. It asks again: its report would not count yet.
+    // A new replica may learn of its reassignment before this leader does. Its report would not
+    // count yet, so it is refused and asks again.
     if (!role.replica.replicas.includes(session.brokerId) && !isMutated('new-replica-unheard')) {
       session.refuse(handle, leaderEpoch, 'NOT_LEADER_OR_FOLLOWER');
       return;
@@ -340,7 +344,8 @@ export class ReplicationServer {
     const endsAt = partition.logEndOffset;
     const effect = partition.followerSubscribes(session.brokerId, { ...stated, hadCleanEnd });
     if (effect === 'resign') {
-      // It is reported as offline now. Without this note, a restart would take its log for failed.
+      // This replica is now reported as offline. Record that on disk, or a restart would take its
+      // log for failed.
       this.#deps.directory.noteOffline(partition.name, partition.topicId);
       this.#deps.logger.warn('another in-sync replica has more records and takes over', {
         partition: partition.name,

@@ -34,19 +34,25 @@ import type { PacedCopiesDeps, PacedCopy } from './paced-copies.ts';
 export const MESSAGE_BYTES_AIM: number = 1024 * 1024;
 /** Bytes read from the log at a time for a follower that is behind. */
 export const CATCH_UP_BYTES: number = 1024 * 1024;
-/** Upper limit of a follower's credit. */
+/** Upper limit of a follower's flow-control credit, in bytes. */
 const CREDIT_MAX = 256 * 1024 * 1024;
-/** Concurrent reads for one stream. */
+/** The most concurrent log reads for the partitions that are behind on one follower's stream. */
 const READS_AT_ONCE = 2;
-/** Reads per event-loop turn. */
+/** The most log reads that one follower's stream starts in one event-loop turn. */
 const READS_PER_TURN = 4;
-/** How long a new high watermark waits for a batch to be sent with: longer, the more of them there were. */
+/**
+ * The shortest time that a new high watermark waits for a batch to be sent with, before it is sent
+ * alone. The wait grows with the number of recent high watermark changes.
+ */
 const WATERMARK_DELAY_MS = 5;
 const WATERMARK_DELAY_MS_EACH = 10;
 const WATERMARK_DELAY_MS_MAX = 200;
 /** Interval of keep-alives on an idle stream. */
 const ALIVE_INTERVAL_MS = 1_000;
-/** After a silence of this length, a follower connects again, and a leader sends it no more clients. */
+/**
+ * After a replication stream is silent for this long, the follower connects again, and the leader
+ * redirects no more clients to it.
+ */
 export const SILENCE_MAX_MS: number = 3 * ALIVE_INTERVAL_MS;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
@@ -65,12 +71,15 @@ export class Subscription implements Subscriber, PacedCopy {
   readonly role: LeaderRole;
   /** The end offset of the batches sent, or about to be sent. */
   sent: Offset;
-  /** In the queue for reads from the log, or being read. */
+  /** Whether the follower must catch up from the log: a read for it is queued or running. */
   isBehind = false;
   watermarkSent = -1;
   startSent = -1;
   verifiedSent = false;
-  /** See `FollowerPosition`. */
+  /**
+   * The first offset that the follower serves to clients; undefined if it serves none. See
+   * `FollowerPosition`.
+   */
   readableFrom: number | undefined;
   hasEnded = false;
   earnedBytes = 0;
@@ -116,7 +125,7 @@ export class ReplicationSession {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
   readonly copies: PacedCopies<Subscription>;
-  /** The follower's `Fullness`, as it has last told it. */
+  /** Whether the follower's disk is full, as it has last reported. See `Fullness`. */
   isDiskFull = false;
   isReserveUsed = false;
   /** The follower's last message arrived at this time. */
@@ -130,13 +139,16 @@ export class ReplicationSession {
   /** The parts of the next message. */
   #parts: LeaderPart[] = [];
   #partBytes = 0;
-  /** See `LeaderMessage`. */
+  /**
+   * The rate at which the next message's data for a new replica is sent, in bytes per second; 0 if
+   * it has none. See `LeaderMessage`.
+   */
   #pace = 0;
   readonly #behind: Subscription[] = [];
   #reads = 0;
   readonly #watermarks = new Set<Subscription>();
   #watermarkTimer: TimerHandle | undefined;
-  /** Since the timer was set. */
+  /** How often a high watermark or log start has moved since `#watermarkTimer` was set. */
   #watermarkMoves = 0;
   #watermarksNotBeforeMs = 0;
   #sentSinceAlive = false;
@@ -157,7 +169,9 @@ export class ReplicationSession {
     return this.#subscriptions.get(handle);
   }
 
-  /** The end of what was sent of the partition; undefined: the follower has not subscribed. */
+  /**
+   * The offset up to which the partition was sent; undefined if the follower has not subscribed.
+   */
   sentOf(partition: Partition): Offset | undefined {
     return this.#byPartition.get(partition)?.sent;
   }
@@ -207,7 +221,7 @@ export class ReplicationSession {
     this.#put(leaderPart({ handle, leaderEpoch, error: ERRORS[error].number }), 0);
   }
 
-  /** The follower has more records than this broker, which has stopped leading. */
+  /** Tells the follower that it has more records than this broker, which has stopped leading. */
   leaderIsBehind(handle: number, leaderEpoch: number): void {
     const error = ERRORS.NOT_LEADER_OR_FOLLOWER.number;
     this.#put(leaderPart({ handle, leaderEpoch, error, hasLess: true }), 0);
@@ -268,7 +282,10 @@ export class ReplicationSession {
     this.copies.add(subscription);
   }
 
-  /** `gapsBelow`: see `LeaderPart`. */
+  /**
+   * Adds the batches and the partition's current offsets to the next message. Compaction may have
+   * left gaps below `gapsBelow`; see `LeaderPart`.
+   */
   #queue(subscription: Subscription, batches: Uint8Array, gapsBelow = NO_GAPS): void {
     const { partition, handle, leaderEpoch } = subscription;
     const { highWatermark, localLogStartOffset } = partition;
@@ -436,7 +453,7 @@ export class ReplicationSession {
     this.#aliveTimer = this.#deps.timers.after(ALIVE_INTERVAL_MS, this.#alive);
   };
 
-  /** The follower has violated the protocol. */
+  /** Ends the stream with an error, for example because the follower has violated the protocol. */
   cancel(message: string): void {
     this.#deps.stream.cancel(new RpcError('INVALID_ARGUMENT', message));
     this.close();
