@@ -82,7 +82,7 @@ export class Acquisition implements Waiter {
     this.cancel();
   }
 
-  /** Does nothing once records are locked. */
+  /** Ends the wait, and answers without records. Does nothing once records are locked. */
   cancel(): void {
     if (!this.#isWaiting) return;
     this.#stopWaiting();
@@ -101,7 +101,8 @@ export class Acquisition implements Waiter {
       for (const { at, share } of level) {
         const grant = share.acquire({ member, maxRecords, isStrict });
         if (grant === undefined) continue;
-        // Only the first one is sure to get bytes, so the others keep their turn.
+        // Only the first partition with records moves to the back of the rotation. The later ones
+        // may get no room in the response, so they keep their turn.
         if (granted.length === before) {
           share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
         }
@@ -117,7 +118,7 @@ export class Acquisition implements Waiter {
   }
 
   async #deliver(granted: readonly Granted[]): Promise<void> {
-    // No records are held while the coordinator is awaited.
+    // Wait for the coordinator's writes before reading, so that no records occupy memory meanwhile.
     const failures = await Promise.all(
       granted.map(async ({ share, grant }) => (grant.needsWrite ? share.stored() : undefined)),
     );

@@ -1,4 +1,7 @@
-/** The batches whose jobs are delivered soon, for all share partitions of a broker. The oldest ones go first. */
+/**
+ * Caches the batches whose jobs are delivered soon, for all share partitions of a broker. The
+ * oldest entries are evicted first.
+ */
 import { firstIndexWhere } from '@relevo/coordination/shares/offset-ranges';
 import type { IndexedBatch } from './indexed-batch.ts';
 
@@ -11,13 +14,16 @@ export class BatchCache {
   readonly #lists = new Map<IndexedBatch, CachedBatches>();
   #bytes = 0;
 
-  /** The batch that has this record. */
+  /** Returns the cached batch that has the record at `offset`, if there is one. */
   find(list: CachedBatches, offset: number): IndexedBatch | undefined {
     const batch = list[indexOf(list, offset)];
     return batch?.has(offset) === true ? batch : undefined;
   }
 
-  /** Replaces an earlier copy. The newest batch is kept, even if it is larger than the limit. */
+  /**
+   * Caches a batch, in place of an earlier copy of it. The newest batch is never evicted, even if
+   * it is larger than the cache's limit.
+   */
   put(list: CachedBatches, batch: IndexedBatch): void {
     const { baseOffset } = batch.header;
     const index = indexOf(list, baseOffset);

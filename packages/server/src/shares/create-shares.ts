@@ -27,9 +27,12 @@ import type { ShareDeps } from './share-deps.ts';
 import type { ShareIo } from './share-io.ts';
 import { ShareMetrics } from './share-metrics.ts';
 
-/** About the memory of a range or an event in a request. */
+/** The estimated memory of one range, page or event in a write to the share coordinator. */
 const ITEM_BYTES = 64;
-/** Each result leaves a tombstone. With those of a whole day, a coordinator would need minutes to load. */
+/**
+ * How long `__share_group_state` keeps tombstones. Each job result leaves one, and with those of a
+ * whole day, a coordinator would need minutes to load.
+ */
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
 type CreateSharesDeps = CreateGroupsDeps &

@@ -31,7 +31,7 @@ export class DeadLetterReminders {
     });
   }
 
-  /** Plans the next round, once the coordinators' topic exists. */
+  /** Schedules the next round of reminders, once `__share_group_state` exists. */
   schedule(): void {
     const { coordinators, timers } = this.#deps;
     if (this.#isStopped || coordinators.topic === undefined) return;
@@ -73,7 +73,7 @@ export class DeadLetterReminders {
       await this.#load(leader, ids.splice(0, PARTITIONS_PER_CALL_MAX), ANSWER_MS);
   }
 
-  /** The next round tries again. */
+  /** Logs a failed reminder. The next round tries again. */
   readonly #failed = (error: unknown): void => {
     const level = error instanceof ApiError ? 'debug' : 'warn';
     this.#deps.logger[level]('could not remind a leader of its dead letters', {

@@ -25,9 +25,9 @@ const BATCH_LETTERS_MAX = 200;
 const BATCH_LETTER_BYTES_MAX = 256 * 1024;
 const RETRY_MS = 250;
 const WARN_EVERY_MS = 60_000;
-/** The topic does not accept one of the records. */
+/** The errors by which the dead-letter topic refuses one of the records in a batch. */
 const BAD_LETTER: readonly ErrorCode[] = ['MESSAGE_TOO_LARGE', 'INVALID_RECORD'];
-/** The topic has forgotten the producer. */
+/** The errors that mean that the dead-letter topic has forgotten the producer. */
 const BAD_PRODUCER: readonly ErrorCode[] = ['UNKNOWN_PRODUCER_ID', 'OUT_OF_ORDER_SEQUENCE_NUMBER'];
 
 export interface DeadLetterSource {
@@ -43,9 +43,15 @@ export class DeadLetters {
   readonly #deps: ShareDeps;
   /** The last batch that was written. The next one continues its sequence. */
   #last: DeadLetterBatch | undefined;
-  /** After a bad letter, the letters up to this offset are sent singly. */
+  /**
+   * After the topic has refused a record in a batch, the dead letters up to this offset are sent
+   * one at a time.
+   */
   #singlyTo = -1;
-  /** Letters below this offset wait for the next round, so that a bad one does not block the others. */
+  /**
+   * Dead letters below this offset wait for the next pass, so that a refused letter does not block
+   * the later ones.
+   */
   #from = 0;
   #notBeforeMs = 0;
   #warnedMs = -Infinity;
@@ -55,7 +61,9 @@ export class DeadLetters {
     this.#deps = deps;
   }
 
-  /** Whether to call `writeSome`. */
+  /**
+   * Whether to call `writeSome`: dead letters are waiting, and no write or back-off is under way.
+   */
   get isDue(): boolean {
     return (
       this.#source.core.jobs.window.counts.archiving > 0 &&
@@ -100,7 +108,7 @@ export class DeadLetters {
       producerEpoch: producerEpoch(0),
       baseSequence: isMutated('share-dead-letter-sequence-reused') ? 0 : batch.sequence,
     };
-    // The steps above can take as long as a failover.
+    // Check the right again, because the steps above can take as long as a failover.
     deadLetterTopics.checkRight(id.group, name);
     await deadLetterTopics.append(batch, builder.build(options, crc32c));
     this.#last = batch;
@@ -160,7 +168,7 @@ export class DeadLetters {
       last?.topicId === target.topicId && last.partition === target.partition
         ? { ...last, sequence: sequenceAfter(last.sequence, last.offsets.length), offsets }
         : { ...target, producerId: (await this.#deps.producerIds.take()).id, sequence: 0, offsets };
-    // Its next sequence number must never be used for other letters.
+    // Forget the last batch: the sequence number after it must never be used for other letters.
     this.#last = undefined;
     const { jobs } = this.#source.core;
     jobs.deadLetters = batch;

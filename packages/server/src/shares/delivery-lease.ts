@@ -1,6 +1,8 @@
 /**
- * When a leader may hand out jobs without asking the coordinator (S1). It must know all elections that are older than a
- * third of a session. Its successor waits that long before it opens the state, so the two never do this at the same time.
+ * The lease under which a leader may hand out jobs without asking the share coordinator, and still
+ * delivers no finished job again (S1). The leader must know all elections that are older than a
+ * third of the broker session timeout. Its successor waits that long before it opens the state, so
+ * the two never hold the lease at the same time.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -25,7 +27,9 @@ export class DeliveryLease {
     this.#deps = deps;
   }
 
-  /** True: no successor can have opened the state yet. */
+  /**
+   * Whether this leader holds the lease, so that no successor can have opened the share state yet.
+   */
   isHeld(at: LogQuery): boolean {
     const { lifecycle, image } = this.#deps;
     const leaderEpoch = topicAt(image(), at)?.partitions[at.partition]?.leaderEpoch;

@@ -20,7 +20,7 @@ import { setInt16, setInt32 } from '@relevo/record/ints';
 import { murmur2 } from '@relevo/record/murmur2';
 import { RecordCursor } from '@relevo/record/records';
 
-/** About the memory of the objects, and of the index per record. */
+/** The estimated memory of a batch's objects. `INDEX_BYTES` is that of the index, per record. */
 const BATCH_BYTES = 768;
 const INDEX_BYTES = 16;
 
@@ -33,7 +33,7 @@ export interface Span {
 export class IndexedBatch {
   readonly header: BatchHeader;
   readonly offsets: number[] = [];
-  /** Where each record starts, and where the last one ends. */
+  /** The byte position at which each record starts, and finally the end of the last record. */
   readonly #positions: number[] = [];
   readonly #decompressed: Uint8Array | undefined;
   #bytes: Uint8Array;
@@ -67,7 +67,10 @@ export class IndexedBatch {
     return this;
   }
 
-  /** Keys and headers are read only when they are asked for, which must be in order of index. */
+  /**
+   * Presents the batch's records as jobs. Keys and headers are read only when they are asked for,
+   * which must be in order of index.
+   */
   jobs(wallMs: number): BatchJobs {
     let cursor: RecordCursor | undefined;
     let read = 0;
@@ -112,7 +115,10 @@ export class IndexedBatch {
     return (this.#positions[to] ?? 0) - (this.#positions[from] ?? 0);
   }
 
-  /** Like `cut`, but the batch stays as it is if the spans cover it. */
+  /**
+   * Returns a batch with only the records of `spans`. Unlike `cut`, it returns the original bytes
+   * if the spans cover all records.
+   */
   select(spans: readonly Span[], crc32c: Crc32c): Uint8Array {
     return countOf(spans) === this.offsets.length ? this.#bytes : this.cut(spans, crc32c);
   }
@@ -147,7 +153,10 @@ export class IndexedBatch {
 export const countOf = (spans: readonly Span[]): number =>
   spans.reduce((sum, { from, to }) => sum + to - from, 0);
 
-/** 0 if the header is missing, is not a decimal number, or was in the past when the record was made. */
+/**
+ * Returns the delivery time of a delayed job, from its header. Returns 0 if the header is missing,
+ * is not a decimal number, or was in the past when the record was made.
+ */
 function dueMsOf(record: RecordCursor, wallMs: number): number {
   const dueMs = readDeliverAt(record.lastHeader(DELIVER_AT_NAME));
   return dueMs > Math.min(record.timestamp, wallMs) ? dueMs : 0;

@@ -1,7 +1,7 @@
 /**
- * Reads the log for one share partition. Of each batch that it reads, it caches the records that are in the window or
- * are due soon. Delayed jobs can be spread over the whole log, so they are read ahead: each batch once for all its jobs
- * of the next seconds.
+ * Reads the log for one share partition. Of each batch that it reads, it caches the records that
+ * are in the window of unfinished jobs or are due soon. Delayed jobs can be spread over the whole
+ * log, so they are read ahead: each batch once for all its jobs of the next seconds.
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -28,17 +28,20 @@ import type { ShareDeps } from './share-deps.ts';
 
 const SCAN_BYTES = 256 * 1024;
 const LOOKUP_BYTES = 4 * 1024;
-/** Delayed jobs are read this long before their time. */
+/** Delayed jobs are read into the cache this long before they are due. */
 const SOON_MS = 20_000;
 
-/** Gets each batch, and the offset after it. Without a batch, there is no job before that offset. False: stop. */
+/**
+ * Gets each batch of a read, and the offset after it. `batch` is undefined for a stretch without
+ * jobs. Returns false to stop the read.
+ */
 type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
 
 export interface Collected {
   readonly batches: readonly Uint8Array[];
-  /** Their size without compression. */
+  /** The size of the collected batches without compression. */
   readonly plainBytes: number;
-  /** The records from here on did not fit. */
+  /** The offset from which on the records did not fit; Infinity if all did. */
   readonly endOffset: number;
 }
 
@@ -122,7 +125,10 @@ export class JobReader {
     return upTo(Infinity);
   }
 
-  /** Undefined: the record is gone, and its job was removed from the window. */
+  /**
+   * Reads the record of one job. If the record is no longer in the log, removes the job from the
+   * window and returns undefined.
+   */
   async record(offset: number): Promise<RecordView | undefined> {
     const batch =
       this.#deps.cache.find(this.#cached, offset) ?? (await this.#lookUp(only(offset), false));
@@ -130,7 +136,10 @@ export class JobReader {
     return decodeRecords(batch.cut([batch.spanOf(only(offset))], this.#deps.crc32c))[0];
   }
 
-  /** Call it regularly. It reads one batch per event-loop turn, and uses at most half of the cache. */
+  /**
+   * Caches the delayed jobs that are due soon. Call it regularly. It reads one batch per event-loop
+   * turn, and uses at most half of the cache.
+   */
   async readAhead(): Promise<void> {
     const { cache, timers } = this.#deps;
     const { delayed } = this.#core.jobs;
@@ -158,12 +167,18 @@ export class JobReader {
     }
   }
 
-  /** If the members are behind, this counts from the earliest delayed job. */
+  /**
+   * The due time up to which delayed jobs are read ahead. It counts from now or, if the members are
+   * behind, from the earliest delayed job.
+   */
   get #soonMs(): number {
     return Math.min(this.#deps.clock.wallMs(), this.#core.jobs.delayed.nextDueMs) + SOON_MS;
   }
 
-  /** The batch with the first record of `range`. If that job is gone, the next offset to try. */
+  /**
+   * Reads the batch with the first record of `range` from the log. If that job is gone, returns the
+   * next offset to try.
+   */
   async #lookUp(
     { firstOffset, lastOffset }: OffsetRange,
     hasTurn = true,
@@ -208,8 +223,9 @@ export class JobReader {
   }
 
   /**
-   * Calls `visit` at least once, unless the reader is closed. The bytes of a batch are valid only during that call.
-   * `hasTurn`: the caller runs within `ReadTurns.run`.
+   * Reads batches of the log from `offset` on. Calls `visit` at least once, unless the reader is
+   * closed. The bytes of a batch are valid only during that call. `hasTurn`: the caller runs within
+   * `ReadTurns.run`.
    */
   async #read(
     offset: number,

@@ -30,9 +30,12 @@ const OVERLOADED: Refusal = {
 
 export class LedShares {
   readonly #deps: ShareDeps;
-  /** By partition and group. */
+  /** The share partitions of the current leader epochs, by partition and group. */
   readonly #shares = new Map<HeldPartition, Map<string, RunningShare>>();
-  /** Those whose epoch has ended, by `keyOf`. */
+  /**
+   * Share partitions whose leader epoch has ended, but whose members can still finish their jobs.
+   * The key is `keyOf`.
+   */
   readonly #ending = new Map<string, RunningShare>();
   readonly #all = new Set<RunningShare>();
   readonly #acquisitions = new Set<Acquisition>();
@@ -67,7 +70,7 @@ export class LedShares {
     return this.#all;
   }
 
-  /** See `ShareIo.start`. */
+  /** Gives the group its start offset in a partition. See `ShareIo.start`. */
   async start(group: string, at: PartitionAddress): Promise<boolean> {
     const share = this.open(group, at);
     if (!(share instanceof RunningShare)) return false;
@@ -76,7 +79,7 @@ export class LedShares {
     return share.jobs !== undefined;
   }
 
-  /** See `ShareIo.acquire`. */
+  /** Locks records for a member. See `ShareIo.acquire`. */
   acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
     const acquisition = new Acquisition(
       request,
@@ -92,7 +95,7 @@ export class LedShares {
     return () => acquisition.cancel();
   }
 
-  /** See `ShareIo.acknowledge`. */
+  /** Applies a member's acknowledgements, all or none. See `ShareIo.acknowledge`. */
   acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void {
     const { group, at, acknowledgements } = request;
     const share = this.find(group, at);
@@ -105,7 +108,7 @@ export class LedShares {
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
 
-  /** See `ShareIo.releaseAll`. */
+  /** Makes the records that a member holds available again. See `ShareIo.releaseAll`. */
   releaseAll({ group, member }: ShareMember, partitions?: readonly PartitionAddress[]): void {
     if (partitions !== undefined) {
       for (const at of partitions) this.find(group, at)?.releaseAll(member);
@@ -157,7 +160,10 @@ export class LedShares {
     for (const acquisition of [...this.#acquisitions]) acquisition.cancel();
   }
 
-  /** Without a lease the metadata may be old, so this broker must not say that a topic does not exist. */
+  /**
+   * Returns the error for a partition that this broker does not lead. Without a lease the metadata
+   * may be old, so this broker must not say that a topic does not exist.
+   */
   #notLeaderRefusal(at: PartitionAddress): Refusal {
     const { partitions, image } = this.#deps;
     return partitions.hasLease() ? notLeaderRefusal(image(), at, undefined) : NO_LEASE;

@@ -6,7 +6,7 @@ import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
 
 export function topicAt(image: ClusterImage, at: PartitionAddress): LiveTopic | undefined {
-  // An invalid id is just not found.
+  // The cast is safe: an invalid id is just not found.
   return image.topicsById.get(at.topicId as Uuid);
 }
 

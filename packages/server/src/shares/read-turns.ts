@@ -3,7 +3,10 @@ import type { Ports } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 
 const READS_MAX = 3;
-/** Recent records are read on the event loop. After a read of this length, heartbeats come before the next one. */
+/**
+ * After a read that took this long, the next one waits for an event-loop turn, so that heartbeats
+ * come first. Recent records are read on the event loop, and block it.
+ */
 const LONG_READ_MS = 2;
 
 export class ReadTurns {
@@ -26,7 +29,7 @@ export class ReadTurns {
     }
   }
 
-  /** Call it within `run`. Other reads get the turn until `loaded` resolves. */
+  /** Lets other reads use this read's slot until `loaded` resolves. Call it only within `run`. */
   async yieldUntil(loaded: Promise<void>): Promise<void> {
     this.#free.release();
     await loaded;

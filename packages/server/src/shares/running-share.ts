@@ -32,24 +32,27 @@ export const REVIEW_EVERY_MS = 250;
 /** Jobs that become due within this time share one delivery and one write of the state. */
 const TICK_GAP_MS = 10;
 const LOAD_TIMEOUT_MS = 10_000;
-/** How long one that is ending waits for its last write. */
+/** How long a share partition whose leader epoch has ended waits for its last state write. */
 const LAST_WRITE_MS = 10_000;
 /** A share partition is unloaded this long after the last request. */
 const IDLE_MS = 5 * 60_000;
 
 /** A request that waits for records. */
 export interface Waiter {
-  /** It waits only until partitions have been loaded or read. */
+  /** Whether the request waits only until partitions have been loaded or read. */
   readonly isDeferred: boolean;
   attempt(): void;
-  /** The share partition cannot serve it. Without a refusal, the member can simply ask again. */
+  /**
+   * Ends the request, because the share partition cannot serve it. Without a refusal, the member
+   * can simply ask again.
+   */
   abort(share: RunningShare, refusal: Refusal | undefined): void;
 }
 
 export interface GrantedRecords {
   readonly batches: Uint8Array;
   readonly plainBytes: number;
-  /** The granted records from here on are not included. */
+  /** The granted records from this offset on are not included in `batches`. */
   readonly endOffset: number;
   readonly refusal?: Refusal | undefined;
 }
@@ -61,11 +64,14 @@ export const NO_RECORDS: GrantedRecords = {
 };
 
 export class RunningShare {
-  /** Longest waiting first. */
+  /** The requests that wait for records, longest waiting first. */
   readonly waiters: Set<Waiter> = new Set();
-  /** Resolves when it serves or has closed. A refusal says why it could not be loaded. */
+  /**
+   * Resolves when the share partition serves or has closed. A refusal says why it could not be
+   * loaded.
+   */
   readonly loaded: Promise<Refusal | undefined>;
-  /** Among partitions of one priority, the one with the lowest number is asked first. */
+  /** The place in the round robin: among partitions of one priority, the lowest is asked first. */
   turn = 0;
   readonly #id: SharePartitionId & LogQuery;
   readonly #name: string;
@@ -77,12 +83,17 @@ export class RunningShare {
   readonly #deadLetters: DeadLetters;
   #settings: ShareSettings;
   #state: 'loading' | 'serving' | 'ending' | 'closed' = 'loading';
-  /** When the next leader may open the state. */
+  /**
+   * The monotonic time from which the next leader may open the share state, and fence this leader.
+   */
   #takeoverMs = Infinity;
   #whyClosed: Refusal | undefined;
-  /** `failed`: the next review tries again. */
+  /** The state of reading jobs from the log. After `failed`, the next `review` tries again. */
   #reading: 'idle' | 'busy' | 'failed' = 'idle';
-  /** A member has used it. Questions of operators create no state. */
+  /**
+   * Whether a member has used this share partition. Only then is state created at the coordinator;
+   * queries of operators create none.
+   */
   #hasMembers = false;
   #usedMs: number;
   #timer: TimerHandle | undefined;
@@ -114,12 +125,14 @@ export class RunningShare {
     this.loaded = this.#load(deps.deliveryLease.takeoverInMs(led)).catch(this.#failed);
   }
 
-  /** Undefined: it does not serve. */
+  /** The unfinished jobs, or undefined while the share partition is loading, ending or closed. */
   get jobs(): UnfinishedJobs | undefined {
     return this.#state === 'serving' ? this.#core.jobs : undefined;
   }
 
-  /** It may have records in a moment. */
+  /**
+   * Whether the share partition is loading or reading the log, and so may have records in a moment.
+   */
   get isPreparing(): boolean {
     return this.#state === 'loading' || this.#reading === 'busy';
   }
@@ -170,7 +183,8 @@ export class RunningShare {
   /** Starts the locks of the records below `endOffset`, and gives back the others. */
   deliver(grant: Grant, endOffset: number): AcquiredRange[] {
     if (this.#state !== 'serving') return [];
-    // P7: the process may have been frozen since the records were locked.
+    // A leader answers only while it holds a lease (P7). Check that again, because the process may
+    // have been frozen since the records were locked.
     const { partitions, deliveryLease } = this.#deps;
     const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
     const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, nowOf(this.#deps));
@@ -178,7 +192,10 @@ export class RunningShare {
     return ranges;
   }
 
-  /** Its epoch has ended, but it still takes these. A lock cannot be renewed. */
+  /**
+   * Whether the share partition still accepts these acknowledgements although its leader epoch has
+   * ended. Locks cannot be renewed then.
+   */
   finishes({ acknowledgements }: AcknowledgeRequest): boolean {
     return (
       this.#state === 'ending' &&
@@ -187,7 +204,11 @@ export class RunningShare {
     );
   }
 
-  /** Only while it serves or `finishes`. It needs no lease for what is stored: the coordinator refuses a leader that was replaced. */
+  /**
+   * Applies a member's acknowledgements. Call it only while the share partition serves, or if
+   * `finishes` is true. Changes that are stored need no lease, because the coordinator refuses a
+   * leader that was replaced.
+   */
   acknowledge(
     { member, acknowledgements }: AcknowledgeRequest,
     done: (refusal: Refusal | undefined) => void,
@@ -233,7 +254,10 @@ export class RunningShare {
     this.advance();
   }
 
-  /** Its epoch has ended. False: it had nothing to finish, and has closed. */
+  /**
+   * Stops handing out jobs, because the leader epoch has ended. Returns false if the share
+   * partition had nothing to finish, and has closed.
+   */
   end(refusal: Refusal): boolean {
     if (
       this.#state !== 'serving' ||
@@ -285,7 +309,7 @@ export class RunningShare {
     const untilMs = deps.clock.monotonicMs() + takeoverInMs + LOAD_TIMEOUT_MS;
     const shouldContinue = (): boolean =>
       this.#state === 'loading' && deps.clock.monotonicMs() < untilMs;
-    // The caller first says whether it is a member.
+    // Yield once, so that the code that created this share partition can call `usedByMember` first.
     await Promise.resolve();
     const takeover = takeoverInMs > 0 ? sleep(deps.timers, takeoverInMs) : undefined;
     const open = async (startOffset?: number): Promise<OpenedState | undefined> => {
@@ -294,7 +318,8 @@ export class RunningShare {
     };
     let state = this.#hasMembers ? undefined : await open();
     if (state === undefined && this.#hasMembers) {
-      // Asked first, so that `latest` includes what is produced while the coordinator starts.
+      // The start offset is looked up before the state is opened, so that `latest` includes what is
+      // produced while the coordinator starts.
       const offset = await retrying(deps, shouldContinue, () =>
         firstOffsetOf(this.#id.group, this.#id, deps),
       );
@@ -320,7 +345,10 @@ export class RunningShare {
     return !this.#settings.paused && !this.#store.isBehind && this.#deps.partitions.hasLease();
   }
 
-  /** Also applies the start of the log. Undefined: it does not serve. */
+  /**
+   * Returns the partition as its leader sees it, and drops the jobs below its log start offset.
+   * Returns undefined unless the share partition serves.
+   */
   #led(): LedPartition | undefined {
     const led = this.#state === 'serving' ? this.#deps.partitions.led(this.#id) : undefined;
     const deleted = led === undefined ? 0 : this.#core.logStartsAt(led.logStartOffset);
@@ -344,7 +372,8 @@ export class RunningShare {
     const hasBacklog = nextMs < this.#tickedMs - TICK_GAP_MS;
     const deadlineMs = hasBacklog ? nextMs : Math.max(nextMs, this.#tickedMs + TICK_GAP_MS);
     const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
-    // A review comes before a later deadline. So a jump of the wall clock does not delay jobs.
+    // A distant deadline gets no timer, because a `review` comes before it. So a jump of the wall
+    // clock does not delay jobs.
     if (waitMs > 2 * REVIEW_EVERY_MS || deadlineMs + 1 >= this.#timerMs) return;
     this.#timer?.cancel();
     this.#timerMs = deadlineMs;
@@ -392,12 +421,15 @@ export class RunningShare {
   }
 
   #readAhead(): void {
-    // A member that needs the same records gets the refusal.
+    // A refused read-ahead is not reported: a member that needs the same records gets the refusal.
     if (this.#hasMembers)
       this.#reader.readAhead().catch((error: unknown) => this.#readRefusal(error));
   }
 
-  /** Undefined: the bounds of the log have just moved, and the next attempt will work. */
+  /**
+   * Turns the error of a log read into a refusal. Returns undefined if the bounds of the log have
+   * just moved, so that the next attempt will work.
+   */
   #readRefusal(error: unknown): Refusal | undefined {
     if (!(error instanceof ApiError)) return this.#failed(error);
     const { code, message } = error;

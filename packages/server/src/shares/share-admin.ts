@@ -1,4 +1,7 @@
-/** Questions and changes that work on any broker. They go to the group's coordinator and to the leaders of its partitions. */
+/**
+ * Queries and changes of a share group's state that work on any broker. They go to the group's
+ * coordinator and to the leaders of its partitions.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/share-calls';
@@ -22,13 +25,15 @@ import type { ShareDeps } from './share-deps.ts';
 import type { ShareStart } from './share-io.ts';
 
 const PEEK_MAX = 1_000;
-/** Each can have a large progress. */
+/**
+ * Limit for the job histories in one call to the coordinator. Each can have large progress data.
+ */
 const HISTORIES_PER_CALL_MAX = 100;
 /** How long to wait for a leader, and to try again during a failover. */
 const RETRY_TIMEOUT_MS = 3_000;
 const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 
-/** See `ShareIo` for the methods. */
+/** Inspects, resets and deletes the state of share groups. See `ShareIo` for the methods. */
 export class ShareAdmin {
   readonly #shares: LedShares;
   readonly #deps: ShareDeps;
@@ -87,7 +92,9 @@ export class ShareAdmin {
     }
   }
 
-  /** Questions do not create the coordinators' topic. */
+  /**
+   * Whether `__share_group_state` exists. Queries check this first, so that they do not create it.
+   */
   async #hasState(): Promise<boolean> {
     const { coordinators, freshness } = this.#deps;
     if (coordinators.topic === undefined) await freshness.untilCurrent();
@@ -122,12 +129,15 @@ export class ShareAdmin {
     const led = this.#deps.partitions.led(question);
     if (share.jobs === undefined || led === undefined) return { jobs: [] };
     const view = viewOf(share.jobs, question, led.highWatermark);
-    // Nobody learns of a change that could still be lost.
+    // Wait until the state is replicated, so that nobody learns of a change that could be lost.
     throwIfRefused(await share.stored());
     return view;
   }
 
-  /** A leader that does not answer finds out with its next write or check. */
+  /**
+   * Tells the leaders to unload these share partitions after a reset or deletion. A leader that
+   * does not answer finds out with its next write or check.
+   */
   async #tellLeaders(group: string, partitions: readonly PartitionAddress[]): Promise<void> {
     await Promise.all(
       partitions.map((at) => this.#ask(this.#unload, idOf(group, at)).catch(ignoreApiError)),

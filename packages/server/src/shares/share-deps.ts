@@ -25,12 +25,15 @@ export interface ShareDeps extends Pick<
   readonly producerIds: { take(): Promise<{ readonly id: number }> };
   readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;
-  /** `group.consumer.disconnect.grace.ms`. */
+  /**
+   * How long a worker keeps its jobs after its stream has broken
+   * (`group.consumer.disconnect.grace.ms`).
+   */
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
   readonly cache: BatchCache;
   readonly reads: ReadTurns;
-  /** The most that one answer should have now. It shrinks while memory is short. */
+  /** The current size limit for the records of one answer. It shrinks while memory is short. */
   readonly readBytes: () => number;
   readonly deadLetterTopics: DeadLetterTopics;
   readonly shareMetrics: ShareMetrics;

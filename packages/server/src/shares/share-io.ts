@@ -1,6 +1,7 @@
 /**
- * The interface of a broker's queues (share groups, KIP-932). Both doors use it, and nothing below it knows a client
- * protocol. It does not check membership: a member is any text that names the holder of records.
+ * The interface of a broker's queues (share groups, KIP-932). The services for all client protocols
+ * use it, and nothing below it knows a protocol. It does not check membership: a member is any text
+ * that names the holder of records.
  */
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
@@ -41,8 +42,8 @@ export interface ShareIo {
   acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void;
 
   /**
-   * Makes all records available that the member holds on this broker, or only in `partitions`. The attempts count.
-   * Without `partitions`, its waiting requests end too.
+   * Makes all records available that the member holds on this broker, or only in `partitions`.
+   * Their deliveries count as attempts. Without `partitions`, its waiting requests end too.
    */
   releaseAll(member: ShareMember, partitions?: readonly PartitionAddress[]): void;
 
@@ -51,7 +52,7 @@ export interface ShareIo {
   /** All partitions for which the group has state; none for an unknown group. */
   describe(group: string): Promise<readonly SharePartitionDescription[]>;
 
-  /** The status of the job with this receipt. */
+  /** The status of the job at this partition and offset. */
   status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
 
   /**

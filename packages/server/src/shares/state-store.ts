@@ -18,12 +18,20 @@ import type { ShareDeps } from './share-deps.ts';
 /** How long a caller waits for a write. */
 const WRITE_TIMEOUT_MS = 10_000;
 const CALL_DEADLINE_MS = 5_000;
-/** If a write takes longer, no more jobs are handed out: their acknowledgements could be lost. */
+/**
+ * If a state write takes longer than this, no more jobs are handed out: their acknowledgements
+ * could be lost.
+ */
 const STALLED_MS = 1_000;
-/** With this many pending writes, no more jobs are read or handed out. With the second number, none are acknowledged. */
+/**
+ * With this many pending writes, no more jobs are read or handed out. With `PENDING_WRITES_MAX`,
+ * acknowledgements are refused too.
+ */
 const BEHIND_WRITES = 3;
 const PENDING_WRITES_MAX = 64;
-/** A leader that has nothing to write asks this often whether it has missed a reset. */
+/**
+ * A leader that has nothing to write asks the coordinator this often whether it has missed a reset.
+ */
 const CHECK_EVERY_MS = 5_000;
 
 interface Caller {
@@ -44,7 +52,7 @@ export class StateStore {
   readonly #events: StoreEvents;
   readonly #callers: Caller[] = [];
   #writer: StateWriter;
-  /** Of the last write that was started. */
+  /** The sequence number of the last write that was started. */
   #sequence = 0;
   #calledMs = 0;
   #state: 'idle' | 'due' | 'writing' = 'idle';
@@ -79,7 +87,10 @@ export class StateStore {
     return this.#jobs.pendingChanges >= PENDING_WRITES_MAX;
   }
 
-  /** Fences earlier writers and loads the delayed jobs. Undefined: there is no state, and no `startOffset` to create it. */
+  /**
+   * Opens the state at the coordinator, which fences earlier writers, and loads the delayed jobs.
+   * Returns undefined if there is no state, and no `startOffset` to create it.
+   */
   async open(
     startOffset: number | undefined,
     shouldContinue: () => boolean,
@@ -129,7 +140,10 @@ export class StateStore {
     return new Promise((resolve) => this.whenStored(resolve));
   }
 
-  /** Must be called regularly. */
+  /**
+   * Times out callers that wait for a write, and checks now and then whether this writer was
+   * fenced. Must be called regularly.
+   */
   review(): void {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#answer(
@@ -141,7 +155,7 @@ export class StateStore {
     this.#deps.coordinators
       .call(this.#writer.group, 'check', this.#writer)
       .catch((error: unknown) => {
-        // After any other error, the next check tries again.
+        // Only being fenced is final. After any other error, the next check tries again.
         if (isFenced(error)) this.#events.failed(error);
       });
   }

@@ -24,11 +24,17 @@ import { OPERATIONS } from './operations.ts';
 import type { Operation, Row } from './operations.ts';
 
 export interface Authorizer {
-  /** The name of the cluster is empty. */
+  /** Whether the caller may do the action on the named resource. The cluster's name is empty. */
   allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
-  /** Whether there is a name for which it allows the action. Default: it does for the empty one. */
+  /**
+   * Whether the action is allowed on at least one resource of this type. Without this method, only
+   * the empty name is checked.
+   */
   allowsSome?(caller: Caller, action: Action, type: ResourceType): boolean;
-  /** Default: it does if it allows the action on their topic. */
+  /**
+   * Whether the action is allowed on these MQTT messages. Without this method, the right on the
+   * topic that stores them decides.
+   */
   allowsMqtt?(caller: Caller, action: Action, messages: MqttMessages): boolean;
 }
 
@@ -59,7 +65,10 @@ interface Watched {
   readonly onLost: (refusal: ApiError) => void;
 }
 
-/** Per session. The loss of a further right shows at its next use. */
+/**
+ * Limit for the read rights that are tracked per session. The loss of an untracked right is noticed
+ * only at its next use.
+ */
 const READS_MAX = 10_000;
 
 /**
@@ -80,7 +89,10 @@ export class Access {
   readonly #watched = new Map<Principal, Watched>();
   readonly #listeners: (() => void)[] = [];
 
-  /** Without an authorizer, everything is allowed. Without `deps`, its answers are enforced and nothing is recorded. */
+  /**
+   * Without an authorizer, everything is allowed. Without `deps`, the authorizer's answers are
+   * enforced and nothing is recorded.
+   */
   constructor(authorizer?: Authorizer, deps?: AccessDeps) {
     this.#authorizer = authorizer;
     this.#deps = deps;
@@ -90,7 +102,7 @@ export class Access {
     return this.#deps?.mode() ?? (this.#authorizer === undefined ? 'off' : 'enforce');
   }
 
-  /** No rule applies to this caller. */
+  /** Whether the caller is exempt from ACLs: they are off, or the caller is the cluster itself. */
   isOpen(caller: Caller): boolean {
     return caller === CLUSTER || this.mode === 'off';
   }
@@ -99,12 +111,16 @@ export class Access {
     return this.mode === 'learn' || this.#holds(caller, action, type, name);
   }
 
-  /** For a right on the cluster that can replace a narrower one. Without it, the narrower one is checked, and learned. */
+  /**
+   * Whether the caller has the cluster-wide right for an operation, which replaces the right on a
+   * single resource. The mode `learn` does not grant it, so that the narrower right is checked, and
+   * learned.
+   */
   holdsOnCluster(caller: Caller, operation: Operation): boolean {
     return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
   }
 
-  /** Whether there is a name for which the operation is allowed. */
+  /** Whether the caller may do the operation on at least one resource of this type. */
   allowsSome(caller: Caller, operation: Operation, type: ResourceType): boolean {
     return (
       this.allows(caller, operation, type) ||
@@ -112,12 +128,18 @@ export class Access {
     );
   }
 
-  /** For listings, which leave out what the caller may not see. */
+  /**
+   * Whether the caller may do the operation. Nothing is audited, so this suits listings, which
+   * leave out what the caller may not see.
+   */
   allows(caller: Caller, operation: Operation, type: ResourceType, name = ''): boolean {
     return this.hasRight(caller, actionOf(operation, type), type, name);
   }
 
-  /** For requests with an outcome per resource. Undefined: it is allowed. */
+  /**
+   * Returns the authorization error for one resource, or undefined if the operation is allowed. For
+   * requests that have an outcome per resource.
+   */
   refusal(
     caller: Caller,
     operation: Operation,
@@ -136,7 +158,10 @@ export class Access {
     return undefined;
   }
 
-  /** What the rules say, also in the mode `learn`. */
+  /**
+   * Whether the ACLs allow the operation on these MQTT messages. A missing right gives false even
+   * in the mode `learn`.
+   */
   holdsMqtt(caller: Caller, operation: 'publish' | 'subscribe', messages: MqttMessages): boolean {
     if (this.isOpen(caller)) return true;
     const action = actionOf(operation, 'mqttTopic');
@@ -162,7 +187,7 @@ export class Access {
     return refusalOf(operation, type, name);
   }
 
-  /** For requests that fail as a whole. Throws the refusal. */
+  /** Throws unless the caller may do the operation. For requests that fail as a whole. */
   check(caller: Caller, operation: Operation, type: ResourceType, name = ''): void {
     const refusal = this.refusal(caller, operation, type, name);
     if (refusal !== undefined) throw refusal;
@@ -181,8 +206,9 @@ export class Access {
   }
 
   /**
-   * For a change that creates or deletes partitions (KIP-599). Throws THROTTLING_QUOTA_EXCEEDED while the quota is used up.
-   * The returned function counts them, once the change is made.
+   * Checks the quota for creating and deleting partitions (KIP-599), and throws
+   * THROTTLING_QUOTA_EXCEEDED while it is used up. Once the change is made, call the returned
+   * function with the number of partitions.
    */
   beginMutation(caller: Caller): (partitions: number) => void {
     const quotas = this.#deps?.quotas;
@@ -190,13 +216,19 @@ export class Access {
     return (partitions) => void quotas?.charge(caller, 'controller_mutation_rate', partitions);
   }
 
-  /** Calls `onLost` when the callers with this very object lose a right that they have read with. Returns a function that stops this. */
+  /**
+   * Calls `onLost` when a session loses a read right that it has used. The session is recognised by
+   * the identity of its `principal` object. Returns a function that stops watching.
+   */
   watch(principal: Principal, onLost: Watched['onLost']): () => void {
     this.#watched.set(principal, { reads: new Map(), onLost });
     return () => this.#watched.delete(principal);
   }
 
-  /** Looks for such a lost right. */
+  /**
+   * Checks again the read rights that a watched session has used, and calls its `onLost` if one is
+   * gone.
+   */
   review(principal: Principal): void {
     const watched = this.#watched.get(principal);
     const lost = [...(watched?.reads.values() ?? [])].find((demand) => !this.allows(...demand));
@@ -208,7 +240,10 @@ export class Access {
     this.#listeners.push(listener);
   }
 
-  /** Must be called when an answer may have changed. */
+  /**
+   * Checks all watched sessions again, and notifies the listeners. Must be called whenever an
+   * authorization decision may have changed.
+   */
   rulesChanged(): void {
     for (const principal of this.#watched.keys()) this.review(principal);
     for (const listener of this.#listeners) listener();
@@ -227,7 +262,10 @@ export function refusalOf(operation: Operation, type: ResourceType, name: string
 
 export type Known = { readonly access: Access; readonly image: () => ClusterImage };
 
-/** Throws like `topicNamed`, but suggests no name that may be hidden from the caller. */
+/**
+ * Returns the topic with this name, or throws like `topicNamed`. The error suggests no similar name
+ * that may be hidden from the caller.
+ */
 export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): LiveTopic =>
   image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);
 

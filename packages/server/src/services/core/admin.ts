@@ -52,14 +52,14 @@ const IMAGE_WAIT_MS = 2000;
 const REGISTRATION_WAIT_MS = 8000;
 /** After this uptime, a node knows all brokers that will register after a cluster start. */
 const STARTING_MS = 10_000;
-/** Replicas in one request. */
+/** Limit for the total number of replicas in the assignment of one request. */
 const REQUEST_REPLICAS_MAX = 200_000;
 
 export interface NamedVoter {
   readonly nodeId: number;
-  /** Empty: any. */
+  /** The id of the voter's data directory. If it is empty, any directory matches. */
   readonly directoryId: string;
-  /** Undefined: any. */
+  /** The cluster that the request is meant for. If it is undefined, it is not checked. */
   readonly clusterId?: string | undefined;
 }
 
@@ -70,7 +70,10 @@ export interface AdminDeps {
   readonly controller: ControllerAdminClient;
   readonly image: () => ClusterImage;
   readonly defaults: ClusterDefaults;
-  /** See `Standing.untilCurrent`. */
+  /**
+   * Resolves when this node has applied all metadata that was committed before the call. See
+   * `MetadataFreshness.untilCurrent`.
+   */
   readonly untilCurrent: () => Promise<void>;
   readonly access: Access;
   readonly config: NodeConfig;
@@ -78,14 +81,17 @@ export interface AdminDeps {
   readonly nodeState: () => NodeState;
 }
 
-/** Broker ids in `assignment` come from the client and are not checked yet. */
+/**
+ * A client's request to create a topic. Broker ids in `assignment` come from the client and are not
+ * checked yet.
+ */
 export type NewTopic = Omit<TopicToCreate, 'topicId' | 'assignment' | 'internal'> & {
   readonly assignment: readonly (readonly number[])[];
 };
 
 export interface NewPartitions {
   readonly topic: string;
-  /** The new total. */
+  /** The number of partitions that the topic should have, including the existing ones. */
   readonly partitions: number;
   /** Replicas of each new partition. Empty: the controller chooses. */
   readonly assignment: readonly (readonly number[])[];
@@ -93,15 +99,15 @@ export interface NewPartitions {
 }
 
 export interface CreatedTopic extends CreateTopicAnswer {
-  /** Undefined: the caller may not see them. */
+  /** The settings of the new topic, or undefined if the caller may not see them. */
   readonly settings: readonly DescribedSetting[] | undefined;
-  /** One for each given setting that has no effect. */
+  /** One warning for each setting in the request that has no effect. */
   readonly warnings: readonly string[];
 }
 
 export interface DescribedTopic {
   readonly topic: LiveTopic;
-  /** Empty: the caller may not see them. */
+  /** The settings of the topic. The list is empty if the caller may not see them. */
   readonly config: readonly DescribedSetting[];
 }
 
@@ -111,7 +117,10 @@ interface ImageWaiter {
   readonly timer: TimerHandle;
 }
 
-/** The cluster has enough brokers, but some are down. The code is the one that Kafka's clients know. */
+/**
+ * The error for a replication factor that cannot be met now: enough brokers are registered, but
+ * some are down. It keeps the error code that Kafka's clients know.
+ */
 export class BrokersDown extends ApiError {}
 
 export class Admin {
@@ -148,7 +157,7 @@ export class Admin {
     checkCount('settings', topic.config.size, SETTINGS_MAX);
     const assignment = checkedAssignment(topic.assignment);
     const count = access.beginMutation(caller);
-    // Drawn once, so that a retry at another controller creates the same topic.
+    // The id is drawn once, so that a retry at another controller creates the same topic.
     const topicId = uuidFromBytes(random.bytes(16));
     const { replicationFactor } = topic;
     const wanted = [0, -1].includes(replicationFactor)
@@ -169,7 +178,7 @@ export class Admin {
     return { ...answer, settings: this.#visibleSettings(caller, topic), warnings };
   }
 
-  /** Returns the id of the deleted topic. `id`: refused if the topic has another one. */
+  /** Deletes a topic and returns its id. If `id` is given, a topic with another id is refused. */
   async deleteTopic(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
     const { access } = this.#deps;
     checkNameLength(name);
@@ -245,7 +254,10 @@ export class Admin {
     return answer;
   }
 
-  /** `wanted` may depend on the present settings. Returns a warning for each that was set in vain. */
+  /**
+   * Changes the settings of a topic. `wanted` may be a function of the present settings. Returns a
+   * warning for each setting that was set but has no effect.
+   */
   async alterTopicConfig(
     caller: Caller,
     topic: string,
@@ -280,13 +292,14 @@ export class Admin {
     const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
     const warnings = (): string[] =>
       settingWarnings(config(), change, defaults.topic, this.#hasStore);
-    // This broker may not have heard yet of an earlier change that gives these an effect.
+    // A warning may be wrong: this broker may not have heard yet of an earlier change that gives
+    // the new settings an effect.
     if (warnings().length > 0)
       await this.untilImage(() => [...change.set.keys()].every((name) => config().has(name)));
     return warnings();
   }
 
-  /** `names` empty: all that the caller may see. */
+  /** Describes the named topics or, if `names` is empty, all topics that the caller may see. */
   async describeTopics(caller: Caller, names: readonly string[]): Promise<DescribedTopic[]> {
     const { access, untilCurrent } = this.#deps;
     const wanted = distinct('topics', names);
@@ -307,7 +320,7 @@ export class Admin {
     return this.#settingsOf(name);
   }
 
-  /** The names of all that has settings. */
+  /** Lists the names of all topics, and of the groups that have settings of their own. */
   listConfigured(caller: Caller): Readonly<Record<'topics' | 'groups', readonly string[]>> {
     this.#deps.access.check(caller, 'describeSettings', 'cluster');
     const { topicsByName, groupSettings } = this.#deps.image();
@@ -331,7 +344,7 @@ export class Admin {
       if (!(error instanceof ApiError) || error.code !== 'REQUEST_TIMED_OUT') throw error;
       return this.#lastKnownCluster();
     });
-    // The controller does not know the caller's listener.
+    // Addresses are filled in here, because the controller does not know the caller's listener.
     const brokers = cluster.brokers.map((described) => {
       const broker = image().brokers.get(brokerId(described.id));
       return broker ? { ...described, address: addressOn(broker, caller.listener) } : described;
@@ -355,7 +368,10 @@ export class Admin {
     return describeCluster(image(), quorum, { ...options, metadataIndex: () => 0 });
   }
 
-  /** `topic` empty: all topics; `partitions` empty: all of the topic. */
+  /**
+   * Elects the preferred leaders. An empty `topic` means all topics, and an empty `partitions`
+   * means all partitions of the topic.
+   */
   async electPreferredLeaders(
     caller: Caller,
     topic: string,
@@ -392,7 +408,7 @@ export class Admin {
     this.#checkVoterChange(caller, voter);
     // After a start, the image may not have the cluster's version yet.
     if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
-    // An older controller does not know the call.
+    // The feature level is checked here, because an older controller does not know the call.
     checkAddsVoters(this.#deps.image());
     await this.#deps.access.audited(
       caller,
@@ -402,7 +418,7 @@ export class Admin {
     );
   }
 
-  /** Takes the vote from a controller. */
+  /** Removes a controller from the voters of the quorum. */
   async removeVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
     await this.#deps.access.audited(
@@ -426,14 +442,20 @@ export class Admin {
     }
   }
 
-  /** Asks `Access` about a topic that must exist. */
+  /**
+   * Rejects unless the caller may do the operation on the topic. If ACLs apply to the caller, it
+   * also rejects for a missing topic.
+   */
   async #check(caller: Caller, operation: Operation, name: string): Promise<void> {
     checkNameLength(name);
     this.#deps.access.check(caller, operation, 'topic', name);
     await this.#checkExists(caller, name);
   }
 
-  /** The controller's own refusal would suggest names that may be hidden from the caller. */
+  /**
+   * Rejects for a missing topic if ACLs apply to the caller. The controller's own error would
+   * suggest similar names, which may be hidden from the caller.
+   */
   async #checkExists(caller: Caller, name: string): Promise<void> {
     const { access, image, untilCurrent } = this.#deps;
     if (access.isOpen(caller) || image().topicsByName.has(name)) return;
@@ -466,7 +488,8 @@ export class Admin {
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {
       const { brokers } = image();
-      // The last broker may come up while the controller's refusal is on its way.
+      // This is checked before the request too, because the last broker may come up while the
+      // controller's refusal is on its way.
       const wereMissing = this.mayYetRegister(wanted);
       try {
         return await ask();
@@ -478,7 +501,8 @@ export class Admin {
         if (leftMs <= 0 || !(wereMissing || this.mayYetRegister(wanted)))
           throw lackOfBrokers(image(), wanted, error);
         const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
-        // Each attempt changes the image too, with its claim.
+        // Wait for a change of the brokers, not for any change: each attempt changes the image too,
+        // by writing its claim (an optimistic lock).
         await this.untilImage((changed) => changed.brokers !== brokers, waitMs);
       }
     }
@@ -523,7 +547,10 @@ function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): 
   return new BrokersDown(refusal.code, `${refusal.message}; ${advice}`);
 }
 
-/** An older controller would ignore the choice. */
+/**
+ * Throws unless the feature level lets clients choose the replicas of new partitions. An older
+ * controller would ignore the choice.
+ */
 function checkMayChoose({ features }: ClusterImage): void {
   if (levelOf(features, METADATA_VERSION) >= CHOSEN_REPLICAS_LEVEL) return;
   throw new ApiError(
@@ -533,7 +560,7 @@ function checkMayChoose({ features }: ClusterImage): void {
   );
 }
 
-/** Limits are checked before anything is copied. */
+/** Validates a client's replica assignment. Limits are checked before anything is copied. */
 function checkedAssignment(assignment: readonly (readonly number[])[]): BrokerId[][] {
   checkCount('partitions', assignment.length);
   const replicas = assignment.reduce((sum, each) => sum + each.length, 0);

@@ -8,7 +8,10 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Admin } from './admin.ts';
 import type { Caller } from './caller.ts';
 
-/** Topics that are being created. More are refused for the moment, so that a client cannot flood the controller. */
+/**
+ * Limit for concurrent topic creations. Further ones get a retriable error, so that a client cannot
+ * flood the controller.
+ */
 const CREATING_MAX = 200;
 
 export interface AutoTopicsDeps {
@@ -24,11 +27,15 @@ export class AutoTopics {
     this.#deps = deps;
   }
 
-  /** Resolves when this broker knows the topic. Rejects with an ApiError: LEADER_NOT_AVAILABLE if a retry may help. */
+  /**
+   * Creates the topic if it is missing. Resolves when this broker knows the topic. Rejects with an
+   * ApiError: LEADER_NOT_AVAILABLE if a retry may help.
+   */
   async ensure(caller: Caller, name: string): Promise<void> {
     if (this.#deps.image().topicsByName.has(name)) return;
     this.#deps.admin.checkCreates(caller, name);
-    // The creation would wait for the brokers, and all later requests of the connection with it.
+    // Fail at once: the creation would wait for missing brokers to register, and hold up all later
+    // requests of the connection.
     if (this.#deps.admin.mayYetRegister()) {
       const message = `too few brokers are live to create "${name}": retry shortly`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message);
@@ -52,7 +59,7 @@ export class AutoTopics {
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (error.code !== 'TOPIC_ALREADY_EXISTS') throw refusalFor(name, error);
-      // Another broker was faster.
+      // The topic was just created through another broker. Wait until this broker knows it.
       await admin.untilImage(({ topicsByName }) => topicsByName.has(name));
     }
   }
@@ -64,6 +71,7 @@ function refusalFor(name: string, error: ApiError): ApiError {
   if (code === 'INVALID_TOPIC_EXCEPTION' && isTopicName(name)) {
     return new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
   }
-  // Clients take some retriable errors for final when they look for a topic.
+  // Retriable errors become LEADER_NOT_AVAILABLE, because clients treat some of the other codes as
+  // final when they look for a topic.
   return ERRORS[code].retriable ? new ApiError('LEADER_NOT_AVAILABLE', message) : error;
 }

@@ -1,4 +1,7 @@
-/** Restore points and the state of the archive. It checks rights and audits; the active controller does the work. */
+/**
+ * The admin calls for restore points and the state of the archive. This service checks rights and
+ * audits; the active controller does the work.
+ */
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -25,7 +28,10 @@ export class Backups {
     this.#controller = new ArchiveAdminClient(deps);
   }
 
-  /** Has only the topics that the caller may describe. Without the right on the cluster, it has nothing else. */
+  /**
+   * Describes the archive, with only the topics that the caller may describe. A caller without the
+   * right on the cluster gets nothing but those topics.
+   */
   async describe(caller: Caller): AnswerOf<'describeArchive'> {
     const { access } = this.#deps;
     const state = await this.#controller.describeArchive();
@@ -47,7 +53,10 @@ export class Backups {
     return access.audited(caller, 'createPoint', {}, this.#controller.createPoint());
   }
 
-  /** It downloads the whole point, which costs money, so the right to describe is not enough. */
+  /**
+   * Runs one step of verifying a restore point. Verification downloads the whole point, which costs
+   * money, so the right to describe is not enough.
+   */
   async verify(caller: Caller, request: RequestOf<'verifyPoint'>): AnswerOf<'verifyPoint'> {
     const { access } = this.#deps;
     access.check(caller, 'alterBackups', 'cluster');
@@ -56,7 +65,10 @@ export class Backups {
     return access.audited(caller, 'verifyPoint', { point: request.point }, step);
   }
 
-  /** It brings back users, rules, quotas and settings, so it needs the rights to change them. */
+  /**
+   * Restores the cluster from a restore point. That brings back users, ACLs, quotas and settings,
+   * so the caller needs the rights to change them.
+   */
   async restoreCluster(
     caller: Caller,
     request: RequestOf<'restoreCluster'>,
@@ -64,7 +76,7 @@ export class Backups {
     const { access, admin } = this.#deps;
     for (const operation of ['alterBackups', 'alterRights', 'alterSettings'] as const)
       access.check(caller, operation, 'cluster');
-    // The audit log names the point that `latest` stood for.
+    // The audit log names the restore point that `latest` stood for.
     const details = { ...request };
     const restoring = this.#controller.restoreCluster(request).then((answer) => {
       details.point = answer.point?.id ?? request.point;
@@ -107,7 +119,10 @@ export class Backups {
     return restored;
   }
 
-  /** Whoever may purge a topic may learn where its records remain. */
+  /**
+   * Lists the restore points that contain a topic. The right to delete the topic is enough: whoever
+   * may purge it may learn where its records remain.
+   */
   async topicPoints(caller: Caller, topic: string): AnswerOf<'listTopicPoints'> {
     this.#checkDeletes(caller, topic);
     return this.#controller.listTopicPoints({ topic });

@@ -34,7 +34,10 @@ export class BrokerSettings {
     this.#deps = deps;
   }
 
-  /** `broker`: this node's id, or undefined for the cluster. `names` empty: all. */
+  /**
+   * Describes the settings of this node if `broker` is its id, or of the cluster if `broker` is
+   * undefined. An empty `names` means all settings.
+   */
   async describe(
     caller: Caller,
     broker: number | undefined,
@@ -52,7 +55,7 @@ export class BrokerSettings {
     const wanted = distinct('settings', names);
     for (const name of wanted) checkSettingName(name);
     await freshness.untilCurrent().catch((error: unknown) => {
-      // Without a controller, the node still knows what it runs with.
+      // If no controller answers, the node can still describe the settings that it runs with.
       if (!(error instanceof ApiError)) throw error;
     });
     const all = describeSettings(settings.configured, image(), ownerOf(broker));
@@ -60,8 +63,9 @@ export class BrokerSettings {
   }
 
   /**
-   * Makes the whole change or nothing. `broker` undefined: for the cluster. `wanted` may depend on the values that are
-   * stored for it. Resolves when this node has the change; others may lag behind.
+   * Atomically changes the settings of a broker, or of the cluster if `broker` is undefined.
+   * `wanted` may be a function of the stored values. Resolves when this node has the change; other
+   * nodes may lag behind.
    */
   async alter(
     caller: Caller,

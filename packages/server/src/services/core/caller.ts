@@ -16,7 +16,10 @@ export function actorOf({ principal, host = '' }: Caller): Actor {
   return { user: userOf(principal), roles, isAdmin, host };
 }
 
-/** The caller of work that a broker does for a client that may be gone. */
+/**
+ * Makes a caller from a stored identity, for work that a broker does on behalf of a client that may
+ * be gone.
+ */
 export const callerFor = ({ user: name, roles, isAdmin, host }: Actor): Caller => ({
   principal: { kind: 'user', name, roles, isAdmin },
   listener: '',
@@ -26,15 +29,16 @@ export const callerFor = ({ user: name, roles, isAdmin, host }: Actor): Caller =
   protocol: 'cluster',
 });
 
-/** An IPv6 address has many spellings. */
+/** Normalizes an IPv6 address, which has many spellings. Other hosts are returned unchanged. */
 export const canonicalHost = (host: string): string =>
   host.includes(':') && URL.canParse(`x://[${host}]`)
     ? new URL(`x://[${host}]`).hostname.slice(1, -1)
     : host;
 
 /**
- * Ends a stream whose caller has lost a right or its login. The second looks like a broken connection: requests
- * may be under way, and a refusal would say that they had no effect.
+ * The error that ends a stream whose caller has lost a right or its login. A lost login is reported
+ * like a broken connection: requests may be in flight, and a refusal would say that they had no
+ * effect.
  */
 export class Revocation extends RpcError {
   constructor({ code, message }: ApiError) {

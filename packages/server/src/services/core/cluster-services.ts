@@ -30,7 +30,7 @@ export interface ClusterServicesDeps
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly freshness: MetadataFreshness;
-  /** Undefined: the node is not a broker. */
+  /** The broker's session with the controller, or undefined if the node is not a broker. */
   readonly lifecycle: BrokerLifecycle | undefined;
   readonly health: Pick<NodeState, 'membership' | 'offline' | 'disk'> & {
     readonly repairs: Pick<NodeState, 'damaged' | 'repairedSegments'>;

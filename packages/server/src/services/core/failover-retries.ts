@@ -1,10 +1,10 @@
-/** Waiting, for services whose clients have no SDK that would repeat a call. */
+/** Retries during a failover, for services whose clients have no SDK that would repeat a call. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { retrying } from '../../shares/retries.ts';
 
-/** Longer than any failover. */
+/** How long a call is retried. This is longer than any failover takes. */
 const RETRY_TIMEOUT_MS = 10_000;
 
 export type RetryDeps = Pick<Ports, 'clock' | 'timers' | 'random'>;

@@ -10,13 +10,22 @@
 import type { Measured, Ports } from '@relevo/base/ports';
 import { MemoryPool } from './memory-pool.ts';
 
-/** A client has at least this long to read a response. */
+/**
+ * A client has at least this long to read a response before it can be disconnected to free the
+ * memory.
+ */
 const UNREAD_GRACE_MS = 3_000;
 
 export interface FetchBudget {
-  /** Responses, until the system has taken them. To reclaim one, its client is disconnected. */
+  /**
+   * Memory for responses, until the operating system has accepted them for sending. To reclaim a
+   * response, its client is disconnected.
+   */
   readonly responses: MemoryPool;
-  /** What the relay has read ahead. To reclaim it, it is dropped, and read again later. */
+  /**
+   * Memory for batches that the relay has read ahead. To reclaim it, the batches are dropped, and
+   * read again later.
+   */
   readonly fetched: MemoryPool;
   readonly decoded: MemoryPool;
 }

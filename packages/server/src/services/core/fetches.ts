@@ -48,10 +48,13 @@ export type SkippedEmpty = NonNullable<ReadOptions['skipsEmpty']>;
  * Upper limit of a response, whatever the request says. A single larger batch is still returned.
  */
 export const FETCH_BYTES_MAX: number = 8 * 1024 * 1024 - 64 * 1024;
-/** Default limit for one partition. */
+/** Limit for the bytes of one partition in a response, if the request sets none. */
 export const PARTITION_BYTES_DEFAULT: number = 1024 * 1024;
 export const FETCH_WAIT_MAX_MS = 30_000;
-/** With read_committed. The list of aborted transactions needs room too, and its size is not known before. */
+/**
+ * Size limit of a read_committed response. It leaves room for the list of aborted transactions,
+ * whose size is not known before the read.
+ */
 const STABLE_BYTES_MAX = FETCH_BYTES_MAX / 2;
 /** The most that one aborted transaction adds to a response. */
 const ABORTED_BYTES = 32;
@@ -65,11 +68,11 @@ export interface FetchTarget extends ClientPartition {
    * not check.
    */
   readonly lastEpoch?: number | undefined;
-  /** 0: the default. */
+  /** Limit for the bytes returned from this partition; 0 means the default. */
   readonly maxBytes: number;
-  /** The last data from this offset arrived damaged. */
+  /** The client reports that the data it last got from this offset arrived damaged. */
   readonly damaged?: boolean;
-  /** The rack of the request does not apply to this partition. */
+  /** Only the leader may serve this partition, even if the request names a rack. */
   readonly leaderOnly?: boolean;
 }
 
@@ -78,18 +81,30 @@ export interface FetchRequest {
   /** How long to wait for `minBytes`, in ms; 0: respond at once. */
   readonly maxWaitMs: number;
   readonly minBytes: number;
-  /** For the whole response. The first batch is returned even if it is larger. 0: the default. */
+  /**
+   * Size limit for the whole response; 0 means the default. The first batch is returned even if it
+   * is larger.
+   */
   readonly maxBytes: number;
-  /** Default: committed. */
+  /**
+   * How far to read: `committed` (the default) ends at the high watermark, and `stable` at the last
+   * stable offset.
+   */
   readonly upTo?: ReadEnd;
   readonly skipsEmpty?: ReadOptions['skipsEmpty'];
-  /** The caller asks again after an empty response, so a load from the store neither delays nor fails the request. */
+  /**
+   * Set if the caller asks again after an empty response. A load from the object store then neither
+   * delays nor fails the request.
+   */
   readonly isPoll?: boolean;
   /** The client runs in this rack, and follows `readReplica` (KIP-392). Default or empty: only leaders serve it. */
   readonly rack?: string;
 }
 
-/** The offsets are -1 unless this broker leads the partition and the caller may read it. */
+/**
+ * The error for one partition of a fetch. The offsets are -1 unless this broker leads the partition
+ * and the caller may read it.
+ */
 export interface FetchRefusal extends ReadRefusal {
   readonly highWatermark: number;
   readonly lastStableOffset: number;
@@ -103,7 +118,10 @@ export interface FetchedPart {
   readonly outcome: FetchOutcome;
 }
 
-/** The batches may be read until `release` is called: their memory is used again then. */
+/**
+ * Receives the result of a fetch. The batches are valid until `release` is called, after which
+ * their memory is reused.
+ */
 export type FetchReply = (parts: readonly FetchedPart[], release: () => void) => void;
 
 /** The connection or stream to a client. While it is blocked, nothing is read for it. */
@@ -115,7 +133,7 @@ export class FetchOutlet {
     return this.#isBlocked;
   }
 
-  /** The client does not accept responses at the moment. */
+  /** Holds the client's fetches back until `drained`, because it accepts no responses now. */
   block(): void {
     this.#isBlocked = true;
   }
@@ -142,13 +160,16 @@ interface Fetch extends WaitingFetch<HeldPartition> {
    */
   readonly first: number;
   deadlineMs: number;
-  /** When it arrived. */
+  /** When the request arrived, on the monotonic clock. */
   readonly sinceMs: number;
   readonly reply: FetchReply;
   readonly outlet: FetchOutlet | undefined;
-  /** Counts the records until the reply. From then on, the client's protocol counts them. */
+  /**
+   * The memory reserved for the records until the reply. From then on, the code for the client's
+   * protocol accounts for them.
+   */
   readonly reservation: Reservation;
-  /** It has waited for memory in vain. */
+  /** The wait for memory has timed out, so the request is answered without records. */
   isStarved: boolean;
   keys: readonly HeldPartition[];
   cancelled: boolean;
@@ -160,7 +181,7 @@ interface Gathered {
   bytes: number;
   /** The size of the lists of aborted transactions. */
   abortedBytes: number;
-  /** An error, a divergence or a redirect, which is returned at once. */
+  /** A partition has an error, a divergence or a redirect, so the response must not wait. */
   mustRespond: boolean;
   /** The memory that the batches are in. */
   readonly memory: Uint8Array[];
@@ -197,7 +218,10 @@ export class Fetches {
     committed: new FetchPurgatory<HeldPartition, Fetch>(),
     stable: new FetchPurgatory<HeldPartition, Fetch>(),
   };
-  /** The last stable offsets that are below the high watermark; -1: unknown. */
+  /**
+   * The last stable offset of each partition in which it is below the high watermark; -1 if it is
+   * unknown.
+   */
   readonly #heldAt = new WeakMap<HeldPartition, number>();
   readonly #requests: Counter;
   readonly #bytes: Counter;
@@ -240,7 +264,8 @@ export class Fetches {
       else if (before !== undefined) this.#heldAt.delete(partition);
       committed.advanced(partition, bytes, this.#serve);
       if (before === undefined) stable.advanced(partition, bytes, this.#serve);
-      // The size of the records that were held back is not known.
+      // The last stable offset has moved by an unknown number of bytes, so wake all read_committed
+      // fetches of the partition.
       else if (before !== lastStableOffset) stable.wake(partition, this.#serve);
     };
     this.#unwatch = deps.partitions.watch({
@@ -326,13 +351,17 @@ export class Fetches {
         this.#serve(fetch);
       });
     } else if (fetch.outlet?.isBlocked === true && this.#deps.fetchBudget.responses.isTight) {
-      // Another response has blocked the client during the read. It gets only one at a time.
+      // Another response has blocked the client during the read. While memory is tight, a client
+      // gets only one response at a time, so these records are dropped and read again later.
       release();
       this.#serve(fetch);
     } else if (!this.#replyOrWait(fetch, found, release)) release();
   }
 
-  /** True: it was answered, and the client's protocol releases the memory. */
+  /**
+   * Answers the fetch, or lets it wait for more records. Returns true if it was answered: the code
+   * for the client's protocol then releases the memory.
+   */
   #replyOrWait(fetch: Fetch, found: Gathered, release: () => void): boolean {
     if (fetch.cancelled || this.#closed) return false;
     const { request } = fetch;
@@ -414,7 +443,10 @@ export class Fetches {
     return found;
   }
 
-  /** Without room for its records, a partition still reports its offsets. */
+  /**
+   * Reads one partition of a fetch. If there is no room for its records, the outcome still has its
+   * offsets.
+   */
   #read(fetch: Fetch, target: FetchTarget, found: Gathered): ReadOutcome | Promise<ReadOutcome> {
     const first = found.memory.length;
     const freeUnused = (outcome: ReadOutcome): ReadOutcome => {
@@ -435,12 +467,13 @@ export class Fetches {
     const mayRead = found.lackedBytes === 0 && !fetch.isStarved;
     const { upTo = 'committed', skipsEmpty, rack } = request;
     const limit = upTo === 'stable' ? STABLE_BYTES_MAX - abortedBytes : FETCH_BYTES_MAX;
-    // 0 means no preference.
+    // A `maxBytes` of 0 means that the client sets no limit of its own.
     const left = mayRead ? Math.min(request.maxBytes || limit, limit, found.bytesMax) - bytes : 0;
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array | undefined => {
-      // A large batch is read twice, and the size of the first attempt varies. It must not count.
+      // A large first batch is read twice, and the size of the first attempt varies. So until there
+      // are records, earlier allocations do not count towards the reservation.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
       if (fetch.cancelled || (needed > reservation.bytes && !reservation.trySet(needed))) {
         found.lackedBytes = needed;
@@ -495,7 +528,10 @@ const endFor = (
   ends: { readonly highWatermark: number; readonly lastStableOffset: number },
 ): number => (upTo === 'stable' ? ends.lastStableOffset : ends.highWatermark);
 
-/** The response is full: there are more records than it can hold, so it need not wait for any. */
+/**
+ * Whether the partition has more records than the response had room for. Such a response need not
+ * wait for new records.
+ */
 export function hasMore(
   request: Pick<FetchRequest, 'upTo'>,
   { target, outcome }: FetchedPart,

@@ -23,7 +23,7 @@ export interface LogDirsDeps {
   readonly access: Access;
   readonly disk: Disk;
   readonly directory: LogDirectory;
-  /** Undefined: the node is not a broker. */
+  /** The replicas on this node, or undefined if the node is not a broker. */
   readonly partitions: Pick<PartitionManager, 'logSizes' | 'receipts'> | undefined;
 }
 
@@ -36,7 +36,10 @@ export class LogDirs {
     this.#deps = deps;
   }
 
-  /** With the sizes of the logs of these topics; empty: of all. */
+  /**
+   * Describes the data directory, with the log sizes of `topics`, or of all topics if the list is
+   * empty.
+   */
   describe(
     caller: Caller,
     topics: readonly string[],
@@ -52,7 +55,10 @@ export class LogDirs {
     };
   }
 
-  /** What the logs have for the first tokens. Rejects with INVALID_REQUEST or THROTTLED. */
+  /**
+   * Checks receipt tokens against this broker's logs. If time runs out, only the first tokens get a
+   * finding. Rejects with INVALID_REQUEST or THROTTLED.
+   */
   async verifyReceipts(
     caller: Caller,
     tokens: readonly string[],
@@ -64,7 +70,8 @@ export class LogDirs {
       throw new ApiError('INVALID_REQUEST', `node ${nodeId} is not a broker: ask the replicas`);
     }
     const claims = tokens.map(claimOf);
-    // A log is only read if both its name and its id are those of the claim.
+    // Authorizing by name is enough: a log is only read if both its topic name and its topic id
+    // match the receipt.
     for (const { topic } of claims) access.check(caller, 'verifyReceipts', 'topic', topic);
     return { nodeId, findings: await partitions.receipts.check(claims) };
   }

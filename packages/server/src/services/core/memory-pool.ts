@@ -5,22 +5,37 @@
  */
 import type { Ports } from '@relevo/base/ports';
 
-/** Below the timeouts of clients, and of calls between brokers. */
+/**
+ * How long a reader waits for memory by default. This is below the timeouts of clients, and of
+ * calls between brokers.
+ */
 const WAIT_MAX_MS = 5_000;
 const REVIEW_MS = 250;
 const READ_BYTES_MIN = 256 * 1024;
-/** The longest time for which a stalled reader is spared. */
+/** The longest time for which a stalled reader can be spared when memory is reclaimed. */
 const SPARED_MS = 60_000;
 
-// These are parts of the limit.
-/** Reads have their smallest size from here on, which leaves the rest for many readers. */
+// The constants below are fractions of the pool's limit, `bytesMax`.
+/**
+ * Once this fraction of the pool is in use, reads have their smallest size, which leaves the rest
+ * for many readers.
+ */
 const TIGHT = 1 / 4;
-/** A claim up to this size is small. Small claims have a reserve that large ones cannot use up. */
+/**
+ * A reservation up to this fraction of the pool is small. Small reservations have a reserve that
+ * large ones cannot use up.
+ */
 const SMALL = 1 / 64;
 const RESERVE = 1 / 8;
-/** If all readers are slow, some must still finish: the oldest keep this much. */
+/**
+ * The fraction of the pool that the longest-stalled readers keep when memory is reclaimed. If all
+ * readers are slow, some must still finish.
+ */
 const SPARED = 1 / 4;
-/** Not everything can wait for room. Above this, stalled readers get no grace. */
+/**
+ * Usage can exceed the limit, because not every reader can wait for room. Above this multiple of
+ * the limit, stalled readers lose their memory without a grace period.
+ */
 const CEILING = 3 / 2;
 
 export interface PoolOptions {
@@ -29,19 +44,25 @@ export interface PoolOptions {
   readonly graceMs: number;
 }
 
-/** The memory of one reader. */
+/** The memory that one reader has reserved in a pool. */
 export interface Reservation {
   readonly bytes: number;
-  /** Counts memory that is in use already, whether it fits or not. */
+  /** Sets the reserved size even if the pool has no room. For memory that is in use already. */
   set(bytes: number): void;
-  /** Like `set`, if there is room. */
+  /** Sets the reserved size if the pool has room, and returns whether it did. */
   trySet(bytes: number): boolean;
-  /** Gives up its memory, and waits for this much. False: it was released, or the time is over (default: 5 s). */
+  /**
+   * Gives up the reserved memory, and waits until `bytes` can be reserved. Resolves to false if
+   * `release` is called first, or after `waitMs` (default: 5 s).
+   */
   wait(bytes: number, waitMs?: number): Promise<boolean>;
-  /** From now on only the client can free the memory. `reclaim` must lead to `release`, and is called at most once. */
+  /**
+   * Marks the reader as stalled: its memory stays in use until its client reads on. If the pool
+   * needs the memory, it calls `reclaim`, at most once, which must lead to `release`.
+   */
   stalled(reclaim: () => void): void;
   resumed(): void;
-  /** The claim can be used again. */
+  /** Returns the memory to the pool, and ends any wait. The reservation can be used again. */
   release(): void;
 }
 
@@ -63,12 +84,12 @@ export class MemoryPool {
   readonly #graceMs: number;
   readonly #deps: Pick<Ports, 'clock' | 'timers'>;
   readonly #waiters: Waiter[] = [];
-  /** The oldest comes first. */
+  /** The reservations of stalled readers, longest stalled first. */
   readonly #stalled = new Map<
     Account,
     { readonly sinceMs: number; readonly reclaim: () => void }
   >();
-  /** These were reclaimed, and will soon be released. */
+  /** Reservations whose `reclaim` was called, and that will soon be released. */
   readonly #leaving = new Set<Account>();
   #bytes = 0;
   #smallBytes = 0;
@@ -98,12 +119,15 @@ export class MemoryPool {
     return this.#bytes >= TIGHT * this.bytesMax;
   }
 
-  /** How much one reader should take now. */
+  /** The size that one read should have now. It shrinks as the pool fills. */
   get readBytes(): number {
     return Math.max(READ_BYTES_MIN, Math.floor((TIGHT * this.bytesMax - this.#bytes) / 8));
   }
 
-  /** `rank`: how much the reader has taken so far. */
+  /**
+   * Creates an empty reservation. `rank` tells how much the reader has consumed so far; a high rank
+   * is favoured in the wait for memory.
+   */
   reservation(rank: () => number = () => 0): Reservation {
     const account: Account & Reservation = {
       bytes: 0,
@@ -130,7 +154,10 @@ export class MemoryPool {
     return bytes <= SMALL * this.bytesMax;
   }
 
-  /** A batch may be larger than the pool, so half of the pool is enough for anything. */
+  /**
+   * How many bytes must be freed before the account can have `bytes`; 0 or less if they fit. A
+   * batch may be larger than the pool, so half of the pool counts as enough for any size.
+   */
   #lacking(account: Account, bytes: number): number {
     if (this.#isSmall(bytes) && this.#smallBytes + bytes <= RESERVE * this.bytesMax) return 0;
     return this.#bytes - account.bytes + Math.min(bytes, this.bytesMax / 2) - this.bytesMax;
@@ -179,8 +206,9 @@ export class MemoryPool {
   }
 
   /**
-   * A fast reader asks often, and must not wait behind all slow ones each time. So the oldest waiter takes turns with
-   * the one of the highest rank, of which the newest wins.
+   * Chooses the waiter that gets memory next: in turns the oldest, and the one with the highest
+   * rank (the newest in a tie). A fast reader asks often, and must not wait behind all slow ones
+   * each time.
    */
   #nextWaiter(): Waiter | undefined {
     if (this.#grants % 2 === 0 || this.#waiters.length === 0) return this.#waiters[0];

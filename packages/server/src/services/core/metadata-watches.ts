@@ -10,12 +10,18 @@ import type { Caller } from './caller.ts';
 import { distinct } from './request-limits.ts';
 import type { Metadata, Topic, Topics } from './topics.ts';
 
-/** If nothing arrives for longer, the broker hangs. */
+/**
+ * The interval of the empty updates that idle watchers get. A longer silence tells a client that
+ * the broker hangs.
+ */
 const HEARTBEAT_MS = 250;
 
-/** `brokers` is empty if they have not changed. `topics` has the new ones. */
+/**
+ * One update for a watcher. `brokers` is empty if no broker has changed, and `topics` has the
+ * topics that are new.
+ */
 export interface MetadataChange extends Metadata {
-  /** It replaces all that the watcher knows. */
+  /** Whether this update is a snapshot, which replaces all that the watcher knows. */
   readonly full: boolean;
   /** The numbers of the partitions that have changed. */
   readonly changed: ReadonlyMap<Topic, readonly number[]>;
@@ -23,15 +29,15 @@ export interface MetadataChange extends Metadata {
 }
 
 export interface Watcher {
-  /** False: its buffer is full. */
+  /** Sends an update to the client. Returns false if the send buffer is full. */
   send(change: MetadataChange): boolean;
-  /** Without an error, the node stops. */
+  /** Ends the watch. No error is given if the reason is that the node stops. */
   end(error?: ApiError): void;
 }
 
 interface Watch {
   readonly caller: Caller;
-  /** Empty: all topics. */
+  /** The names of the watched topics. An empty set means all topics. */
   readonly names: ReadonlySet<string>;
   readonly watcher: Watcher;
   isBehind: boolean;
@@ -47,7 +53,10 @@ const RESEND_MS = 100;
 
 const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), deletedTopicIds: [] };
 
-/** Clients do not need partitions that never had a leader: the count of partitions is enough. */
+/**
+ * Returns the numbers of the partitions that have ever had a leader. Clients do not need partitions
+ * that never had a leader: the count of partitions is enough.
+ */
 export const everLed = (
   { partitions }: Topic,
   numbers: readonly number[] = [...partitions.keys()],
@@ -65,7 +74,10 @@ export class MetadataWatches {
     this.#deps = deps;
   }
 
-  /** `names` empty: all topics. Throws LEADER_NOT_AVAILABLE during the start. */
+  /**
+   * Starts a watch of the named topics, or of all topics if `names` is empty. Throws
+   * LEADER_NOT_AVAILABLE while the node starts.
+   */
   watch(
     caller: Caller,
     names: readonly string[],
@@ -115,7 +127,7 @@ export class MetadataWatches {
     }
   }
 
-  /** Tells callers of the topics that they may see now, or no longer. */
+  /** Sends each watcher a new snapshot, because the topics that it may see may have changed. */
   rightsChanged(): void {
     if (this.#resend !== undefined) return;
     const left: Watch[] = [];
@@ -125,7 +137,8 @@ export class MetadataWatches {
       if (this.#watches.has(watch) && !watch.isBehind) this.#sendAll(watch);
       this.#deps.timers.soon(next);
     };
-    // Each costs as much as the metadata is large: one per turn, and once for a burst of changes.
+    // The cost of a snapshot grows with the metadata. So one watcher is served per event-loop turn,
+    // and only once for a burst of changes.
     this.#resend = this.#deps.timers.after(RESEND_MS, () => {
       this.#resend = undefined;
       left.push(...this.#watches);

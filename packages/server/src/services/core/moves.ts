@@ -13,7 +13,7 @@ import { checkCount, distinct } from './request-limits.ts';
 
 export type { MoveOutcome };
 
-/** Replicas in one request. */
+/** Limit for the total number of replicas in one reassignment request. */
 const REPLICAS_MAX = 200_000;
 
 export interface MovesDeps {
@@ -74,7 +74,10 @@ export class Moves {
     );
   }
 
-  /** With the progress that the active controller knows. `topics` empty: all. */
+  /**
+   * Lists the moves of `topics`, or of all topics if the list is empty, with the progress that the
+   * active controller knows.
+   */
   async list(
     caller: Caller,
     topics: readonly string[],
@@ -86,7 +89,10 @@ export class Moves {
     return this.#deps.controller.listMoves(names);
   }
 
-  /** By the names of the topics that have any. Includes every change that was answered before. */
+  /**
+   * Returns the ongoing reassignments by topic name; topics without any are left out. Includes
+   * every change that was answered before this call.
+   */
   async reassignments(caller: Caller): Promise<ReadonlyMap<string, readonly Reassignment[]>> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, 'describeCluster', 'cluster');
@@ -104,7 +110,10 @@ export class Moves {
   }
 }
 
-/** Rejects below the level: an older controller does not know the calls. */
+/**
+ * Rejects unless the cluster's feature level supports moves: an older controller does not know
+ * those calls.
+ */
 export async function untilMovesLevel({ image, freshness }: MovesDeps): Promise<void> {
   if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await freshness.untilCurrent();
   checkMovesLevel(image());

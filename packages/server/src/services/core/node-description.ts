@@ -18,7 +18,10 @@ export interface NodeState {
   /** Damaged replicas that are in use, with their state. */
   readonly damaged: NodeState['offline'];
   readonly repairedSegments: number;
-  /** `shortage`: why appends are refused; empty if they are accepted. */
+  /**
+   * The space on the data disk. `shortage` says why appends are refused, and is empty if they are
+   * accepted.
+   */
   readonly disk: {
     readonly freeBytes: number;
     readonly reserveBytes: number;
@@ -37,7 +40,7 @@ export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' |
   readonly rack: string;
   readonly listener: string;
   readonly advertised: readonly ListenerAddress[];
-  /** -1: none is known. */
+  /** The id of the active controller, or -1 if none is known. */
   readonly controllerId: number;
   readonly voters: readonly string[];
   readonly unready: string;
@@ -49,7 +52,7 @@ export interface NodeDescription extends Omit<NodeState, 'offline' | 'damaged' |
   readonly damagedReplicas: readonly string[];
 }
 
-/** At most this many replicas are listed. */
+/** A node's description lists at most this many offline replicas, and as many damaged ones. */
 const LISTED_MAX = 20;
 
 const listed = (replicas: NodeState['offline']): string[] =>

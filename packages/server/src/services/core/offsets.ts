@@ -1,6 +1,7 @@
 /**
  * Questions about the logs that this broker leads, and the deletion of their oldest records. Each
- * partition of a request has its own outcome, in order. Too many reject with INVALID_REQUEST.
+ * partition of a request has its own outcome, in order. A request with too many partitions rejects
+ * with INVALID_REQUEST.
  */
 import { defined } from '@relevo/base/assert';
 import type {
@@ -36,7 +37,10 @@ export class Offsets {
     this.#deps = deps;
   }
 
-  /** The first and last offsets, and offsets for times. */
+  /**
+   * Looks up the first offset, the end offset or the offset for a time, as Kafka's ListOffsets
+   * does.
+   */
   list(
     caller: Caller,
     queries: readonly (OffsetQuery & TopicRef)[],
@@ -54,13 +58,16 @@ export class Offsets {
     return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
   }
 
-  /** Least recently active first. */
+  /** Lists the producers that a partition knows, least recently active first. */
   producers(caller: Caller, at: ClientPartition): readonly KnownProducer[] | ReadRefusal {
     const { topics, partitions } = this.#deps;
     return topics.refusal(caller, 'describeProducers', at) ?? partitions.producers(at);
   }
 
-  /** Resolves when neither a crash nor a failover can bring the records back. */
+  /**
+   * Deletes the records before the given offsets. Resolves when neither a crash nor a failover can
+   * bring the records back.
+   */
   deleteRecords(
     caller: Caller,
     deletions: readonly Deletion[],

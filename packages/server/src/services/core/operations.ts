@@ -13,7 +13,7 @@ export type Operation = keyof typeof OPERATIONS;
 export const OPERATIONS = {
   // Records
   produce: { transactionalId: 'write', topic: 'write' },
-  // The right on the cluster, or that on any topic.
+  // Either right is enough: the one on the cluster, or the one on any topic.
   initProducer: { cluster: 'idempotentWrite', topic: 'write' },
   fetch: { topic: 'read' },
   listOffsets: { topic: 'describe' },
@@ -23,10 +23,10 @@ export const OPERATIONS = {
 
   // Topics
   describeTopic: { topic: 'describe' },
-  // The right on the cluster, or that on the topic.
+  // Either right is enough: the one on the cluster, or the one on the topic.
   createTopic: { cluster: 'create', topic: 'create' },
   deleteTopic: { cluster: 'delete', topic: 'delete' },
-  // On the old name. The new name needs `createTopic`.
+  // This right is needed on the topic's old name. The new name needs `createTopic`.
   restoreTopic: { topic: 'read' },
   createPartitions: { topic: 'alter' },
 
@@ -69,7 +69,7 @@ export const OPERATIONS = {
   commitOffsets: { transactionalId: 'write', group: 'read', topic: 'read' },
   fetchOffsets: { group: 'describe', topic: 'describe' },
   deleteOffsets: { group: 'delete', topic: 'read' },
-  /** Either right shows a group. */
+  /** A group is listed if the caller has either of these rights. */
   listGroups: { cluster: 'describe', group: 'describe' },
   describeGroup: { group: 'describe', topic: 'describe' },
   deleteGroup: { group: 'delete', topic: 'read' },

@@ -1,11 +1,12 @@
 /**
  * Issues producer ids from a block that the controller has allocated to this broker. A new block is
  * requested when the last one is used up; concurrent callers wait for the same response. Unused ids
- * of a stopped broker are lost, never reused (I3).
+ * of a stopped broker are lost, never reused (I0).
  *
- * An id is issued exactly once (I0), because no broker could tell its owner from somebody who guesses it. So
- * nobody gets the next epoch of an existing id: the owner increments the epoch itself, as Kafka's producers without
- * a transactional id do (KIP-360), and the partitions fence older epochs.
+ * An id is issued exactly once (I0), because no broker could tell its owner from somebody who
+ * guesses it. So nobody gets the next epoch of an existing id: the owner increments the epoch
+ * itself, as Kafka's producers without a transactional id do (KIP-360), and the partitions fence
+ * older epochs.
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -24,7 +25,7 @@ export interface ProducerIdBlock {
   readonly count: number;
 }
 
-/** Who a producer is to partitions. */
+/** The producer id and epoch by which partitions identify a producer. */
 export interface NewProducer {
   readonly id: number;
   readonly epoch: number;
@@ -41,7 +42,10 @@ export class ProducerIds {
   readonly #deps: ProducerIdsDeps;
   #next = 0;
   #end = 0;
-  /** A block from before a restore has serial numbers that the restored logs know. */
+  /**
+   * The restore point that the cluster was last seen to be restored from. When it changes, the
+   * block of ids is dropped, because the restored logs already know its serial numbers.
+   */
   #restoredFrom = '';
   #asking: Promise<void> | undefined;
 
@@ -49,7 +53,10 @@ export class ProducerIds {
     this.#deps = deps;
   }
 
-  /** For a client. Rejects if it asks for a new epoch of an existing id (-1: no id). */
+  /**
+   * Gives a client a new producer id. `id` and `epoch` must be -1: a request for a new epoch of an
+   * existing id is rejected.
+   */
   async init(caller: Caller, id = -1, epoch = -1): Promise<NewProducer> {
     const { access } = this.#deps;
     if (!access.allowsSome(caller, 'initProducer', 'topic'))
@@ -60,7 +67,7 @@ export class ProducerIds {
     throw new ApiError('INVALID_REQUEST', message);
   }
 
-  /** For services: an id that nobody else has, and its first epoch. */
+  /** Returns an unused producer id and its first epoch. For other services: no right is checked. */
   async take(): Promise<NewProducer> {
     const { restoredFrom = '' } = this.#deps.image().archive ?? {};
     if (restoredFrom !== this.#restoredFrom) this.#end = 0;

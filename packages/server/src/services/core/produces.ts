@@ -21,13 +21,13 @@ import type { Topics } from './topics.ts';
 
 export type { AppendOutcome, AppendRefusal };
 
-/** The default of `inFlightBytesMax`. */
+/** Default limit for the bytes of unanswered batches on a broker (`inFlightBytesMax`). */
 export const IN_FLIGHT_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Memory overhead of a waiting batch. */
 const IN_FLIGHT_OVERHEAD = 256;
 export const PRODUCE_TIMEOUT_DEFAULT_MS = 30_000;
 export const PRODUCE_TIMEOUT_MAX_MS = 300_000;
-/** From 0.1 ms to 10 s, in steps of about three. */
+/** Histogram buckets for produce latency, in seconds: 0.1 ms to 10 s, in factors of about three. */
 const LATENCY_BUCKETS: readonly number[] = [
   0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
 ];
@@ -35,16 +35,19 @@ const LATENCY_BUCKETS: readonly number[] = [
 export interface ProduceRequest extends ClientPartition {
   /** The leader epoch that the client knows; -1: do not check. */
   readonly leaderEpoch: number;
-  /** See `Acks`; anything else is refused. */
+  /** -1 (all in-sync replicas), 1 (the leader) or 0 (no answer). Any other value is refused. */
   readonly acks: number;
   /** Timeout for the replicas, in ms; 0: the default. */
   readonly timeoutMs: number;
   readonly producerKind?: AppendOptions['producerKind'];
-  /** For a batch of a transaction. Default, or empty: none. */
+  /** The producer's transactional id. Missing or empty if the batch is not in a transaction. */
   readonly transactionalId?: string;
-  /** The producer adds partitions to its transaction itself (transaction.version 1). Default: false. */
+  /**
+   * Set if the producer adds partitions to its transaction itself (transaction.version 1), so that
+   * the broker only verifies it. Default: false.
+   */
   readonly verifyOnly?: boolean;
-  /** Default: the check of the topic's schemas, if it has one. */
+  /** Validates the records before the append. Default: the topic's schema check, if it has one. */
   readonly check?: RecordCheck | undefined;
   /** One record batch. The broker owns it from now on. */
   readonly batch: Uint8Array;
@@ -73,11 +76,13 @@ export interface ProducesDeps {
   readonly topics: Pick<Topics, 'refusal'>;
   readonly partitions: Pick<PartitionIo, 'append'>;
   readonly checkFor?: (caller: Caller, topicId: string) => RecordCheck | undefined;
-  /** Default: 64 MiB. */
+  /**
+   * Limit for the bytes of unanswered batches, above which producers are paused. Default: 64 MiB.
+   */
   readonly inFlightBytesMax?: number | undefined;
 }
 
-/** Holds producers back while more bytes are in hand than allowed. */
+/** Pauses producers when the bytes in flight exceed the limit, and resumes them at half of it. */
 class Gate {
   readonly #bytesMax: number;
   readonly #outlets = new Set<ProducerOutlet>();
@@ -110,9 +115,10 @@ class Gate {
     if (!this.#isFull || this.#bytes > this.#bytesMax / 2) return;
     this.#isFull = false;
     for (const outlet of [...this.#outlets]) {
-      // The others have sent what they had, and are held again with these.
+      // The producers that this loop has resumed may have exceeded the limit again with their
+      // buffered batches. Then all producers are paused again.
       if (this.#isFull) return;
-      // Next time, those that had no turn are first.
+      // A resumed producer moves to the end, so that those still paused come first next time.
       if (!this.#outlets.delete(outlet)) continue;
       this.#outlets.add(outlet);
       outlet.release();
@@ -125,11 +131,14 @@ export class Produces {
   readonly #requests: Counter;
   readonly #errors: Counter;
   readonly #seconds: Histogram;
-  /** For clients: all bytes. */
+  /**
+   * Back-pressure for clients. It counts all unanswered bytes, also those forwarded to other
+   * brokers.
+   */
   readonly #inFlight: Gate;
   /**
-   * For other brokers: without what is passed on to them. If two brokers held each other back with that, neither would
-   * ever answer.
+   * Back-pressure for other brokers. It counts only batches appended here, not forwarded ones: if
+   * two brokers paused each other because of forwarded bytes, neither would ever answer.
    */
   readonly #appended: Gate;
   #lastArrivalMs = -Infinity;
@@ -161,7 +170,10 @@ export class Produces {
     );
   }
 
-  /** Called once, before the node starts. Without it, partitions refuse all transactional batches. */
+  /**
+   * Sets the handler for transactional batches. Called once, before the node starts. Without a
+   * handler, partitions refuse all such batches.
+   */
   useTransactions(path: TransactionalPath): void {
     this.#transactional = path;
   }
@@ -182,7 +194,10 @@ export class Produces {
     return this.#inFlight.attach(outlet);
   }
 
-  /** The same for another broker, which passes on what its clients send. */
+  /**
+   * Like `attach`, for a stream on which another broker forwards its clients' batches. Only bytes
+   * that are appended here can pause it.
+   */
   attachBroker(outlet: ProducerOutlet): () => void {
     return this.#appended.attach(outlet);
   }
@@ -200,7 +215,10 @@ export class Produces {
     };
   }
 
-  /** Undefined: the caller may write there. `produce` checks that itself. */
+  /**
+   * Returns the authorization error for a write, or undefined if the caller may write. `produce`
+   * makes this check itself.
+   */
   refusal(
     caller: Caller,
     request: Pick<ProduceRequest, 'topicId' | 'topic' | 'transactionalId'>,

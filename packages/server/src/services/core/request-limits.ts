@@ -5,16 +5,19 @@
 import { ApiError } from '@relevo/base/errors';
 
 /**
- * Topics, partitions or offsets in one request. A broker may lead this many partitions of one
- * topic.
+ * Limit for the topics, partitions or offsets in one request. A broker may lead this many
+ * partitions of one topic.
  */
 export const ENTRIES_MAX = 20_000;
-/** Settings in one request. */
+/** Limit for the number of settings in one request. */
 export const SETTINGS_MAX = 1_000;
-/** Entries handled per event-loop turn. */
+/** How many entries of a large request are handled per event-loop turn. */
 export const ENTRIES_PER_TURN = 500;
 
-/** Throws INVALID_REQUEST if there are more than `max`. `what`: `partitions`, `topics` … */
+/**
+ * Throws INVALID_REQUEST if `count` exceeds `max`. `what` names the entries in the message, for
+ * example `partitions`.
+ */
 export function checkCount(what: string, count: number, max: number = ENTRIES_MAX): void {
   if (count <= max) return;
   throw new ApiError(

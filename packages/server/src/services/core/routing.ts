@@ -18,9 +18,9 @@ import type { Topics } from './topics.ts';
 export interface Routed {
   readonly caller: Caller;
   readonly operation: Operation;
-  /** Default, or empty: the request is not part of a transaction. */
+  /** The request's transactional id. Missing or empty if it is not part of a transaction. */
   readonly transactionalId?: string | null | undefined;
-  /** Of a request about a group that fails as a whole if one of them is refused. */
+  /** The topics of a group request that fails as a whole if the caller lacks the right on one. */
   readonly topics?: readonly string[] | null | undefined;
 }
 
@@ -40,12 +40,15 @@ export class Routing {
     this.#deps = deps;
   }
 
-  /** No broker accepts a larger batch. */
+  /** The cluster-wide size limit of a batch: no broker accepts a larger one. */
   get batchLimit(): SizeLimit {
     return sizeLimits(this.#deps.image().features).batch;
   }
 
-  /** If there is none, this broker, which then answers why. `id` counts if `topic` is empty. */
+  /**
+   * Returns the leader of a partition. If there is none, or the caller lacks a right, returns this
+   * broker, which then answers with the error. If `topic` is empty, `id` identifies the topic.
+   */
   leader(routed: Routed, topic: string, id: string, partition: number): BrokerId {
     const { image, topics } = this.#deps;
     const topicId = topic === '' ? id : (image().topicsByName.get(topic)?.id ?? '');
@@ -54,7 +57,10 @@ export class Routing {
     return topics.refusal(routed.caller, routed.operation, { topicId }) ? this.localId : leader;
   }
 
-  /** Rejects with an ApiError if the group has none. */
+  /**
+   * Returns the coordinator of the group, or this broker if the caller lacks a right. Rejects with
+   * an ApiError if the group has no coordinator.
+   */
   async coordinator(routed: Routed, group: string): Promise<BrokerId> {
     const { access, groups } = this.#deps;
     const { caller, operation, topics } = routed;
@@ -65,12 +71,18 @@ export class Routing {
     return isAllowed ? (await groups.locate(group)).brokerId : this.localId;
   }
 
-  /** For a listing, the brokers that are not fenced. Hide what they list with the functions below. */
+  /**
+   * Returns the brokers to ask for a cluster-wide listing: all that are not fenced. Filter their
+   * answers with `isGroupListed` or `isTransactionListed`.
+   */
   brokers(): BrokerId[] {
     return [...this.#deps.image().brokers.values()].flatMap(({ id, fenced }) => (fenced ? [] : id));
   }
 
-  /** The same for a request that needs a right on the cluster. */
+  /**
+   * Returns the brokers to ask for a request that needs a right on the cluster: all that are not
+   * fenced, or only this broker if the caller lacks the right.
+   */
   brokersFor({ caller, operation }: Routed): BrokerId[] {
     return this.#deps.access.allows(caller, operation, 'cluster') ? this.brokers() : [this.localId];
   }

@@ -12,13 +12,19 @@ export type WholeValues = Pick<AlterTopicConfig, 'set' | 'unset'>;
 
 export interface SettingChange {
   readonly name: string;
-  /** `append` and `subtract`: items of a list, separated by commas. */
+  /**
+   * What to do with the setting. `append` and `subtract` add and remove items of a comma-separated
+   * list.
+   */
   readonly operation: 'set' | 'unset' | 'append' | 'subtract';
-  /** Not used by `unset`. */
+  /** The new value, or the items to append or subtract. The operation `unset` ignores it. */
   readonly value: string;
 }
 
-/** The other settings keep their values. Throws an ApiError. */
+/**
+ * Turns incremental changes into whole values to set and unset. Settings that are not named keep
+ * their values. Throws an ApiError for an invalid change.
+ */
 export function changedSettings(
   config: PresentSettings,
   changes: readonly SettingChange[],
@@ -33,7 +39,7 @@ export function changedSettings(
   const unset: string[] = [];
   for (const { name, operation, value } of changes) {
     if (operation === 'unset') {
-      // As in Kafka, an unknown setting needs no reset.
+      // As in Kafka, unsetting an unknown setting is ignored.
       if (config.some((one) => one.name === name)) unset.push(name);
     } else if (operation === 'set') {
       set.set(name, value);
@@ -53,7 +59,7 @@ export function changedSettings(
   return { set, unset };
 }
 
-/** The topic or group gets these settings and no others. */
+/** Returns the change after which a topic or group has the `wanted` settings and no others. */
 export const replacedSettings = (
   config: PresentSettings,
   wanted: ReadonlyMap<string, string>,

@@ -1,13 +1,17 @@
 /**
- * How long a fetch waits for the object store. Its partitions are loaded all at once, and hold up no
- * others. A load goes on after the response, and serves the next request. A request that finds
- * nothing else waits for the load, also beyond its own deadline.
+ * Decides how long a fetch waits for the object store. Partitions are loaded from there in
+ * parallel, and do not hold up the fetch's other partitions. A load goes on after the response, and
+ * serves the next request. A request that finds no other records waits for the load, also beyond
+ * its own deadline.
  */
 import type { ReadOutcome, ReadRefusal } from '@relevo/replicas/partition-io';
 
 /** After this time, partitions whose records are still being loaded get an error that clients retry. */
 const LOAD_WAIT_MS = 3000;
-/** A client may repeat a failed fetch at once, so an error of the store waits this long for other records. */
+/**
+ * After an error of the object store, a fetch still waits this long for other records, because a
+ * client may repeat a failed fetch at once.
+ */
 const STORE_ERROR_WAIT_MS = 250;
 const SLOW_STORE: ReadRefusal = {
   kind: 'refused',
@@ -26,7 +30,10 @@ export class StoreWaits {
   readonly #hasError: boolean = false;
   readonly #mustWait: boolean;
 
-  /** For `isPoll`, see `FetchRequest`. */
+  /**
+   * `isPoll`: the caller asks again after an empty response, so the fetch need not wait for loads
+   * from the object store.
+   */
   constructor({ parts, bytes }: Pass, isPoll: boolean) {
     for (const { outcome } of parts) {
       if (outcome.kind === 'refused' && outcome.isOfStore) this.#hasError = true;
@@ -47,7 +54,10 @@ export class StoreWaits {
     return this.#mustWait && outcome.kind === 'records' && outcome.loading ? SLOW_STORE : undefined;
   }
 
-  /** Calls `wake` when the first load has ended, unless the pass has found records already. */
+  /**
+   * Calls `wake` when the first load from the object store has ended, unless the fetch has found
+   * records already.
+   */
   whenLoaded(wake: () => void): void {
     if (this.#loads.length > 0) void Promise.race(this.#loads).then(wake);
   }

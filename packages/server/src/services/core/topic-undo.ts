@@ -1,4 +1,4 @@
-/** Lists, restores and purges deleted topics. The rights are those of the name that a topic had. */
+/** Lists, restores and purges deleted topics. Rights are checked on the name that a topic had. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { HiddenTopic } from '@relevo/controller/image';
@@ -18,7 +18,7 @@ export interface TopicUndoDeps extends Pick<AdminDeps, 'access' | 'controller' |
 
 interface NamedTopic {
   readonly topic: string;
-  /** Empty in a request: any. */
+  /** The id of the topic. In a request, an empty id matches any deleted topic with the name. */
   readonly topicId: string;
 }
 
@@ -57,7 +57,7 @@ export class TopicUndo {
       }));
   }
 
-  /** An empty `newName` stands for the name that the topic had. */
+  /** Restores a deleted topic under `newName`, or under its old name if `newName` is empty. */
   async restore(
     caller: Caller,
     wanted: NamedTopic & { readonly newName: string },
@@ -70,11 +70,12 @@ export class TopicUndo {
     admin.checkCreates(caller, newName);
     await freshness.untilCurrent();
     const live = image().topicsByName.get(newName);
-    // The caller did not get the first answer.
+    // The topic is restored already: this is a retry by a caller that missed the first answer.
     if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
       return { topic: newName, topicId: live.id, partitions: live.partitions.length };
     const [{ id: topicId, deletion, partitions }, ...others] = this.#find(wanted);
-    // The latest is often an empty topic that a client created by asking for it, so there is no good default.
+    // Among deleted topics of one name there is no good default: the latest is often an empty topic
+    // that a client created by asking for it.
     if (others.length > 0) {
       const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
       throw new ApiError('INVALID_REQUEST', message);

@@ -33,12 +33,12 @@ export type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 export type Topic = LiveTopic;
 export type TopicPartition = PartitionImage;
 
-/** A name, or an id. */
+/** A topic in a metadata request, given by its name or by its id. */
 export type WantedTopic = string | { readonly id: string };
 
-/** Why a topic is not described. */
+/** A requested topic that cannot be described, with the reason. */
 export interface MissingTopic {
-  /** Empty if it was wanted by its id. */
+  /** The requested name. It is empty if the topic was requested by its id. */
   readonly name: string;
   readonly id?: string;
   readonly error: ErrorCode;
@@ -48,31 +48,34 @@ export interface Broker {
   readonly id: BrokerId;
   /** host:port for clients of the caller's listener. */
   readonly address: string;
-  /** False: it has no listener of that name, and `address` is that of its first gRPC listener. */
+  /**
+   * Whether the broker has a listener with the name of the caller's. If not, `address` is that of
+   * its first gRPC listener.
+   */
   readonly hasListener: boolean;
   readonly rack: string;
   readonly fenced: boolean;
 }
 
 export interface Leader {
-  /** -1: there is none, and the address is empty. */
+  /** The leader's broker id. Without a leader it is -1, and the address is empty. */
   readonly brokerId: BrokerId;
   readonly leaderEpoch: number;
   readonly address: string;
 }
 
-/** Which state of which cluster some metadata shows. */
+/** Identifies the cluster and the metadata version that a response comes from. */
 export interface MetadataStamp {
   readonly clusterId: string;
-  /** Rises with every change. */
+  /** The index in the metadata log, which rises with every change. */
   readonly version: number;
-  /** -1: no controller is known. */
+  /** The id of the active controller, or -1 if none is known. */
   readonly controllerId: number;
 }
 
 export interface Metadata extends MetadataStamp {
   readonly brokers: readonly Broker[];
-  /** In the order of the request. */
+  /** Each requested topic or its error, in the order of the request. */
   readonly topics: readonly (Topic | MissingTopic)[];
 }
 
@@ -86,7 +89,9 @@ export interface TopicsDeps {
     MetadataFreshness,
     'isInformed' | 'isCurrent' | 'assertInformed' | 'untilCurrent'
   >;
-  /** Undefined: `auto.create.topics.enable` is false. */
+  /**
+   * Returns the creator of missing topics, or undefined if `auto.create.topics.enable` is false.
+   */
   readonly autoTopics?: () => AutoTopics | undefined;
 }
 
@@ -109,33 +114,43 @@ export class Topics {
 
   get stamp(): MetadataStamp {
     const { clusterId, image, freshness, controllerId } = this.#deps;
-    // A fenced broker may only remember a controller that is gone.
+    // A fenced broker names no controller, because the one that it remembers may be gone.
     const active = freshness.isCurrent ? controllerId() : undefined;
     return { clusterId, version: image().index, controllerId: active ?? -1 };
   }
 
-  /** For a request to another service, which checks the caller's rights. */
+  /**
+   * Adds the id to a topic name; the id is empty for an unknown topic. No right is checked, so use
+   * it only for a request to another service, which does that.
+   */
   named(topic: string): Required<TopicRef> {
     return { topicId: this.#deps.image().topicsByName.get(topic)?.id ?? '', topic };
   }
 
-  /** For services. Undefined: no topic has the id. */
+  /**
+   * Returns the name of the topic with this id, or undefined if there is none. For other services:
+   * no right is checked.
+   */
   nameOf(topicId: string): string | undefined {
     return this.#find({ id: topicId })?.name;
   }
 
-  /** For services: asks `Access` about a topic in a request. Undefined: it is allowed. */
+  /**
+   * Authorizes an operation on a topic in a request, for other services. Returns the refusal, or
+   * undefined if the operation is allowed.
+   */
   refusal(caller: Caller, operation: Operation, ref: TopicRef): ReadRefusal | undefined {
     const { access } = this.#deps;
     if (access.isOpen(caller)) return undefined;
     const name = ref.topicId === '' ? (ref.topic ?? '') : this.nameOf(ref.topicId);
     if (name === undefined) {
-      // The topic may appear before the operation is carried out.
+      // An unknown id cannot be authorized. It must be refused here, because the topic may appear
+      // before the operation is carried out.
       const message = 'no topic has this id: it was deleted, or this broker does not know it yet';
       return { kind: 'refused', code: 'UNKNOWN_TOPIC_ID', message };
     }
     if (access.refusal(caller, operation, 'topic', name) === undefined) return undefined;
-    // An id must not reveal the name.
+    // The error for a request by id must not reveal a name that the caller may not see.
     const shown = name === ref.topic || this.isVisible(caller, name) ? name : ref.topicId;
     const { code, message } = refusalOf(operation, 'topic', shown);
     return { kind: 'refused', code, message };
@@ -147,12 +162,12 @@ export class Topics {
     );
   }
 
-  /** Whether the caller has a right. Tools show that. */
+  /** Whether the caller has a right. Admin tools show this as the authorized operations. */
   hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
     return this.#deps.access.hasRight(caller, action, type, name);
   }
 
-  /** All that are registered. */
+  /** All registered brokers, also fenced ones, with their addresses on the caller's listener. */
   brokers({ listener }: Pick<Caller, 'listener'>): readonly Broker[] {
     return [...this.#deps.image().brokers.values()].map((broker) => brokerOn(broker, listener));
   }
@@ -162,7 +177,10 @@ export class Topics {
     return broker && brokerOn(broker, listener);
   }
 
-  /** As far as this broker knows. Undefined: the caller sees no such partition. */
+  /**
+   * Returns the leader of a partition as far as this broker knows, or undefined if the partition is
+   * unknown or hidden from the caller.
+   */
   leader(caller: Caller, { topicId, partition }: PartitionAddress): Leader | undefined {
     const known = partitionImage(this.#deps.image(), topicId, partition);
     if (known === undefined || !this.isVisible(caller, this.nameOf(topicId) ?? ''))
@@ -172,9 +190,10 @@ export class Topics {
   }
 
   /**
-   * The brokers, and the wanted topics; default: all. A topic may just have been created through
-   * another broker, so the controller is asked before one is called unknown. `create`: missing
-   * topics are created, if the broker allows that. Rejects with LEADER_NOT_AVAILABLE during the start.
+   * Describes the brokers and the `wanted` topics (default: all). A topic may just have been
+   * created through another broker, so the controller is asked before one is called unknown. With
+   * `create`, missing topics are created if the broker allows that. Rejects with
+   * LEADER_NOT_AVAILABLE while the node starts.
    */
   async describe(
     caller: Caller,
@@ -201,7 +220,7 @@ export class Topics {
     return this.#metadata(caller, wanted, isSure, failures);
   }
 
-  /** Like `describe`, from what this node knows now. */
+  /** Describes brokers and topics from what this node knows now, without asking the controller. */
   known(caller: Caller, wanted?: readonly WantedTopic[]): Metadata {
     const { freshness } = this.#deps;
     freshness.assertInformed();
@@ -230,7 +249,10 @@ export class Topics {
     return { ...this.stamp, brokers: this.brokers(caller), topics };
   }
 
-  /** Undefined: the caller is told the topic, or that there is none. `isSure`: this node knows all topics. */
+  /**
+   * Returns the error for a requested topic, or undefined if the caller can be given the topic or
+   * be told that it does not exist. `isSure` says that this node knows all topics.
+   */
   #errorOf(
     caller: Caller,
     wanted: WantedTopic,
@@ -251,21 +273,25 @@ export class Topics {
 
   #find(wanted: WantedTopic): Topic | undefined {
     const { topicsByName, topicsById } = this.#deps.image();
-    // An invalid id is just not found.
+    // The cast is safe: an invalid id is just not found.
     return typeof wanted === 'string'
       ? topicsByName.get(wanted)
       : topicsById.get(wanted.id as Uuid);
   }
 }
 
-/** The SDK finds coordinators by the leaders of the first two. It asks for the last to get metadata that is current. */
+/**
+ * Topics whose metadata gRPC clients get without a right. The SDK finds coordinators by the leaders
+ * of the groups and transactions topics, and asks for `ABSENT_TOPIC` to get metadata that is
+ * current.
+ */
 const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
   GROUPS_TOPIC,
   TRANSACTIONS_TOPIC,
   ABSENT_TOPIC,
 ]);
 
-/** Only their metadata needs no right. */
+/** Whether the caller needs no right for this topic's metadata. Its records still need one. */
 const isPublic = ({ protocol }: Caller, topic: string): boolean =>
   protocol === 'grpc' && PUBLIC_TOPICS.has(topic);
 
@@ -277,7 +303,7 @@ const brokerOn = (broker: BrokerImage, listener: string): Broker => ({
   fenced: broker.fenced,
 });
 
-/** Undefined: it has succeeded. */
+/** Awaits `work`, and returns the code of its ApiError, or undefined if it has succeeded. */
 async function errorIn(work: Promise<void>): Promise<ErrorCode | undefined> {
   try {
     await work;

@@ -1,4 +1,4 @@
-/** Tells how much of the partitions that this one leads a group has not read yet. */
+/** Tells how much a group has not read yet in the partitions that this broker leads. */
 import type { Clock, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import { BatchError } from '@relevo/record/batch-error';
@@ -13,9 +13,15 @@ import type { Backlog, BacklogPosition, BacklogTransaction } from '../../peers/b
 import { checkCount } from '../core/request-limits.ts';
 
 export const POSITIONS_MAX = 1_000;
-/** The first unread batch of each partition is read for its time. Beyond this, only offsets are told. */
+/**
+ * Limit for the bytes that one call reads to get the timestamps of first unread batches. Beyond it,
+ * partitions report only their offsets.
+ */
 const READ_BYTES_MAX = 32 * 1024 * 1024;
-/** How long a call reads from the store. Callers remember the times that they got, so the next call gets further. */
+/**
+ * How long a call reads from the object store. Callers remember the timestamps that they got, so
+ * the next call gets further.
+ */
 const STORE_WAIT_MS = 1_000;
 const POSITIONS_PER_TURN = 50;
 /** The sizes of the reads that look for the first record, past markers and aborted batches. */
@@ -63,7 +69,10 @@ export class BacklogServer {
     return found;
   }
 
-  /** Empty if it takes too long. The read then goes on, and fills the cache for the next call. */
+  /**
+   * Runs `read`, but gives an empty result if it has not finished by `untilMs`. The read then goes
+   * on, and fills the cache for the next call.
+   */
   async #inTime(untilMs: number, read: () => Promise<Unread>): Promise<Unread> {
     const { clock, timers } = this.#deps;
     const leftMs = untilMs - clock.monotonicMs();
@@ -86,7 +95,10 @@ export class BacklogServer {
     );
   }
 
-  /** Empty if it is not known. What is read is subtracted from `room`. */
+  /**
+   * Finds the first record for consumers at or after `from`. The result is empty if that cannot be
+   * found out. The bytes read are subtracted from `room`.
+   */
   async #firstUnread(
     position: BacklogPosition,
     from: number,
@@ -111,7 +123,7 @@ export class BacklogServer {
       }
       if (offset >= outcome.highWatermark) return { emptyTo: offset };
       if (offset < lastStableOffset) continue;
-      // Records that an open transaction hides have an age too.
+      // Read beyond the last stable offset: records that an open transaction hides have an age too.
       const hidden = await this.#deps.partitions.read(position, { ...wanted, offset, maxBytes: 1 });
       if (hidden.kind !== 'records' || hidden.batches.length === 0) return { emptyTo: offset };
       room.bytes -= hidden.batches.length;
@@ -120,7 +132,10 @@ export class BacklogServer {
     return {};
   }
 
-  /** The time of the batch is precise enough; the key needs the record itself. */
+  /**
+   * Returns the timestamp of the record at `offset`, and its key if `withKey` is set. Only the key
+   * needs decoding; otherwise the batch's timestamp is precise enough.
+   */
   async #recordAt(batch: Uint8Array, offset: number, withKey: boolean): Promise<Unread> {
     try {
       const { baseTimestamp } = readBatchHeader(batch);
@@ -136,7 +151,7 @@ export class BacklogServer {
       }
       return { timestampMs: baseTimestamp };
     } catch (error) {
-      // Consumers are told about damage when they read it.
+      // A damaged batch is not reported here: consumers are told when they read it.
       if (error instanceof BatchError) return {};
       throw error;
     }

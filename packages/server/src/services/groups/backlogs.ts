@@ -33,7 +33,10 @@ export class Backlogs {
     this.#deps = deps;
   }
 
-  /** By partition name (`orders-3`). Partitions without an answer are missing. */
+  /**
+   * Returns the start and end offsets of the logs, by partition name (`orders-3`). Partitions whose
+   * leader did not answer are missing.
+   */
   async ends(partitions: readonly PartitionOfTopic[]): Promise<ReadonlyMap<string, LogEnds>> {
     const found = await this.#ask(
       partitions.map((at) => ({ ...at, offset: -1 })),
@@ -53,7 +56,10 @@ export class Backlogs {
     return new Map(found.map(([position, record]) => [positionName(position), record]));
   }
 
-  /** Only the positions that were answered. Each leader is asked once, however often a position is repeated. */
+  /**
+   * Asks the leaders for the backlog at each position, and returns only the positions that were
+   * answered. A repeated position is asked for once.
+   */
   async #ask(
     positions: readonly ReadPosition[],
     withKey: boolean,
@@ -89,7 +95,7 @@ export class Backlogs {
         backlogs.push(...(await this.#deps.ask(leader, positions.slice(at, at + POSITIONS_MAX))));
       }
     } catch {
-      // The result shows which partitions had no answer.
+      // The error is ignored: partitions without an answer are missing from the result.
     }
     return backlogs;
   }

@@ -16,7 +16,7 @@ import { GroupService } from './group-service.ts';
 import { GroupStatuses } from './group-status.ts';
 import type { GroupStatusesDeps } from './group-status.ts';
 
-/** What the doors use. */
+/** The consumer group services that the doors (the code for each client protocol) call. */
 export interface GroupServices {
   readonly groupService: GroupService;
   readonly groupMembers: GroupMembers;
@@ -44,7 +44,7 @@ export function createGroupServices(
     ask: (broker, positions) =>
       broker === config['node.id'] ? here.find(positions) : askOther(broker, positions),
   });
-  // Each user has its own, which remember what it looked up last time.
+  // The admin service and the monitor each get an instance, because it caches its last look-ups.
   const newStatuses = (): GroupStatuses =>
     new GroupStatuses({ ...deps, backlogs }, config['group.stall.ms']);
   const groupAdmin = new GroupAdmin({ ...deps, groupService, statuses: newStatuses() });

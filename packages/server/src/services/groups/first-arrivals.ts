@@ -1,24 +1,29 @@
 /**
- * Where a group without a committed offset must read. Only its member knows whether it has started at the beginning of the
- * log or at the end. But in both cases it gets the records that have arrived since.
+ * Finds the first record that a group without a committed offset is sure to read. Only the member
+ * knows whether it has started at the beginning of the log or at the end. But in both cases it gets
+ * the records that have arrived since it got the partition.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { LogEnds, PartitionOfTopic, ReadPosition } from './backlogs.ts';
 import type { LogOffsets } from './log-offsets.ts';
 
-/** In a round: each is a call to a leader. */
+/** Limit for offset look-ups in one round of computing lag. Each is a call to a leader. */
 const LOOK_UPS_MAX = 100;
 
 interface Arrival {
-  /** -1: there was none below `highWatermark`. */
+  /**
+   * The first offset at or after the requested time, or -1 if there was none below `highWatermark`.
+   */
   readonly offset: number;
   readonly highWatermark: number;
 }
 
 export class FirstArrivals {
   readonly #offsets: Pick<LogOffsets, 'find'>;
-  /** By partition and time. From this round, and the one before. */
+  /**
+   * The look-up results of this round, by partition and time. `#earlier` has the previous round's.
+   */
   #known = new Map<string, Arrival>();
   #earlier: ReadonlyMap<string, Arrival> = new Map();
   #lookUps = 0;
@@ -47,7 +52,7 @@ export class FirstArrivals {
       try {
         arrival = { offset: await this.#offsets.find(topic, partition, fromMs), highWatermark };
       } catch (error) {
-        // The next round asks again.
+        // A failed look-up is not cached, so the next round asks again.
         if (error instanceof ApiError) return undefined;
         throw error;
       }

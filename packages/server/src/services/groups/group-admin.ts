@@ -19,7 +19,7 @@ import type { LogOffsets } from './log-offsets.ts';
 import { ResetPlanner, checkPlans, exactOffsets } from './reset-planner.ts';
 import type { Named, OffsetReset, ResetPartition } from './reset-planner.ts';
 
-/** Offsets in one call to the coordinator: it writes them as one batch. */
+/** Limit for the offsets in one call to the coordinator, which writes them as one batch. */
 const OFFSETS_PER_COMMIT = 2_000;
 
 export interface GroupAdminDeps {
@@ -76,7 +76,8 @@ export class GroupAdmin {
       await groups.callHere('describeShareGroup', { group });
     } catch (error) {
       const code = error instanceof ApiError ? error.code : undefined;
-      // It is no share group, or the cluster has none yet.
+      // These codes mean that the group is no share group, or that the cluster does not support
+      // share groups yet.
       if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
       return access.audited(
         caller,
@@ -88,7 +89,10 @@ export class GroupAdmin {
     return deleteShareGroup(caller, group);
   }
 
-  /** A topic without partitions stands for all of them. Named partitions need not exist any more. */
+  /**
+   * Deletes committed offsets of a group. A topic with an empty partition list stands for all its
+   * partitions. Named partitions need not exist any more.
+   */
   async deleteOffsets(
     caller: Caller,
     group: string,
@@ -179,7 +183,10 @@ export class GroupAdmin {
     for (const { topic } of topics) access.check(caller, operation, 'topic', topic);
   }
 
-  /** Undefined: there is no such group. */
+  /**
+   * Describes the group. For an unknown group it returns undefined if `isNewAllowed`, and rejects
+   * otherwise.
+   */
   async #describe(
     caller: Caller,
     group: string,

@@ -6,7 +6,7 @@ import { partitionName } from '@relevo/base/ids';
 import type { Counter, Logger, Metrics } from '@relevo/base/ports';
 import type { GroupStatus } from './group-status.ts';
 
-/** Partitions that a log line names. */
+/** Limit for the partitions that one warning in the log names. */
 const NAMED_MAX = 5;
 
 interface Gap {
@@ -20,7 +20,10 @@ interface Gap {
 export class GroupGaps {
   readonly #logger: Logger;
   readonly #missed: Counter;
-  /** By group, then by partition. A coordinator that has just taken over reports them again. */
+  /**
+   * The gaps that were reported already, by group and partition. They are in memory only, so a
+   * coordinator that has just taken over reports them again.
+   */
   #known: ReadonlyMap<string, ReadonlyMap<string, Gap>> = new Map();
 
   constructor({ logger, metrics }: { readonly logger: Logger; readonly metrics: Metrics }) {
@@ -31,7 +34,10 @@ export class GroupGaps {
     );
   }
 
-  /** `statuses`: of all groups that this broker coordinates. */
+  /**
+   * Reports records that were deleted unread. `statuses` must have all groups that this broker
+   * coordinates.
+   */
   review(statuses: readonly GroupStatus[]): void {
     const known = new Map<string, ReadonlyMap<string, Gap>>();
     for (const status of statuses) {
@@ -43,7 +49,10 @@ export class GroupGaps {
     this.#known = known;
   }
 
-  /** A gap that grows is counted, but logged only once. */
+  /**
+   * Counts and logs the records that a group has missed. The growth of a known gap is counted, but
+   * not logged again.
+   */
   #tell({ group, members }: GroupStatus, gaps: ReadonlyMap<string, Gap>): void {
     const fresh: Gap[] = [];
     let records = 0;

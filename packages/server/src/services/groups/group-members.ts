@@ -34,7 +34,8 @@ export class GroupMembers implements MemberRegistry {
       notify: (notice) => this.#members.get(keyOf(notice))?.notify(),
       lost: (partition) => {
         this.#close(partition, 'another broker coordinates the group now');
-        // The members may have had contact with others before this broker coordinates them again.
+        // Forget the disconnected members: they may reach another coordinator before this broker
+        // coordinates their groups again.
         for (const [key, away] of this.#away) {
           if (away.partition === partition) this.#away.delete(key);
         }
@@ -65,7 +66,11 @@ export class GroupMembers implements MemberRegistry {
     if (partition !== undefined) this.#partitions.set(stream, partition);
   }
 
-  /** Only members whose stream is open are renewed. So a late renewal cannot end the grace period of one that is gone. */
+  /**
+   * Renews the sessions of several members at once, in place of their heartbeats. Only members
+   * whose stream is open are renewed, so a late renewal cannot end the grace period of one that is
+   * gone.
+   */
   async renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
     checkCount('members', members.length, ENTRIES_PER_TURN);
     const { access, clock, timers, groups } = this.#deps;
@@ -87,7 +92,7 @@ export class GroupMembers implements MemberRegistry {
     });
     await new Promise<void>((resolve) => {
       const timer = timers.after(RENEWAL_WAIT_MS, resolve);
-      // After a refusal, each member gets the reason with its own heartbeat.
+      // Errors are ignored: a member that is not renewed gets the reason with its own heartbeat.
       void Promise.allSettled(calls).then(() => {
         timer.cancel();
         resolve();
@@ -113,7 +118,10 @@ export class GroupMembers implements MemberRegistry {
     if (this.isAway(stream, member)) this.#away.delete(keyOf(member));
   }
 
-  /** Undefined: all partitions. */
+  /**
+   * Closes the streams of the members whose groups are in this partition of `__consumer_offsets`,
+   * or all streams if `partition` is undefined.
+   */
   #close(partition: number | undefined, reason: string): void {
     for (const [stream, ofPartition] of [...this.#partitions]) {
       if (partition !== undefined && partition !== ofPartition) continue;

@@ -24,18 +24,24 @@ import { GroupGaps } from './group-gaps.ts';
 import type { GroupStatus, GroupStatuses, PartitionStatus } from './group-status.ts';
 import type { LagHistory } from './lag-history.ts';
 
-/** Partitions with series of their own. */
+/** Limit for the partitions that get metric series of their own, over all groups. */
 const PARTITIONS_MAX = 2_000;
 const STALLS_MAX = 100;
 /** Partitions of groups whose status is computed in one event-loop turn; a single group may have more. */
 const PARTITIONS_PER_TURN = 1_000;
-/** With thousands of groups the metrics are computed less often: the pause is this much longer than the work. */
+/**
+ * The pause between two computations of the metrics is at least this many times as long as the
+ * work. So with thousands of groups, they are computed less often.
+ */
 const PAUSE_FACTOR = 30;
-/** More time than this per partition was spent waiting for other brokers, which needs no pause. */
+/**
+ * The most time per partition that counts as work when the pause between rounds is computed. The
+ * rest was spent waiting for other brokers, which needs no pause.
+ */
 const WORK_PER_PARTITION_MS_MAX = 5;
-/** A key that is a label is cut to this many characters. */
+/** A record key that is used as a metric label is cut to this many characters. */
 const KEY_LENGTH_MAX = 64;
-/** From 10 ms to 5 min. */
+/** Histogram buckets for rebalance and wait times, in seconds: from 10 ms to 5 min. */
 const BUCKETS_S: readonly number[] = [0.01, 0.03, 0.1, 0.3, 1, 3, 5, 10, 30, 60, 300];
 
 export interface GroupMonitorDeps {
@@ -49,11 +55,14 @@ export interface GroupMonitorDeps {
 }
 
 export interface GroupMonitorOptions {
-  /** `metrics.groups.max`. */
+  /** Limit for the groups that get metric series of their own (`metrics.groups.max`). */
   readonly groupsMax: number;
-  /** `metrics.groups.interval.ms`. */
+  /** The shortest pause between two computations of the metrics (`metrics.groups.interval.ms`). */
   readonly intervalMs: number;
-  /** `metrics.record.keys`. */
+  /**
+   * Whether the key of the record at which a group is stalled becomes a label
+   * (`metrics.record.keys`).
+   */
   readonly showsKeys: boolean;
 }
 
@@ -130,7 +139,7 @@ export class GroupMonitor {
     let partitions = 0;
     for (const { group, type } of await groups.listHere()) {
       if (type === 'share') continue;
-      // It may have been deleted, or have moved to another broker.
+      // Since the listing, the group may have been deleted, or have moved to another broker.
       const found = await groups.callHere('describeGroup', { group }).catch(() => undefined);
       await nextTurn(timers);
       if (this.#isClosed) return;
@@ -212,7 +221,8 @@ export class GroupMonitor {
       metrics.measure(name, help, () => {
         const found: Measured[] = [];
         for (const { group, partitions } of this.#statuses.slice(0, this.#options.groupsMax)) {
-          // All partitions of a group, or none: a part of them would be misleading.
+          // Either all partitions of a group get series or none, because a subset would be
+          // misleading.
           if (found.length + partitions.length > PARTITIONS_MAX) continue;
           for (const partition of partitions) {
             const value = pick(partition);

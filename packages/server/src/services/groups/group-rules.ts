@@ -26,7 +26,9 @@ import type { Caller } from '../core/caller.ts';
 import type { Operation } from '../core/operations.ts';
 import { checkCount } from '../core/request-limits.ts';
 
-/** Other services make the remaining calls. */
+/**
+ * The calls to a group coordinator that clients can make. Other services make the excluded ones.
+ */
 export type ClientCall = Exclude<
   CallOfGroup,
   | 'copyOffsets'
@@ -43,9 +45,12 @@ export type Send<Kind extends ClientCall> = (
 
 interface Rule<Kind extends ClientCall> {
   readonly operation: Operation;
-  /** Whether the audit log records it. Default: no. */
+  /** Whether the audit log records the call. Default: no. */
   readonly isAdministrative?: true;
-  /** Default: the request is sent as it is. */
+  /**
+   * Applies the call's limits and topic rights, and sends it to the coordinator. Without this
+   * function, the request is sent as it is.
+   */
   readonly run?: (
     request: GroupCalls[Kind][0],
     rights: TopicRights,
@@ -112,7 +117,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
           if (partition >= 0 && partition < count) known.push(partition);
           else refusals.push({ topic, partition, code, message });
         }
-        // Without partitions, the call would be about all of them.
+        // A topic with no partition left is dropped, because an empty list would mean all.
         return known.length === 0 ? [] : [{ topic, partitions: known }];
       });
       return refusals.concat(await send({ group, topics }));
@@ -123,7 +128,8 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
     run: async (request, rights, send) => {
       const description = await send(request);
       const { group, type, members, partitions } = description;
-      // Classic members have their topics in bytes that only they need to understand.
+      // Assignments in classic groups are not checked: they are bytes that only the members need to
+      // understand.
       const assigned = type === 'consumer' ? members.flatMap((m) => m.owned.concat(m.target)) : [];
       if (assigned.every(rights.allows)) {
         return { ...description, partitions: partitions.filter(rights.allows) };
@@ -139,11 +145,11 @@ const UNKNOWN_PARTITION = {
   message: 'the partition does not exist',
 } as const;
 
-/** What `Access` says about the topics of one request. */
+/** The caller's rights on the topics of one request. */
 export class TopicRights {
   readonly actor: Actor;
   readonly allows: (named: Pick<TopicPartitions, 'topic'>) => boolean;
-  /** Undefined: it is allowed. */
+  /** Returns the authorization error for a topic, or undefined if the operation is allowed. */
   readonly refusal: (topic: string) => ApiError | undefined;
 
   constructor(access: Access, caller: Caller, operation: Operation) {
@@ -152,7 +158,7 @@ export class TopicRights {
     this.refusal = (topic) => access.refusal(caller, operation, 'topic', topic);
   }
 
-  /** Throws the first refusal. */
+  /** Throws the authorization error of the first topic on which the caller lacks the right. */
   check(topics: readonly string[] = []): void {
     for (const topic of topics) {
       const refusal = this.refusal(topic);
@@ -160,7 +166,7 @@ export class TopicRights {
     }
   }
 
-  /** By topic. */
+  /** Returns the authorization errors of the refused topics, by topic name. */
   refusals(named: readonly Pick<TopicPartitions, 'topic'>[]): ReadonlyMap<string, ApiError> {
     const refusals = new Map<string, ApiError>();
     for (const { topic } of named) {
@@ -171,7 +177,10 @@ export class TopicRights {
   }
 }
 
-/** Returns the offsets that were refused, here or by the coordinator. */
+/**
+ * Commits the offsets of the topics on which the caller has the right. Returns the offsets that
+ * were refused, here or by the coordinator.
+ */
 export async function commitAllowed<Commit extends CommitOffsets>(
   request: Commit,
   rights: TopicRights,

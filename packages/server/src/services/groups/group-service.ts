@@ -25,9 +25,15 @@ export interface GroupServiceDeps {
 }
 
 export class GroupService {
-  /** For protocols that name topics by id. It has all topics: tell a client only what a call has answered. */
+  /**
+   * Looks up topics, for protocols that name them by id. It ignores rights, so tell a client only
+   * about topics that an authorized call has returned.
+   */
   readonly catalog: TopicCatalog;
-  /** The same service, but its calls "here" go to another coordinator too, if their kind can. */
+  /**
+   * A variant of this service whose `callHere` and `fetchOffsetsHere` forward to the group's
+   * coordinator on another broker, for the kinds of calls that can be forwarded.
+   */
   readonly passingOn: GroupService;
   readonly #deps: GroupServiceDeps;
 
@@ -37,13 +43,13 @@ export class GroupService {
     this.passingOn = passesOn ? this : new GroupService(deps, true);
   }
 
-  /** Creates the topic with the state of all groups on first use. */
+  /** Finds the coordinator of a group. Creates `__consumer_offsets` on first use. */
   async locate(caller: Caller, group: string): Promise<LocatedCoordinator> {
     this.#deps.access.check(caller, 'findCoordinator', 'group', group);
     return this.#deps.groups.locate(group);
   }
 
-  /** On whichever broker coordinates the group. */
+  /** Authorizes a call, and runs it on whichever broker coordinates the group. */
   call<Kind extends ClientCall & PassedOnCall>(
     caller: Caller,
     kind: Kind,
@@ -52,7 +58,10 @@ export class GroupService {
     return this.callWith(caller, kind, request, (allowed) => this.#deps.groups.call(kind, allowed));
   }
 
-  /** Rejects with NOT_COORDINATOR if another broker coordinates the group. */
+  /**
+   * Authorizes a call, and runs it on this broker. Rejects with NOT_COORDINATOR if another broker
+   * coordinates the group.
+   */
   callHere<Kind extends ClientCall>(
     caller: Caller,
     kind: Kind,
@@ -62,13 +71,19 @@ export class GroupService {
     return this.callWith(caller, kind, request, (allowed) => this.#here(kind, allowed, options));
   }
 
-  /** Like the call `fetchOffsets` here, but a refused topic does not fail the others. */
+  /**
+   * Fetches committed offsets from this broker's coordinator. Unlike with `callHere`, a topic
+   * without the right does not fail the other topics.
+   */
   async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
     const rights = this.#rights(caller, 'fetchOffsets', request.group);
     return fetchAllowed(request, rights, (allowed) => this.#here('fetchOffsets', allowed));
   }
 
-  /** The groups of all coordinators, sorted by name. `states`: only groups in these; empty: all. */
+  /**
+   * Lists the groups of all coordinators, sorted by name. If `states` is not empty, only groups in
+   * these states are listed.
+   */
   async list(caller: Caller, states: readonly string[] = []): Promise<ListedGroups> {
     const { groups, missingBrokers } = await this.#deps.groups.list();
     const wanted = new Set(states.map((state) => state.toLowerCase()));
@@ -83,7 +98,10 @@ export class GroupService {
     return this.#visible(caller, await this.#deps.groups.listHere());
   }
 
-  /** `send` gets what the caller may ask, and takes it to the coordinator. */
+  /**
+   * Authorizes a call, and passes the allowed part of the request to `send`, which must deliver it
+   * to the coordinator.
+   */
   async callWith<Kind extends ClientCall>(
     caller: Caller,
     kind: Kind,
@@ -104,11 +122,14 @@ export class GroupService {
     const { groups } = this.#deps;
     if (this.passingOn !== this || !isPassedOn(kind))
       return groups.callHere(kind, request, options);
-    // Narrowing the kind does not narrow its request and response.
+    // The casts are needed because narrowing `kind` does not narrow the request and response types.
     return groups.call<PassedOnCall>(kind, request as never) as Promise<GroupCalls[Kind][1]>;
   }
 
-  /** Throws if the caller may not make this call for the group. */
+  /**
+   * Returns the caller's rights on topics for a call. Throws if the caller may not make this call
+   * for the group.
+   */
   #rights(caller: Caller, kind: ClientCall, group: string): TopicRights {
     const { access } = this.#deps;
     const { operation } = RULES[kind];

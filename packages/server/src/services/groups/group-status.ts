@@ -32,34 +32,43 @@ import type { LogOffsets } from './log-offsets.ts';
 
 /** The time of the first unread record is looked up for at most this many partitions in a round: it takes reading a batch. */
 const TIMES_MAX = 3_000;
-/** The same for the keys where groups are stalled, and the ids of the transactions that block them. */
+/**
+ * Limit for two kinds of look-ups: the keys of the records at which groups are stalled, and the ids
+ * of the transactions that block groups.
+ */
 const KEYS_MAX = 100;
-/** The time that a member may take to find the end of a partition that it has got. */
+/**
+ * The time that a member is given to find the log end of a newly assigned partition. Records that
+ * arrive later are ones that it must read.
+ */
 const START_MS = 2_000;
-/** Readers wait for short transactions all the time, so younger ones are not reported. */
+/**
+ * How long a transaction must be open before it is reported as blocking a group. Readers wait for
+ * shorter ones all the time.
+ */
 const BLOCKED_MS = 5_000;
 const UNASSIGNED = { memberId: undefined, assignedMs: 0, reason: '', committed: undefined };
 
 export interface PartitionStatus extends PartitionDescription {
-  /** Undefined: the leader did not answer. */
+  /** The start and end of the partition's log, or undefined if the leader did not answer. */
   readonly log: LogEnds | undefined;
   /** Records that the group has not read; undefined: nothing was committed, or the leader did not answer. */
   readonly lag: number | undefined;
-  /** Age of the first of them. */
+  /** The age of the first record that the group has not read. */
   readonly lagMs: number | undefined;
-  /** Set if only an upper bound of the unread records is known. */
+  /** An upper bound of the unread records. It is set only if their exact number is not known. */
   readonly maxLag: number | undefined;
   readonly stall: Stall | undefined;
   readonly blockedBy: BlockingTransaction | undefined;
 }
 
 interface BlockingTransaction extends BacklogTransaction {
-  /** Undefined: no coordinator names it. */
+  /** The id of the blocking transaction, or undefined if no coordinator lists its producer. */
   readonly transactionalId: string | undefined;
 }
 
 export interface Stall {
-  /** Since when, ms since 1970. */
+  /** When the stall began, in ms since 1970. */
   readonly sinceMs: number;
   /** The record that the group does not get past. */
   readonly offset: number;
@@ -93,35 +102,51 @@ interface Behind extends PartitionStatus {
 }
 
 interface Unread extends UnreadRecord {
-  /** When there was last nothing to read here. The end of a transaction reveals records that are already old. */
+  /**
+   * When there was last nothing to read at this position. A stall counts from then at the earliest,
+   * because the end of a transaction reveals records that are already old.
+   */
   readonly emptyAtMs: number;
 }
 
-/** Where groups continue, at the latest. Only for partitions that may have unread records. */
+/**
+ * The offset at which a group continues to read each partition, at the latest. Only partitions that
+ * may have unread records have an entry.
+ */
 type Positions = Map<Behind, ReadPosition>;
-/** By topic and partition; undefined: the leader did not answer. */
+/**
+ * The start and end offsets of logs, by topic and partition; undefined if the leader did not
+ * answer.
+ */
 type Ends = Map<string, Map<number, LogEnds | undefined>>;
 
 export class GroupStatuses {
   readonly #deps: GroupStatusesDeps;
   readonly #stallMs: number;
   readonly #arrivals: FirstArrivals;
-  /** From this round. */
+  /** The start and end offsets of logs that were fetched in this round of computing statuses. */
   #ends: Ends = new Map();
-  /** First unread records by position. From this round, and the one before. */
+  /** This round's first unread records, by position. `#earlierUnread` has the previous round's. */
   #unread = new Map<string, Unread>();
   #earlierUnread: ReadonlyMap<string, Unread> = new Map();
-  /** In this round. */
+  /**
+   * How many look-ups of a first unread record this round has needed. `TIMES_MAX` of them are made.
+   */
   #lookUps = 0;
 
-  /** `stallMs`: `group.stall.ms`. */
+  /**
+   * `stallMs` is the time without progress after which a partition is stalled (`group.stall.ms`).
+   */
   constructor(deps: GroupStatusesDeps, stallMs: number) {
     this.#deps = deps;
     this.#stallMs = stallMs;
     this.#arrivals = new FirstArrivals(deps.offsets);
   }
 
-  /** One status per description, in order. A round can take several calls, for some groups each. */
+  /**
+   * Returns one status per description, in order. Many groups can be split over several calls: a
+   * `continued` round shares the caches and look-up limits of the call before.
+   */
   async of(
     descriptions: readonly GroupDescription[],
     round: 'new' | 'continued' = 'new',
@@ -160,7 +185,10 @@ export class GroupStatuses {
     return this.#withKeys(statuses);
   }
 
-  /** A coordinator knows only the partitions with an owner or a commit, but the group has yet to read the others. */
+  /**
+   * Adds the missing partitions of the group's topics. A coordinator knows only those with an owner
+   * or a commit, but the group has yet to read the rest too.
+   */
   #withAllPartitions(description: GroupDescription): GroupDescription {
     const { topicsByName } = this.#deps.image();
     const topics = new Map<string, Map<number, PartitionDescription>>();
@@ -174,7 +202,10 @@ export class GroupStatuses {
     return { ...description, partitions };
   }
 
-  /** Many groups read the same topics: each partition is asked for once in a round. */
+  /**
+   * Fetches the start and end offsets of the groups' partitions. Many groups read the same topics,
+   * so each partition is asked for only once in a round.
+   */
   async #endsOf(descriptions: readonly GroupDescription[]): Promise<Ends> {
     const ends = this.#ends;
     const unknown = descriptions.flatMap(({ partitions }) =>
@@ -189,7 +220,10 @@ export class GroupStatuses {
     return ends;
   }
 
-  /** Without a committed offset, there is a position only if a member has had the partition for long. */
+  /**
+   * Finds where the groups continue to read. A partition without a committed offset gets a position
+   * only if a member has owned it for `group.stall.ms`.
+   */
   async #positionsOf(groups: readonly (readonly Behind[])[]): Promise<Positions> {
     const longAgoMs = this.#deps.clock.wallMs() - this.#stallMs;
     const positions: Positions = new Map();
@@ -198,7 +232,8 @@ export class GroupStatuses {
       for (const at of partitions) {
         const { topic, partition, log, lag, memberId, assignedMs } = at;
         if (log === undefined || lag === 0) continue;
-        // An older coordinator may not know since when.
+        // `assignedMs` is 0 if an older coordinator does not know when the member got the
+        // partition.
         const isLongOwned = memberId !== undefined && assignedMs > 0 && assignedMs <= longAgoMs;
         if (lag !== undefined) {
           positions.set(at, { topic, partition, offset: log.highWatermark - lag });
@@ -219,7 +254,7 @@ export class GroupStatuses {
     for (const [{ log }, next] of positions) {
       const name = positionName(next);
       const known = unread.get(name) ?? earlier.get(name);
-      // A record does not change, but where there was none, one may have arrived.
+      // A cached record stays valid, but where there was none, one may have arrived since.
       const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
       if (known !== undefined && isCurrent) unread.set(name, known);
       else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);
@@ -245,7 +280,8 @@ export class GroupStatuses {
     if (nowMs - open.sinceMs < Math.min(BLOCKED_MS, this.#stallMs)) return undefined;
     if (committed !== undefined) {
       if ((first?.emptyTo ?? committed.offset) < open.firstOffset) return undefined;
-      // A group that keeps moving beyond the start of the transaction reads uncommitted records.
+      // A group that keeps moving beyond the start of the transaction reads uncommitted records, so
+      // it is not blocked.
       const waitedMs = Math.min(lagMs, nowMs - committed.movedMs);
       if (committed.offset > open.firstOffset && waitedMs < this.#stallMs) return undefined;
     }
@@ -262,7 +298,7 @@ export class GroupStatuses {
       at.blockedBy &&= { ...at.blockedBy, transactionalId: ids.get(at.blockedBy.producerId) };
   }
 
-  /** Undefined: it is not stalled. */
+  /** Returns the time since which the partition is stalled, or undefined if it is not stalled. */
   #stalledSince(
     { committed, assignedMs }: Behind,
     owner: MemberDescription | undefined,
@@ -292,7 +328,7 @@ export class GroupStatuses {
       partitions: status.partitions.map((at) => {
         if (at.stall === undefined) return at;
         const first = found.get(positionName({ ...at, offset: at.stall.offset }));
-        // The committed offset itself may be a marker, or compacted away.
+        // Report the record's own offset: the committed offset may be a marker, or compacted away.
         const offset = first?.recordOffset ?? at.stall.offset;
         return { ...at, stall: { ...at.stall, offset, key: first?.key } };
       }),
@@ -300,7 +336,10 @@ export class GroupStatuses {
   }
 }
 
-/** Adds the age of the first unread record, and leaves out markers and aborted records if only they can be read. */
+/**
+ * Adds the age of the first unread record to a status. If only markers and aborted records can be
+ * read, they are taken out of the lag.
+ */
 function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number): void {
   if (emptyTo !== undefined && at.lag !== undefined) {
     at.lag = Math.max(0, (at.log?.highWatermark ?? 0) - emptyTo);
@@ -310,16 +349,19 @@ function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number)
   else if (timestampMs > 0) at.lagMs = Math.max(0, nowMs - timestampMs);
 }
 
-/** Field by field: this runs for each partition of each group, and a spread takes many times as long. */
+/**
+ * Computes a partition's lag from its committed offset and its log. Fields are copied one by one:
+ * this runs for each partition of each group, and a spread takes many times as long.
+ */
 function compare(
   { topic, partition, memberId, assignedMs, reason, committed }: PartitionDescription,
   log: LogEnds | undefined,
 ): Behind {
-  // What retention has deleted cannot be read any more.
+  // Records that retention has deleted cannot be read any more, so they are not part of the lag.
   const offsets =
     log && Math.max(0, log.highWatermark - Math.max(committed?.offset ?? 0, log.logStartOffset));
   const lag = committed && offsets;
-  // A client whose offset is before the start of the log may skip to the end.
+  // The lag is not exact for an offset before the start of the log: the client may skip to the end.
   const exactFrom = Math.max(log?.contiguousFrom ?? Infinity, log?.logStartOffset ?? 0);
   const isExact = lag === 0 || (committed?.offset ?? -1) >= exactFrom;
   const lagMs = lag === 0 ? 0 : undefined;

@@ -13,7 +13,7 @@ export class LagHistory {
     return this.#groups;
   }
 
-  /** Groups that are missing here are forgotten. */
+  /** Adds a point to the history of each group. Groups that are not in `statuses` are forgotten. */
   record(statuses: readonly GroupStatus[], timeMs: number): void {
     this.#groups = new Map(statuses.map((status) => [status.group, this.#next(status, timeMs)]));
   }
@@ -22,11 +22,12 @@ export class LagHistory {
     const before = this.#groups.get(group);
     const total = totalLag(partitions);
     const { lag, maxLag, lagMs, unavailablePartitions } = total;
-    // A leader that did not answer would look like progress in the history.
+    // No point is added if a leader did not answer: the missing lag would look like progress.
     if (before !== undefined && unavailablePartitions > 0)
       return { ...before, ...total, lagPerSecond: undefined, caughtUpInMs: undefined };
     const earlier = before?.history.slice(1 - POINTS_MAX) ?? [];
-    // The trend follows the bound, or else each first commit would look like growth.
+    // The trend follows the upper bound of the lag, or else each first commit would look like
+    // growth.
     const unread = maxLag ?? lag;
     const base = earlier.find((point) => point.timeMs >= timeMs - TREND_MS) ?? earlier.at(-1);
     const lagPerSecond =

@@ -10,7 +10,7 @@ import type { ReadEnd } from '@relevo/replicas/partition-io';
 import { LeaderOffsets } from '../relay/leader-offsets.ts';
 import type { LeaderOffsetsDeps } from '../relay/leader-offsets.ts';
 
-/** How long a partition may be without a leader that answers. */
+/** How long a look-up is retried while the partition has no leader that answers. */
 const RETRY_TIMEOUT_MS = 5_000;
 
 export const EARLIEST = -2;
@@ -32,8 +32,8 @@ export class LogOffsets {
   }
 
   /**
-   * `timestampMs`: EARLIEST, LATEST, or ms since 1970 for the first record at or after it (-1: there is none). Rejects
-   * with an ApiError.
+   * Returns the offset for `timestampMs`, which is EARLIEST, LATEST, or ms since 1970. A time gives
+   * the first record at or after it, or -1 if there is none. Rejects with an ApiError.
    */
   async find(
     name: string,

@@ -49,15 +49,21 @@ export interface StreamMember {
 }
 
 export interface MemberRegistry {
-  /** The first heartbeat has arrived. */
+  /** Registers the stream as the member's current one, when its first heartbeat has arrived. */
   joined(stream: MemberStream, member: StreamMember): void;
-  /** Counts as a heartbeat on the streams of these members. */
+  /** Renews the sessions of these members. That counts as a heartbeat on each member's stream. */
   renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers>;
   /** The stream has ended. `isAway`: the member has ended it, and the coordinator must hear of that. */
   ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
-  /** False: the member has come back, or this broker has not coordinated its group all the time. */
+  /**
+   * Whether the member that ended this stream is still disconnected. False if it has come back, or
+   * if this broker has not coordinated its group all the time.
+   */
   isAway(stream: MemberStream, member: StreamMember): boolean;
-  /** The coordinator has removed the member, or another one has to find out. */
+  /**
+   * Stops tracking a disconnected member: the coordinator has removed it, or a new coordinator has
+   * to notice its absence by itself.
+   */
   told(stream: MemberStream, member: StreamMember): void;
 }
 
@@ -68,7 +74,10 @@ export class MemberStream implements StreamEvents<MemberCall> {
   readonly #caller: Caller;
   readonly #client: Pick<ConsumerHeartbeat, 'caller' | 'actor'>;
   #member: StreamMember | undefined;
-  /** From the last answer; undefined: it is not in the group. */
+  /**
+   * The member epoch from the last heartbeat answer, or undefined if the member is not in the
+   * group.
+   */
   #epoch: number | undefined;
   #heardMs = 0;
   #inFlight = 0;
@@ -93,7 +102,10 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#registry = registry;
   }
 
-  /** The coordinator has a new assignment. The member is told after the answers that it waits for. */
+  /**
+   * Tells the member that the coordinator has a new assignment, once its pending requests are
+   * answered.
+   */
   notify(): void {
     this.#hasNotice = true;
     this.#tellNotice();
@@ -111,7 +123,10 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#stream.cancel(new RpcError('FAILED_PRECONDITION', message, { code: 'NOT_COORDINATOR' }));
   }
 
-  /** A renewal has arrived. False: it came over another connection, so it says nothing about this stream. */
+  /**
+   * Counts a session renewal as a sign of life. Returns false if the renewal came over another
+   * connection, and so says nothing about this stream.
+   */
   hear({ address }: Caller, nowMs: number): boolean {
     if (address !== this.#caller.address) return false;
     this.#heardMs = nowMs;
@@ -146,7 +161,10 @@ export class MemberStream implements StreamEvents<MemberCall> {
     if (this.#isGone) this.#tellGone();
   }
 
-  /** Once every request is answered: only then the member's epoch is known. */
+  /**
+   * Tells the coordinator that the member has disconnected. Does nothing until every request is
+   * answered, because only then is the member's epoch known.
+   */
   #tellGone(): void {
     const member = this.#member;
     if (this.#inFlight > 0 || member === undefined) return;
@@ -158,7 +176,8 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#deps.groups.callHere('memberDisconnected', request).then(
       (isStillThere) => this.#tellAgain(member, isStillThere),
       (error: unknown) => {
-        // If the coordinator has moved, the new one waits for the session timeout: so does the member.
+        // Retry unless the coordinator has moved. A new coordinator waits for the session timeout,
+        // and so does the member.
         const isLoading = error instanceof ApiError && error.code !== 'NOT_COORDINATOR';
         this.#tellAgain(member, isLoading);
       },
@@ -211,7 +230,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   #memberOf({ group, memberId }: StreamMember): StreamMember {
     const member = this.#member;
     if (member === undefined) {
-      // Before this stream takes the place of the member's previous one.
+      // Authorize before this stream takes the place of the member's previous one.
       this.#deps.access.check(this.#caller, 'joinGroup', 'group', group);
       this.#member = { group, memberId };
       this.#registry.joined(this, this.#member);

@@ -3,9 +3,9 @@
 export type ResetTarget =
   | { readonly kind: 'earliest' | 'latest' }
   | { readonly kind: 'offset'; readonly offset: number }
-  /** The first record at or after it, ms since 1970. */
+  /** Moves to the first record at or after this time, in ms since 1970. */
   | { readonly kind: 'time'; readonly timestampMs: number }
-  /** Relative to the committed offset; negative: back. */
+  /** Moves relative to the committed offset; a negative `by` moves back. */
   | { readonly kind: 'shift'; readonly by: number }
   | { readonly kind: 'exact'; readonly offsets: readonly ExactOffset[] };
 
@@ -21,17 +21,20 @@ export interface ExactOffset {
 export interface LogBounds {
   readonly earliest: number;
   readonly latest: number;
-  /** For the target `time`; -1: no record is that recent. */
+  /** For a reset to a time: the first offset at or after it, or -1 if no record is that recent. */
   readonly atTime: number;
 }
 
 export interface Planned {
   readonly after: number;
-  /** What the operator should know; empty: nothing. */
+  /** A remark for the operator, such as that the wanted offset is outside the log. May be empty. */
   readonly note: string;
 }
 
-/** `committed`: undefined if the group has no offset there. `exact`: for the target `exact`. */
+/**
+ * Computes the new offset of one partition. `committed` is undefined if the group has no offset
+ * there. `exact` is the partition's offset in a target of the kind `exact`.
+ */
 export function planReset(
   target: ResetTarget,
   committed: number | undefined,

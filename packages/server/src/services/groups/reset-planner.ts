@@ -17,23 +17,26 @@ export type Named = Pick<TopicPartitions, 'topic' | 'partitions'>;
 
 export interface OffsetReset {
   readonly group: string;
-  /** Empty: all topics for which the group has offsets. Without partitions: all of the topic. */
+  /**
+   * The topics to reset; an empty list means all for which the group has offsets. A topic with an
+   * empty partition list stands for all its partitions.
+   */
   readonly topics: readonly Named[];
   readonly to: ResetTarget;
-  /** Without it, nothing is changed. */
+  /** Whether to apply the reset. If false, it is only planned. */
   readonly execute: boolean;
 }
 
 export interface ResetPartition {
   readonly topic: string;
   readonly partition: number;
-  /** Undefined: nothing was committed. */
+  /** The committed offset before the reset, or undefined if there was none. */
   readonly before: number | undefined;
-  /** -1 with an error. */
+  /** The offset after the reset, or -1 if the partition has an error. */
   readonly after: number;
   /** NONE, or why the offset cannot be moved. */
   readonly error: ErrorCode;
-  /** Why, or what the operator should know; empty: nothing. */
+  /** The text of the error, or a remark for the operator. May be empty. */
   readonly message: string;
 }
 
@@ -51,7 +54,10 @@ export class ResetPlanner {
     this.#deps = deps;
   }
 
-  /** `present`: the offsets that the group has. Each partition of the plan has its own error. */
+  /**
+   * Plans the new offsets, given the group's `present` ones. Each partition of the plan has its own
+   * error.
+   */
   async plan(
     { topics, to }: Pick<OffsetReset, 'topics' | 'to'>,
     present: readonly PresentOffset[],

@@ -1,6 +1,7 @@
 /**
- * The recent traffic and events of the cluster, in the memory of each broker. Every broker has a stream from every
- * other one. Its first message fills the gap after a restart, and its end tells when the sender died.
+ * The recent traffic and events of the cluster, in the memory of each broker. Every broker has a
+ * stream from every other one. A stream's first message fills the gap after a restart, and its end
+ * tells when the sender died.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -30,18 +31,24 @@ export interface ActivityDeps extends Known, Pick<Ports, 'clock' | 'timers' | 'm
   readonly freshness: Pick<MetadataFreshness, 'isInformed'>;
 }
 
-/** It records nothing unless it runs as a component. */
+/**
+ * Keeps the cluster's recent traffic and events. It records nothing unless it is started as a
+ * component of the node.
+ */
 export class Activity implements Component {
   readonly name = 'traffic and events';
   readonly #deps: ActivityDeps;
   readonly #timeline: Timeline;
-  /** By broker and time. */
+  /** The recent traffic samples of all brokers, by broker and time. */
   readonly #samples = new Map<string, Sample>();
   readonly #open: BrokerStream<null, never, Report>;
   readonly #senders = new Map<BrokerId, MessageStream<never>>();
   readonly #receivers = new Set<MessageStream<Report>>();
   #timer: TimerHandle | undefined;
-  /** Changes before that are old ones, which the broker replays. */
+  /**
+   * Whether this broker had caught up with the metadata at the last check. Until then, changes are
+   * old ones that it replays, and make no events.
+   */
   #wasInformed = false;
 
   constructor(deps: ActivityDeps) {

@@ -15,7 +15,10 @@ import type { DecodedRecord } from '../stateless/record-codec.ts';
 import { ARITHMETIC, celMapOf, celValueOf, markJsonDivisions } from './cel-json.ts';
 import { Interrupted } from './scanner.ts';
 
-/** Well below the time after which other nodes miss this one. */
+/**
+ * How long a CEL expression may block the event loop. This is well below the time after which other
+ * nodes take this node for dead.
+ */
 const WATCHDOG_MS = 250;
 const MACRO_DEPTH_MAX = 2;
 const ADDITIONS_MAX = 8;
@@ -36,7 +39,10 @@ const VARIABLES: Readonly<Record<string, (record: DecodedRecord) => CelInput>> =
 };
 
 const UNKNOWN_NAME = `unknown name: use ${Object.keys(VARIABLES).join(', ')}`;
-/** `node:vm` is no sandbox here. It is only the one way to interrupt a function. */
+/**
+ * The script through which a function runs with a timeout. `node:vm` is no sandbox here, just the
+ * only way to interrupt a function.
+ */
 const CALL = new Script('work()');
 const CONTEXT = createContext();
 
@@ -52,7 +58,7 @@ export function compileCel(source: string): CelFilter {
     if (additionsIn(tree.expr, 0) > ADDITIONS_MAX)
       throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
     markJsonDivisions(tree.expr);
-    // The library would compile a pattern again for each record.
+    // `TopicPatterns` caches regular expressions, which the library would compile for each record.
     return plan(celEnv({ funcs: ARITHMETIC, re2: new TopicPatterns() }), tree);
   });
   const matches: CelFilter['matches'] = (record) => {
@@ -80,7 +86,10 @@ function guard<Result>(work: () => Result): Result {
   }
 }
 
-/** Throws if macros are too deep. */
+/**
+ * Counts the `+` operators in a syntax tree, including those that macros expand to. Throws if
+ * macros are nested too deeply.
+ */
 function additionsIn(node: unknown, depth: number): number {
   if (depth > MACRO_DEPTH_MAX)
     throw new RangeError(`nest or chain at most ${MACRO_DEPTH_MAX} macros such as exists and map`);

@@ -10,12 +10,15 @@ type Numeric = number | bigint;
 
 const { DOUBLE, DYN, INT, UINT } = CelScalar;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Unlike CEL's `_/_`, it keeps the fraction of two ints. */
+/**
+ * The operator for dividing JSON numbers. Unlike CEL's `_/_`, it keeps the fraction when it divides
+ * two ints.
+ */
 const JSON_DIVISION = '/';
 
-/** Text that is not JSON stays text. */
+/** Parses JSON into a CEL value. Text that is not JSON stays text. */
 export function celValueOf(text: string | null): CelInput {
-  // A failed parse is slow.
+  // Rule out text that cannot be JSON first, because a failed parse is slow.
   if (text === null || !/^\s*([[{"]|(-?[\d.eE+-]+|true|false)\s*$)/.test(text)) return text;
   let quoted: unknown;
   // Node.js 20 does not show a reviver the digits of a number, so they come from a second parse.
@@ -30,7 +33,10 @@ export function celValueOf(text: string | null): CelInput {
   }
 }
 
-/** `digits` gives the same value with its long integers as strings. */
+/**
+ * Converts parsed JSON to a CEL value without rounding large integers. `digits` returns the same
+ * JSON value with its long integers as strings.
+ */
 function converted(value: unknown, digits: () => unknown): CelInput {
   if (Number.isInteger(value) && !Number.isSafeInteger(value)) {
     const exact = digits();
@@ -40,11 +46,14 @@ function converted(value: unknown, digits: () => unknown): CelInput {
   const member = (inner: unknown, name: string | number): CelInput =>
     converted(inner, () => Reflect.get(Object(digits()), name));
   if (Array.isArray(value)) return value.map(member);
-  // The library misreads a plain object with a field such as `constructor`.
+  // Objects become maps: the library misreads a plain object with a field such as `constructor`.
   return celMapOf(Object.entries(value).map(([name, inner]) => [name, member(inner, name)]));
 }
 
-/** The library's own map denies that it has a key whose value is null. */
+/**
+ * Makes a CEL map with a corrected `has`: the library's own map denies that it has a key whose
+ * value is null.
+ */
 export function celMapOf(entries: readonly (readonly [string, CelInput])[]): CelInput {
   const map = new Map(entries);
   return Object.assign(celMap(map), { has: (key: string) => map.has(key) });
@@ -52,7 +61,7 @@ export function celMapOf(entries: readonly (readonly [string, CelInput])[]): Cel
 
 interface Operator {
   readonly rounded: (a: number, b: number) => number;
-  /** Undefined: the result is no integer. */
+  /** Computes the exact result for two integers, or undefined if the result is not an integer. */
   readonly exact: (a: bigint, b: bigint) => bigint | undefined;
 }
 
@@ -70,7 +79,10 @@ const OPERATORS: Readonly<Record<string, Operator>> = {
 };
 const TYPES = [DOUBLE, INT, UINT];
 
-/** These replace CEL's own overloads, except for two uints and for the division of two ints. */
+/**
+ * Arithmetic that accepts mixed number types. It replaces CEL's own overloads, except for two uints
+ * and for the division of two ints.
+ */
 export const ARITHMETIC: CelFunc[] = [
   celFunc('-_', [INT], INT, (a) => -a),
   ...Object.entries(OPERATORS).flatMap(([name, operator]) =>
@@ -88,7 +100,7 @@ const isExact = (value: Numeric): boolean =>
 
 function calculate({ rounded, exact }: Operator, a: Numeric, b: Numeric): Numeric {
   const result = isExact(a) && isExact(b) ? exact(BigInt(a), BigInt(b)) : undefined;
-  // Integers end where doubles do, which bounds the cost of multiplying them.
+  // Exact integers are limited to the range of doubles, which bounds the cost of multiplying them.
   if (result === undefined || !Number.isFinite(Number(result)))
     return rounded(Number(a), Number(b));
   const hasDouble = typeof a === 'number' || typeof b === 'number';

@@ -12,11 +12,17 @@ import type { Backlog, PositionsDeps } from './redrive-positions.ts';
 import type { Scanner } from './scanner.ts';
 
 const SCAN_MS = 1_000;
-/** A dead-letter topic without a leader must not hold up the list of queues. */
+/**
+ * Timeout for all counts of one call. A dead-letter topic without a leader must not hold up the
+ * list of queues.
+ */
 const ANSWER_MS = 2_000;
 const CONCURRENCY = 4;
 const TALLIES_MAX = 5_000;
-/** Compaction removes letters unnoticed, so a tally is made anew after this time. */
+/**
+ * How long a cached count is continued before it is made anew, because compaction removes dead
+ * letters unnoticed.
+ */
 const TALLY_MS = 300_000;
 
 export interface DeadLetterCount {
@@ -27,7 +33,10 @@ export interface DeadLetterCount {
 }
 
 interface Tally {
-  /** The tally holds while the start of the log and the position stay the same. */
+  /**
+   * The start of the scan and the redrive position, as text. The cached count is valid while they
+   * stay the same.
+   */
   readonly basis: string;
   readonly expiresMs: number;
   readonly to: number;
@@ -50,7 +59,7 @@ export class DeadLetterCounts {
     this.#deps = deps;
   }
 
-  /** Queues without a dead-letter topic are left out. */
+  /** Counts the waiting dead letters, by queue. Queues without a dead-letter topic are left out. */
   async of(
     caller: Caller,
     queues: readonly string[],

@@ -22,7 +22,10 @@ import type { Scan, Scanner } from './scanner.ts';
 
 const SCAN_MS = 1_500;
 const ERRORS_MAX = 500;
-/** More errors are counted than listed, so that a frequent one is found behind many rare ones. */
+/**
+ * Limit for the distinct errors that a summary counts. More errors are counted than listed, so that
+ * a frequent one is found behind many rare ones.
+ */
 const COUNTED_ERRORS_MAX = 10_000;
 const EXAMPLES_MAX = 5;
 const ERROR_LENGTH_MAX = 500;
@@ -37,7 +40,9 @@ interface ErrorSummary extends Pick<DeadLetter, 'group' | 'topic' | 'error'> {
   readonly examples: Omit<Place, 'topic'>[];
 }
 
-/** With its own place, not that of the original. */
+/**
+ * A dead letter whose topic, partition and offset are its own, not those of the original record.
+ */
 export type FoundLetter = Omit<DeadLetter, 'headers'>;
 
 interface SummaryRequest extends Pick<Selection, 'errorContains'> {
@@ -156,7 +161,7 @@ export class DeadLetters {
     const rest = await this.#each(unread, (letter, found) => {
       if (!isWaiting(letter, found) || (filter !== undefined && !matchesError(filter, letter)))
         return true;
-      // Views would keep their whole batches alive.
+      // The record is copied, because a view would keep its whole batch in memory.
       const record = copyOf({ ...found, headers: letter.headers });
       letters.push({ letter: { ...letter, headers: record.headers }, record });
       bytes += sizeOf(found);
@@ -227,7 +232,10 @@ export class DeadLetters {
     return ranges.map((range) => ({ ...range, topicId: topic.id, to: range.from, bytes: 0 }));
   }
 
-  /** Returns the first scan that has not reached its end. */
+  /**
+   * Calls `see` for each dead letter, until it returns false or the time is over. Returns the first
+   * scan that has not reached its end.
+   */
   async #each(
     scans: readonly Scan[],
     see: (letter: DeadLetter, record: ConsumedRecord) => boolean,

@@ -1,4 +1,7 @@
-/** What became of one record. It leaves out the groups, queues and topics that the caller may not see. */
+/**
+ * Finds out what became of one record in its transaction, groups, queues and dead-letter topics.
+ * Groups, queues and topics that the caller may not see are left out.
+ */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
@@ -28,7 +31,10 @@ export interface FateRequest {
 
 export interface Fate {
   readonly record: ConsumedRecord;
-  /** `unknown`: an earlier transaction is still open, and hides the outcome. */
+  /**
+   * The record's transaction, if it has one. The state is `unknown` if an earlier transaction is
+   * still open, and hides the outcome.
+   */
   readonly transaction:
     | {
         readonly state: 'open' | 'committed' | 'aborted' | 'unknown';
@@ -43,7 +49,7 @@ export interface Fate {
   }[];
   readonly queues: readonly (JobStatus & { readonly queue: string })[];
   readonly deadLetters: readonly FoundLetter[];
-  /** What could not be found out. */
+  /** Remarks for the user about what could not be found out. */
   readonly notes: readonly string[];
 }
 

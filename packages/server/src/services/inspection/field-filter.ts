@@ -9,7 +9,10 @@ import type { DecodedRecord } from '../stateless/record-codec.ts';
 const VALUES_MAX = 250_000;
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 
-/** A text says why the value could not be examined. */
+/**
+ * Whether a field of the record's JSON value equals the filter's text. If the value cannot be
+ * examined, returns a string that says why.
+ */
 export function hasField(
   { value, decoded }: DecodedRecord,
   field: NonNullable<Filter['field']>,
@@ -26,7 +29,10 @@ export function hasField(
   }
 }
 
-/** Each name in `path` ends with a dot, and may contain dots itself. Any item of an array may match. */
+/**
+ * Whether the JSON has the value `wanted` at `path`. Each name in `path` ends with a dot, and may
+ * contain dots itself. Any item of an array may match.
+ */
 function contains(node: Json, path: string, wanted: string): boolean {
   if (Array.isArray(node)) return node.some((item) => contains(item, path, wanted));
   if (isJsonObject(node))

@@ -1,6 +1,6 @@
 /**
- * Pages back through a topic. A log can only be read forwards, so each partition is read in windows that move towards its
- * start. A page takes the newest of the partitions' last records, again and again.
+ * Pages back through a topic. A log can only be read forwards, so each partition is read in windows
+ * that move towards its start. A page merges the partitions by timestamp, newest first.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
@@ -17,7 +17,10 @@ import type { Pages } from '../stateless/pages.ts';
 import { merged, skip, unavailable } from '../stateless/skipped.ts';
 import type { Scanner } from './scanner.ts';
 
-/** To cross a gap, a window may grow beyond `max`, as long as one read covers it. */
+/**
+ * The size, in offsets, of the windows in which a partition is read backwards. To cross a gap in
+ * the log, a window may grow beyond `max`, as long as one read covers it.
+ */
 const WINDOW_OFFSETS = { first: 8, max: 16_384 };
 const PARALLEL_READS = 16;
 const BUDGET_MS = 5_000;
@@ -26,7 +29,9 @@ const LATE_OFFSETS = 2_000;
 
 export interface NewestRequest {
   readonly topic: LiveTopic;
-  /** By partition: only records before this offset are read. It may be beyond the log. */
+  /**
+   * The offset before which records are read, by partition. It may be beyond the end of the log.
+   */
   readonly ends: ReadonlyMap<number, number>;
   readonly beforeMs: number | undefined;
   readonly limit: number;
@@ -47,7 +52,10 @@ export interface NewestRecordsDeps {
   readonly scanner: Scanner;
 }
 
-/** The offsets from `from` up to `end` are unread. `records` come after them, and are not on the page yet. */
+/**
+ * The state of reading one partition backwards. The offsets from `from` up to `end` are unread.
+ * `records` come after them, and are not on the page yet.
+ */
 interface Tail {
   readonly partition: number;
   readonly from: number;
@@ -185,7 +193,10 @@ export class NewestRecords {
 const needsRead = ({ records, from, end, hasFailed }: Tail): boolean =>
   records.length === 0 && from < end && !hasFailed;
 
-/** A tail that ran out of time may have the newest record, so it comes first and ends the page. */
+/**
+ * The timestamp by which partitions are merged. A partition whose read ran out of time may have the
+ * newest record, so it sorts first and ends the page.
+ */
 const timeOf = (tail: Tail): number =>
   tail.records.at(-1)?.timestampMs ?? (needsRead(tail) ? Infinity : -Infinity);
 
@@ -197,7 +208,10 @@ function putBack(tail: Tail): void {
   if (last !== undefined) tail.end = last.offset + 1;
 }
 
-/** Frees the tails whose turn cannot come, because the last records of the others fill a page. */
+/**
+ * Returns the partitions that can get onto this page. The rest drop their buffered records, because
+ * the last records of newer partitions already fill a page.
+ */
 function thoseThatFit(tails: Tail[]): Tail[] {
   let bytes = 0;
   const full = tails.sort(newestFirst).findIndex(({ records }) => {

@@ -1,4 +1,7 @@
-/** Collects what each broker knows only about itself. One that does not answer soon is left out. */
+/**
+ * Collects what each broker knows only about itself. A broker that does not answer soon is left
+ * out.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
@@ -29,7 +32,7 @@ export interface LogFigures {
   readonly startOffset: number;
   readonly endOffset: number;
   readonly isContiguous: boolean;
-  /** Undefined: the caller may not describe the cluster. */
+  /** The size of the log, or undefined if the caller may not describe the cluster. */
   readonly sizeBytes: number | undefined;
 }
 
@@ -71,7 +74,10 @@ export class Overview {
     return readOnlyTopic(this.#deps.image(), id)?.mirror || undefined;
   }
 
-  /** `topics` empty: all that the caller may see. */
+  /**
+   * Collects the offsets and sizes of logs from all brokers. An empty `topics` means all topics
+   * that the caller may see.
+   */
   async logs(caller: Caller, topics: readonly string[] = []): Promise<Logs> {
     const { access } = this.#deps;
     const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
@@ -101,7 +107,10 @@ export class Overview {
     return (await this.#disks(undefined)).answers;
   }
 
-  /** With the history for one `group`, or without it for all. The caller must see all topics of a group. */
+  /**
+   * Returns the lag of one `group` with its history, or of all groups without history. A group is
+   * left out unless the caller may describe it and all its topics.
+   */
   async lags(caller: Caller, group?: string): Promise<ReadonlyMap<string, GroupLag>> {
     const { access } = this.#deps;
     const all = [...(await this.#lags(group)).answers.values()].flat();
@@ -111,7 +120,7 @@ export class Overview {
     return new Map(all.filter(isVisible).map((lag) => [lag.group, lag]));
   }
 
-  /** `broker` undefined: those of the cluster. */
+  /** Describes the settings of any broker, or those of the cluster if `broker` is undefined. */
   async settings(
     caller: Caller,
     broker: number | undefined,
@@ -127,7 +136,10 @@ export class Overview {
     );
   }
 
-  /** For services: the offsets of all groups in a topic. */
+  /**
+   * Returns the committed offsets of all groups in a topic. For other services: no right is
+   * checked.
+   */
   async offsetsIn(
     topic: string,
   ): Promise<{ readonly offsets: readonly GroupOffset[]; readonly isComplete: boolean }> {
@@ -139,7 +151,8 @@ export class Overview {
     declared: Call<Request, Response>,
     handler: (request: Request) => Promise<Response>,
   ): AskAll<Request, Response> {
-    // A missed deadline can end the stream, which must not hit other calls.
+    // These calls get a stream (lane) of their own: a missed deadline can end the stream, which
+    // must not hit other calls.
     const call = this.#deps.brokerCalls.define(declared, handler, { lane: 'overview' });
     return async (request) => {
       const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);

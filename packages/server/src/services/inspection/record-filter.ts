@@ -13,13 +13,13 @@ const QUOTE_OR_ESCAPE = /"|\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;
 const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
 export interface Matcher extends Pick<Visitor, 'guard'> {
-  /** A text says why the expression has failed. */
+  /** Whether the record matches. If the filter fails on it, returns a string that says why. */
   readonly matches: (record: DecodedRecord) => boolean | string;
 }
 
 type Test = (bytes: Uint8Array | undefined) => boolean;
 
-/** Rejects with INVALID_REQUEST for a wrong expression. */
+/** Compiles a search filter. Rejects with INVALID_REQUEST for an invalid CEL expression. */
 export async function matcherOf(filter: Filter): Promise<Matcher> {
   const { key, header, text, ignoreCase, cel, sinceMs = -Infinity, beforeMs = Infinity } = filter;
   const expression =
@@ -94,7 +94,10 @@ function typedKeyContaining(text = ''): Test {
   return (bytes) => bytes !== undefined && guessTypedKey(bytes)?.text.includes(lower) === true;
 }
 
-/** The lower case of Σ depends on its place in a word, which a part of the word does not show. */
+/**
+ * Folds case for a substring search. Both lower-case forms of Σ become one, because the form
+ * depends on the place in a word, which a substring does not show.
+ */
 const folded = (text: string): string => text.toLowerCase().replaceAll('ς', 'σ');
 
 /** Resolves JSON's escapes between double quotes. The rest need not be JSON: it may have a schema id or a log prefix. */

@@ -14,7 +14,7 @@ export interface PositionsDeps {
   readonly pages: Pages;
 }
 
-/** The part of a partition that can have waiting letters. */
+/** The part of a dead-letter partition that can have letters not yet sent back or discarded. */
 export interface Backlog {
   readonly position: RedrivePosition;
   readonly scan: Scan;

@@ -1,4 +1,7 @@
-/** Chooses the dead letters of one partition for each step of a redrive, and settles them in its position. */
+/**
+ * Chooses the dead letters of one partition for each step of a redrive, and marks them as handled
+ * in the redrive's position.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
 import { matchesError } from '@relevo/client-core/work/redrive-position';
@@ -11,12 +14,18 @@ import { PAGE_BYTES } from '../stateless/pages.ts';
 import type { Backlog } from './redrive-positions.ts';
 import type { Scanner } from './scanner.ts';
 
-/** A longer stretch without chosen letters is skipped, not read. */
+/** A stretch of more than this many offsets without chosen dead letters is skipped, not read. */
 const GAP_MAX = 1_000;
-/** A few offsets take less room in a position than a filter. */
+/**
+ * Up to this many handled dead letters are stored in the redrive position by offset, because a few
+ * offsets take less room than the error filter that chose them.
+ */
 const OFFSET_MARKS_MAX = 4;
 
-/** Without one of the optional fields, all letters of the group are chosen. */
+/**
+ * Which dead letters a redrive chooses. If no optional field is set, all letters of the group are
+ * chosen.
+ */
 export interface Selection {
   readonly group: string;
   readonly errorId?: string | undefined;
@@ -24,7 +33,7 @@ export interface Selection {
   readonly letters?: readonly { readonly partition: number; readonly offset: number }[] | undefined;
 }
 
-/** The jobs, by the topic that they came from. */
+/** The jobs that one step of a redrive sends back, by the topic that they came from. */
 export type Step = ReadonlyMap<string, readonly PlainRecord[]>;
 
 export function errorFilterOf({
@@ -43,7 +52,10 @@ export class RedriveSteps {
   readonly #group: string;
   readonly #filter: ErrorFilter | undefined;
   readonly #offsets: readonly number[] | undefined;
-  /** The position's offset cannot pass the first letter that is left waiting. */
+  /**
+   * The offset of the first dead letter that was not chosen, and keeps waiting. The redrive
+   * position's offset cannot pass it.
+   */
   #firstLeft: number | undefined;
 
   constructor(backlog: Backlog, selection: Selection) {
@@ -92,7 +104,8 @@ export class RedriveSteps {
     };
     if (this.#firstLeft !== undefined) scan.to = this.#nextCandidate(scan.to);
     await scanner.scan(scan, { untilMs, visit });
-    // A filter also tells the next request where to continue.
+    // An unfinished scan stores its filter even for few letters, because that also tells the next
+    // request where to continue.
     if (filter !== undefined && (taken.length > OFFSET_MARKS_MAX || !this.isDone))
       position.settleMatching(filter, scan.to);
     else position.settleOffsets(taken);

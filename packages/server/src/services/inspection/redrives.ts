@@ -35,7 +35,7 @@ import type { Selection, Step } from './redrive-steps.ts';
 import type { Scanner } from './scanner.ts';
 
 const STEP_RECORDS = 500;
-/** A request begins no further step after this time. */
+/** A redrive request begins no further transaction after it has run for this long. */
 const REQUEST_MS = 5_000;
 const TRANSACTION_MS = 30_000;
 
@@ -66,7 +66,7 @@ export interface RedrivesDeps extends RetryDeps {
 
 export class Redrives {
   readonly #deps: RedrivesDeps;
-  /** The last request for each transactional id. */
+  /** The outcome of the latest redrive for each transactional id. The next redrive waits for it. */
   readonly #latest = new Map<string, Promise<unknown>>();
   readonly #commitPosition: (commit: CommitInTransaction) => Promise<readonly OffsetRefusal[]>;
 
@@ -102,7 +102,10 @@ export class Redrives {
     );
   }
 
-  /** Requests to one broker wait for each other, so that retrying several jobs at once fences none. */
+  /**
+   * Runs this broker's redrives with the same transactional id one after the other, so that
+   * concurrent retries of several jobs do not fence each other.
+   */
   async #inTurn(id: string, work: () => Promise<Redriven>): Promise<Redriven> {
     const { clock } = this.#deps;
     const untilMs = clock.monotonicMs() + TRANSACTION_MS;
@@ -140,7 +143,7 @@ export class Redrives {
     };
     const redriven = await this.#steps(topic, request, async (step, { scan, position }) => {
       try {
-        // The position goes first, so that no job is written if it is too large.
+        // The position is committed first, so that no job is written if the position is too large.
         const offsets = [
           { topic: topic.name, partition: scan.partition, leaderEpoch: -1, ...position.toCommit() },
         ];
@@ -157,18 +160,21 @@ export class Redrives {
           for (const [name, records] of step)
             await this.#write(caller, { ...producer, transactionalId }, name, records);
       } catch (error) {
-        // If that fails too, the timeout aborts it.
+        // If the abort fails too, the transaction's timeout aborts it.
         await Promise.allSettled([end('abort')]);
         throw error;
       }
       await end('commit');
     });
-    // Waits for the last marker, so that the next summary is right.
+    // Reading the positions waits for the last commit marker, so that the next summary is right.
     await this.#backlogs(topic, request);
     return redriven;
   }
 
-  /** Stops at the present ends, so jobs that fail again wait for the next redrive. */
+  /**
+   * Runs the steps of a redrive; without `write`, it only counts. It stops at the present ends of
+   * the dead-letter partitions, so jobs that fail again wait for the next redrive.
+   */
   async #steps(
     topic: LiveTopic,
     request: Redrive,
@@ -186,7 +192,7 @@ export class Redrives {
         const { hasMarks } = backlog.position;
         const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
         const step = await steps.next(scanner, { limit, untilMs });
-        // A mistyped group must not get a position.
+        // A scan that has found nothing is not committed: a mistyped group must not get a position.
         if (step.size > 0 || !steps.isDone || hasMarks) await write?.(step, backlog);
         for (const [name, { length }] of step) {
           counts.set(name, (counts.get(name) ?? 0) + length);

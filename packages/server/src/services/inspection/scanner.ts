@@ -1,4 +1,7 @@
-/** Goes through the committed records of a partition in short slices. All scans of a broker share one part of its time. */
+/**
+ * Goes through the committed records of a partition in short slices. All scans of a broker together
+ * get a limited share of its time.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -25,22 +28,31 @@ const SCANS_MAX = 32;
 
 export interface Scan extends PartitionAddress {
   readonly end: number;
-  /** The next offset, and how many bytes were read. The scan updates both, so they also hold after an error. */
+  /**
+   * `to` is the next offset to read, and `bytes` counts the bytes read. The scan updates both as it
+   * goes, so they are also valid after an error.
+   */
   to: number;
   bytes: number;
 }
 
 export interface Visitor {
-  /** Monotonic. The first slice runs anyway, so that every call gets further. */
+  /**
+   * The deadline of the scan, on the monotonic clock. The first time slice runs anyway, so that
+   * every call makes progress.
+   */
   readonly untilMs: number;
-  /** False: stop after this record. */
+  /** Called for each record. Returns false to stop the scan after this record. */
   readonly visit: (record: ConsumedRecord) => boolean;
   readonly onSkipped?: (parts: readonly Skipped[]) => void;
-  /** Converts the first of these records, at least one, for `visit`. It runs outside the guard. */
+  /**
+   * Converts records for `visit`: as many from the start as `budgetMs` allows, and at least one. It
+   * runs outside `guard`.
+   */
   readonly prepare?:
     | ((records: readonly ConsumedRecord[], budgetMs: number) => Promise<readonly ConsumedRecord[]>)
     | undefined;
-  /** Runs each slice. */
+  /** Wraps each time slice of `visit` calls, so that it can interrupt one that takes too long. */
   readonly guard?: ((slice: () => void) => void) | undefined;
 }
 
@@ -51,7 +63,10 @@ interface Decoded {
   readonly skipped: readonly Skipped[];
 }
 
-/** A guard has ended a slice somewhere in the middle, so its results are void. */
+/**
+ * Thrown when a visitor's `guard` has interrupted a time slice of a scan, whose results are then
+ * void.
+ */
 export class Interrupted extends ApiError {}
 
 export interface ScannerDeps extends BatchDecoderDeps {
@@ -72,7 +87,10 @@ export class Scanner {
     this.#decoder = new BatchDecoder(deps);
   }
 
-  /** False: the visitor has had enough, or its time is over. */
+  /**
+   * Visits the records from `scan.to` up to `scan.end`. Returns false if the visitor has stopped
+   * the scan, or its time is over.
+   */
   async scan(scan: Scan, visitor: Visitor): Promise<boolean> {
     if (this.#scans >= SCANS_MAX)
       throw new ApiError(
@@ -88,7 +106,7 @@ export class Scanner {
     }
   }
 
-  /** At least the batch with this offset, if there is one. */
+  /** Fetches from the partition's leader: at least the batch with this offset, if there is one. */
   async read(
     { topicId, partition }: PartitionAddress,
     offset: number,
@@ -108,7 +126,10 @@ export class Scanner {
       : { topicId, partition, kind: 'records', batches: new Uint8Array(), aborted: [] };
   }
 
-  /** Reads on from `scan.to`, without waiting for a turn. The records may go beyond the scan's end. */
+  /**
+   * Reads and decodes the next batches from `scan.to`, without the throttling of `inTurn`. The
+   * records may go beyond the scan's end.
+   */
   async next(scan: Scan): Promise<Decoded> {
     const fetched = await this.read(scan, scan.to, 'stable', READ_BYTES);
     scan.bytes += fetched.batches.length;
@@ -120,7 +141,10 @@ export class Scanner {
     );
   }
 
-  /** Names what is skipped before `end`. Rejects if the first batch is damaged. */
+  /**
+   * Decodes the records from the offset `from` on, and lists the aborted ranges before `end` as
+   * skipped. Rejects if the first batch is damaged.
+   */
   async decode(fetched: FetchedBatches, from: number, end: number = Infinity): Promise<Decoded> {
     const { batches, damage } = await this.#decoder.decode(fetched, from);
     if (batches.length === 0 && damage !== undefined)
@@ -187,7 +211,10 @@ export class Scanner {
     return shouldContinue;
   }
 
-  /** Counts `work` towards the time for scans. */
+  /**
+   * Throttles scans: runs `work` after the pause that is due, and adds a pause in proportion to the
+   * time that it took.
+   */
   async inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
     const { clock, timers, produces } = this.#deps;
     await sleepOrYield(timers, this.#readyMs - clock.monotonicMs());
@@ -197,7 +224,7 @@ export class Scanner {
     } finally {
       const nowMs = clock.monotonicMs();
       const factor = PAUSE_FACTOR[nowMs - produces.lastArrivalMs < BUSY_MS ? 'busy' : 'idle'];
-      // Anything much longer than a slice has mostly waited.
+      // The counted time is capped: work that took much longer than a slice has mostly waited.
       this.#readyMs =
         Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, 10 * SLICE_MS);
     }

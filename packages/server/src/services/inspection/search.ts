@@ -1,4 +1,7 @@
-/** Searches a topic at the leaders of its partitions, within a budget. The caller keeps what is covered, and goes on from there. */
+/**
+ * Searches a topic at the leaders of its partitions, within a time budget. The caller remembers the
+ * searched offset ranges, and goes on from there.
+ */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
@@ -31,7 +34,7 @@ import { matcherOf } from './record-filter.ts';
 import { Interrupted } from './scanner.ts';
 import type { Scanner, Visitor } from './scanner.ts';
 
-/** How long a leader may take beyond the budget. */
+/** How long a leader may take to answer, beyond the time budget of the search. */
 const ANSWER_MS = 10_000;
 const ATTEMPTS_MAX = 4;
 
@@ -52,7 +55,8 @@ export class Search {
   constructor(deps: SearchDeps) {
     this.#deps = deps;
     const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
-    // Older brokers call this name. Their own filters miss records, so their logs are fetched and searched here.
+    // Older brokers still send this call. Their own filters miss records, so their logs are fetched
+    // and searched here.
     deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
     const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>
@@ -100,7 +104,8 @@ export class Search {
         covered.map((range) => [range.partition, range] as const),
       ),
     );
-    // Each leader may have used the whole limit. The next request finds the rest again.
+    // Each leader may have used the whole limit, so matches can be left over. A partition's
+    // searched range ends at the first of them, and the next request finds them again.
     const firstLeft = new Map(
       matches
         .slice(records.length)
@@ -125,7 +130,10 @@ export class Search {
     };
   }
 
-  /** The partition of a key comes first, but is only a guess: clients hash in different ways. */
+  /**
+   * Groups the unsearched ranges by leader. In a search for a key, its partition comes first, but
+   * that is only a guess: clients hash in different ways.
+   */
   #byLeader(
     topic: LiveTopic,
     { covered, filter: { key } }: SearchRequest,
@@ -145,7 +153,10 @@ export class Search {
     return byLeader;
   }
 
-  /** A stalled machine looks like a slow expression, but not each time. */
+  /**
+   * Searches on this broker, and retries if the CEL watchdog interrupts the search. A stalled
+   * machine looks like a slow expression, but not on every attempt.
+   */
   #attempt(request: LeaderSearch, attempt = 1): Promise<Found> {
     return this.#here(request).catch((error: unknown) => {
       if (!(error instanceof Interrupted) || attempt === ATTEMPTS_MAX) throw error;
@@ -172,7 +183,7 @@ export class Search {
         found.decodeError = `partition ${record.partition}, offset ${record.offset}: ${error}`;
       if (verdict === true) {
         const { decoded: _, ...stored } = record;
-        // A view would keep the whole read alive.
+        // The record is copied, because a view would keep the whole read buffer in memory.
         found.records.push(copyOf(stored));
         bytes += sizeOf(record) + jsonBytesOf(record);
       } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
@@ -186,7 +197,7 @@ export class Search {
         .catch(async (error: unknown) => {
           if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
           scan.error = messageOf(error);
-          // Retention was faster.
+          // Retention has deleted the next records of the scan: skip to the start of the log.
           if (error.code === 'OFFSET_OUT_OF_RANGE') {
             const start = Math.min(scan.end, await offsets.find(topic, range.partition, EARLIEST));
             onSkipped(skip('deleted', range.partition, scan.to, start));
@@ -202,7 +213,10 @@ export class Search {
   }
 }
 
-/** A binary integer or UUID may begin like a schema id, and the filters understand it anyway. */
+/**
+ * Returns a record's schema decoding error. That of a key is ignored if the key is a binary integer
+ * or UUID: it may begin like a schema id, and the filters understand it anyway.
+ */
 const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
   decoded?.value?.error ??
   (key && decoded?.key?.error && !guessTypedKey(key) ? decoded.key.error : undefined);

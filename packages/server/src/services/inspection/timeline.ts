@@ -64,7 +64,7 @@ export class Timeline {
   readonly #wallMs: () => number;
   readonly #departures = new Map<number, ClusterEvent>();
   #events: ClusterEvent[] = [];
-  /** Nothing from before is known. */
+  /** The time at which this timeline begins. Only older events are adopted from other brokers. */
   #sinceMs: number;
 
   constructor(wallMs: () => number) {
@@ -76,7 +76,10 @@ export class Timeline {
     return this.#events.toSorted((a, b) => a.timeMs - b.timeMs);
   }
 
-  /** Takes over what another broker has seen earlier. Brokers see one event at slightly different times. */
+  /**
+   * Adds another broker's events from before this timeline began. A margin avoids duplicates,
+   * because brokers see one event at slightly different times.
+   */
   adopt(events: readonly ClusterEvent[]): void {
     const earlier = events.filter(({ kind, timeMs }) => kind in WORDS && timeMs < this.#sinceMs);
     if (earlier[0] !== undefined) this.#sinceMs = earlier[0].timeMs - TOGETHER_MS;

@@ -33,7 +33,10 @@ export class TopicConsumers {
     this.#deps = deps;
   }
 
-  /** The caller needs no right on the other topics of a group, because nothing about them is told. */
+  /**
+   * Lists the groups and queues that read a topic, with their lag. The caller needs no right on the
+   * other topics of a group, because nothing about them is told.
+   */
   async list(
     caller: Caller,
     topic: string,
@@ -87,7 +90,7 @@ export class TopicConsumers {
         (at) => at.topic === topic,
       );
     const read = (await queues.offsets(CLUSTER, group)).find((at) => at.topic === topic);
-    // A queue counts the offsets that it has not reached, and these may hold no job.
+    // A queue's lag is an upper bound: it counts offsets not reached yet, which may hold no job.
     return read?.partitions.map(({ lag }) => (lag < 0 ? {} : { lag, maxLag: lag })) ?? [];
   }
 

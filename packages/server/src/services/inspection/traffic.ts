@@ -34,7 +34,10 @@ export function trafficMeter({ clock, metrics }: Pick<Ports, 'clock' | 'metrics'
   };
 }
 
-/** Interpolates within a cumulative bucket, as Prometheus does. */
+/**
+ * Estimates a quantile from cumulative histogram buckets. It interpolates within a bucket, as
+ * Prometheus does.
+ */
 function quantileMs(buckets: readonly Measured[], part: number): number | undefined {
   const rank = part * (buckets.at(-1)?.value ?? 0);
   if (rank === 0) return undefined;

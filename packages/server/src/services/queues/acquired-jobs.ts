@@ -15,7 +15,7 @@ import { plainRecord } from '../relay/decoded-batches.ts';
 import { receiveAdvice } from '../core/request-limits.ts';
 import { JOBS_BYTES_AIM } from './queue-stream.ts';
 
-/** Leaves room for the rest of a message. */
+/** The largest job that fits into a message of this size, with room for the rest of the message. */
 const jobBytesIn = (messageBytes: number): number =>
   Math.max(messageBytes - 2 * JOBS_BYTES_AIM, messageBytes / 2);
 const JOB_BYTES_MAX = jobBytesIn(RPC_MESSAGE_BYTES_MAX);
@@ -28,11 +28,16 @@ export interface DecodedJobs {
   readonly bytes: number;
   /** What to do with the acquired records that are not in `runs`. */
   readonly rest: readonly Acknowledgement[];
-  /** The next job is too large for this worker, but not for others. */
+  /**
+   * Set if decoding stopped at a job that is too large for this worker, but not for other workers.
+   */
   readonly tooLarge?: ApiError;
 }
 
-/** Stops when the jobs have `bytesMax`, because compressed records can be much larger than their batch. */
+/**
+ * Decodes acquired batches into jobs. Stops when the jobs have `bytesMax`, because compressed
+ * records can be much larger than their batch.
+ */
 export async function decodeJobs(
   { at: { partition }, batches, ranges }: AcquiredRecords,
   { bytesMax, receiveBytesMax }: { readonly bytesMax: number; readonly receiveBytesMax: number },
@@ -43,7 +48,10 @@ export async function decodeJobs(
   let index = 0;
   /** The next acquired offset, which is in `ranges[index]`. */
   let next = ranges[0]?.firstOffset ?? Infinity;
-  /** `action` is for the next record. All later ones are given back. */
+  /**
+   * Ends the decoding. The next record is acknowledged with `action`, and all later ones are given
+   * back.
+   */
   const stop = (action: AcknowledgeAction = { type: 'giveBack' }): DecodedJobs => {
     const rest: Acknowledgement[] =
       next === Infinity ? [] : [{ ...action, firstOffset: next, lastOffset: next }];

@@ -7,7 +7,10 @@ import type { Reservation, MemoryPool } from '../core/memory-pool.ts';
 import { giveBack } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
-/** See `ShareIo.acquire`. The jobs are counted in `reservation`, which the caller releases. */
+/**
+ * Like `ShareIo.acquire`, but within the memory of `pool`. The jobs are counted in `reservation`,
+ * which the caller releases.
+ */
 export function acquireWithin(
   {
     source,

@@ -5,7 +5,10 @@ import type { ShareMember } from '../../peers/calls/queues.ts';
 import { SILENCE_MS } from '../groups/member-stream.ts';
 import type { QueueCall, WorkerDeps } from './queue-stream.ts';
 
-/** Holders without a stream. The jobs of further ones come again when their locks expire. */
+/**
+ * Limit for the disconnected lock holders that are remembered. The jobs of further holders are
+ * delivered again when their locks expire.
+ */
 const AWAY_MAX = 20_000;
 
 type Call = Pick<QueueCall<never>, 'fail'>;
@@ -21,7 +24,10 @@ export class Holders {
     this.#deps = deps;
   }
 
-  /** Ends the holder's earlier call. Throws INVALID_RECORD_STATE if it is too late to resume. */
+  /**
+   * Attaches a stream to a lock holder, and ends the holder's earlier stream. Throws
+   * INVALID_RECORD_STATE if it is too late to resume.
+   */
   connect(holder: ShareMember, call: Call, resumes: boolean): void {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
@@ -40,14 +46,18 @@ export class Holders {
     );
   }
 
-  /** `silentMs`: the time since the worker's last message. */
+  /**
+   * Starts the grace period after which the holder's jobs are released. `silentMs` is the time
+   * since the worker's last message.
+   */
   disconnect(holder: ShareMember, call: Call, silentMs: number): void {
     const key = keyOf(holder);
     if (this.#connected.get(key) !== call) return;
     this.#connected.delete(key);
     if (this.#away.size >= AWAY_MAX) return;
     const { queueSettings, timers } = this.#deps;
-    // After a long silence the transport may have closed the connection of a worker that is only busy. It keeps its locks.
+    // After a long silence the transport may have closed the connection of a worker that is only
+    // busy. Such a worker keeps its locks for their full duration.
     const lockMs = silentMs < SILENCE_MS ? 0 : queueSettings.of(holder.group).recordLockDurationMs;
     this.#away.set(
       key,

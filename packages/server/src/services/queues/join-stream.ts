@@ -1,11 +1,14 @@
-/** A worker that asks the leaders itself is a member of its group while this stream is open. */
+/**
+ * The membership stream of a worker that gets its jobs directly from the leaders. The worker is a
+ * member of its group while this stream is open.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 
-/** The answer is repeated this often, so that the worker notices a frozen broker. */
+/** The answer to a join is repeated this often, so that the worker notices a frozen broker. */
 const REPEAT_MS = 1_000;
 
 export interface JoinRequest {
@@ -14,7 +17,7 @@ export interface JoinRequest {
 }
 
 export interface Joined {
-  /** The metadata with this index has the settings of the subscription. */
+  /** An index of the metadata log at which the subscription's settings are stored. */
   readonly metadataIndex: number;
 }
 

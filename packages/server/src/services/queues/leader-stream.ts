@@ -24,7 +24,7 @@ import type { FeedOwner } from './topic-feed.ts';
 
 /** The worker's clock is assumed to run at least this fast, compared with this broker's. */
 const CLOCK_RATE_MIN = 0.99;
-/** Later times might not fit into an answer. */
+/** Limit for the clock value that a worker sends. Larger values might not fit into an answer. */
 const CLOCK_MAX_MS = 2 ** 50;
 
 export class LeaderStream implements QueueStream<LeaderWorkRequest> {
@@ -34,15 +34,20 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   #holder: ShareMember | undefined;
   #feeds: readonly TopicFeed[] = [];
   #state: 'working' | 'stopping' | 'ended' = 'working';
-  /** When the last request arrived, and what the worker's clock showed then at least. */
+  /**
+   * When the last request arrived. `#workerMs` is a lower bound of the worker's clock at that time.
+   */
   #heardMs = 0;
   #workerMs = -Infinity;
-  /** The clock in the last message. The worker keeps its jobs for most of the grace period from then. */
+  /**
+   * The time on the worker's clock that the last message to it carried. The worker keeps its jobs
+   * for most of the grace period from then.
+   */
   #vouchedMs = 0;
   #unanswered = 0;
   #isBlocked = false;
   #isPaused = false;
-  /** The next message; undefined: none is due. */
+  /** The content collected for the next message to the worker, or undefined if none is due. */
   #outbox: Outbox | undefined;
 
   constructor(call: QueueCall<LeaderWorkResponse>, holders: Holders, deps: WorkerDeps) {
@@ -97,7 +102,10 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#reviewFeeds();
   }
 
-  /** A reset can look like this, so only `leave` releases the jobs at once. */
+  /**
+   * Does nothing when the worker ends its side of the stream. A connection reset can look the same,
+   * so only a `leave` message releases the jobs at once.
+   */
   finish(): Promise<void> {
     return Promise.resolve();
   }
@@ -173,7 +181,8 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       this.#unanswered--;
       this.#next().outcomes.push(outcomeOf(id, refusal));
     };
-    // The holder's name is the client's choice, so it may hold jobs of topics that this stream does not name.
+    // Each acknowledgement is authorized. The holder's name is the client's choice, so it may hold
+    // jobs of topics that this stream does not name.
     const action =
       this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
       checkedAction(range.action);
@@ -187,7 +196,10 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     }
   }
 
-  /** The worker has missed its heartbeats. It may be frozen or cut off, so new jobs go to others. */
+  /**
+   * Whether the worker has missed its heartbeats. It may be frozen or cut off, so new jobs go to
+   * other workers.
+   */
   get #isSilent(): boolean {
     return this.#deps.clock.monotonicMs() - this.#heardMs > this.#holders.graceMs / 2;
   }
@@ -198,7 +210,7 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     );
   }
 
-  /** The message that is sent at the end of this turn. */
+  /** Returns the message being collected, which is sent at the end of this event-loop turn. */
   #next(): Outbox {
     if (this.#outbox === undefined) {
       this.#outbox = { jobs: [], bytes: 0, drained: new Set(), outcomes: [], warning: '' };
@@ -212,7 +224,8 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#outbox = undefined;
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
     const settings = this.#deps.queueSettings.of(this.#holder.group);
-    // If another broker may lead already, the worker must stop before that one hands out its keys.
+    // With order per key, the worker's time is extended only under a lease. If another broker may
+    // lead already, the worker must stop before that broker hands out the same keys.
     if (settings.ordering !== 'key' || this.#deps.partitions.hasLease())
       this.#vouchedMs = this.#workerClockMs();
     const hasRoom = this.#call.stream.send({
@@ -252,7 +265,10 @@ interface Outbox {
   warning: string;
 }
 
-/** Bytes are copied, because a view would keep the whole message in memory. */
+/**
+ * Converts a worker's action on a job into an acknowledgement for the share partition. Bytes are
+ * copied, because a view would keep the whole message in memory.
+ */
 export function shareAction(action: JobAction): AcknowledgeAction {
   switch (action.case) {
     case 'accept': {

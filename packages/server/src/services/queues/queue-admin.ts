@@ -37,7 +37,7 @@ import {
 import type { QueueSettings } from './queue-settings.ts';
 
 const PEEK_MAX = 1_000;
-/** For a partition that the group has not read, or that does not exist. */
+/** The values reported for a partition that the group has not read, or that does not exist. */
 const NO_STATE = { startOffset: -1, leaderEpoch: -1, lag: -1 };
 const UNKNOWN_TOPIC: Refusal = {
   code: 'UNKNOWN_TOPIC_OR_PARTITION',
@@ -61,7 +61,9 @@ export interface QueueDescription extends ShareGroupDescription {
   readonly partitions: readonly QueuePartition[];
 }
 
-/** A topic that a request names. Without an id, it is unknown or refused. */
+/**
+ * The outcome for one topic of a request. `topicId` is missing if the topic is unknown or refused.
+ */
 export interface TopicOutcome {
   readonly topic: string;
   readonly topicId?: string;
@@ -100,7 +102,10 @@ export class QueueAdmin {
     this.#planner = new ResetPlanner(deps);
   }
 
-  /** Rejects with GROUP_ID_NOT_FOUND. As in Kafka, the caller must be allowed to see the topics of all members. */
+  /**
+   * Describes a share group and its members. Rejects with GROUP_ID_NOT_FOUND. As in Kafka, the
+   * caller must be allowed to see the topics of all members.
+   */
   async members(caller: Caller, group: string): Promise<ShareGroupDescription> {
     this.#access.check(caller, 'describeGroup', 'group', group);
     const description = await this.#deps.groups.call('describeShareGroup', { group });
@@ -110,7 +115,10 @@ export class QueueAdmin {
     throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
   }
 
-  /** A group that only has settings is described as empty. Rejects like `members`. */
+  /**
+   * Describes a queue's members, settings and offsets. A group that only has settings is described
+   * as empty. Rejects like `members`.
+   */
   async describe(caller: Caller, group: string): Promise<QueueDescription> {
     this.#access.check(caller, 'describeGroup', 'group', group);
     checkShareLevel(this.#deps);
@@ -124,13 +132,16 @@ export class QueueAdmin {
     return { ...description, settings, partitions: await this.#visibleOffsets(caller, group) };
   }
 
-  /** The group need not exist. */
+  /** Returns the settings of a share group. The group need not exist. */
   async describeSettings(caller: Caller, group: string): Promise<readonly DescribedGroupSetting[]> {
     this.#access.check(caller, 'describeSettings', 'group', group);
     return this.#settings.describe(group);
   }
 
-  /** Makes the whole change or nothing, and returns all settings. The group need not exist. */
+  /**
+   * Changes a share group's settings atomically, and returns all its settings. The group need not
+   * exist.
+   */
   async alter(
     caller: Caller,
     group: string,
@@ -155,7 +166,10 @@ export class QueueAdmin {
     return this.#settings.known(group);
   }
 
-  /** The offsets in `topics`; default: in the partitions that the group has started to read, sorted. */
+  /**
+   * Returns the group's start offsets and lag in `topics`. Without `topics`, it returns them for
+   * all partitions that the group has started to read, sorted.
+   */
   async offsets(
     caller: Caller,
     group: string,
@@ -202,7 +216,7 @@ export class QueueAdmin {
     const present = await this.#visibleOffsets(caller, group);
     const moved = topics.length > 0 ? topics : to.kind === 'exact' ? to.offsets : present;
     for (const { topic } of moved) this.#access.check(caller, 'commitOffsets', 'topic', topic);
-    // Without topics, the group must exist.
+    // If the request names no topics, the group must exist: this call rejects otherwise.
     if (moved === present) await this.#deps.groups.call('describeShareGroup', { group });
     const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
     const plans = await this.#planner.plan(reset, offsets);
@@ -217,8 +231,8 @@ export class QueueAdmin {
   }
 
   /**
-   * Sets the start offsets that it does not refuse, and forgets the attempts, delays and results in these partitions.
-   * Creates the group if needed. Rejects with NON_EMPTY_GROUP.
+   * Sets the start offsets that are valid and authorized, and forgets the attempts, delays and
+   * results in these partitions. Creates the group if needed. Rejects with NON_EMPTY_GROUP.
    */
   async setStarts(
     caller: Caller,
@@ -251,7 +265,10 @@ export class QueueAdmin {
     return outcomes;
   }
 
-  /** The group starts these topics anew, as `share.auto.offset.reset` says. Rejects with NON_EMPTY_GROUP. */
+  /**
+   * Deletes the group's offsets in these topics, so that it starts them anew, as
+   * `share.auto.offset.reset` says. Rejects with NON_EMPTY_GROUP.
+   */
   async deleteOffsets(
     caller: Caller,
     group: string,
@@ -318,7 +335,7 @@ export class QueueAdmin {
     const { image, freshness } = this.#deps;
     this.#access.check(caller, 'peekJobs', 'group', group);
     this.#access.check(caller, 'peekJobs', 'topic', topic);
-    // It may just have been created through another broker.
+    // The partition may just have been created through another broker.
     if (image().topicsByName.get(topic)?.partitions[partition] === undefined)
       await freshness.untilCurrent();
     checkShareGroupsLevel(image());
@@ -351,7 +368,10 @@ export class QueueAdmin {
     });
   }
 
-  /** No member can join while `work` runs. */
+  /**
+   * Locks an empty group at its coordinator, so that no member can join while `work` runs. If
+   * `work` returns `delete`, the group is deleted.
+   */
   async #whileEmpty(
     group: string,
     topicIds: readonly string[],
@@ -365,7 +385,7 @@ export class QueueAdmin {
       deletes = (await work(exists)) === 'delete';
     } finally {
       await groups.call('unlockShareGroup', { group, deletes }).catch((error: unknown) => {
-        // The lock ends by itself.
+        // A failed unlock matters only for a deletion, because the lock expires by itself.
         if (deletes || !(error instanceof ApiError)) throw error;
       });
     }
@@ -377,7 +397,7 @@ const whyNoOffset = (offset: number): Refusal | undefined =>
     ? undefined
     : { code: 'INVALID_REQUEST', message: `${offset} is not a valid start offset` };
 
-/** `all` is sorted by topic. */
+/** Groups partitions by topic. `all` must be sorted by topic. */
 function topicsOf(all: readonly QueuePartition[]): Named[] {
   const topics: { topic: string; partitions: number[] }[] = [];
   for (const { topic, partition } of all) {

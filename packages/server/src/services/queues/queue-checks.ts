@@ -19,7 +19,10 @@ export function checkReadable(deps: Known, caller: Caller, topic: string, partit
   return id;
 }
 
-/** The same check for thousands of entries: it does not search for similar topic names. */
+/**
+ * Returns why a queue cannot read the partition, or undefined if it can. Unlike `checkReadable`, it
+ * does not search for similar topic names, so it suits thousands of entries.
+ */
 export function whyUnreadable(
   image: ClusterImage,
   topic: string,
@@ -37,11 +40,14 @@ export function whyUnreadable(
   return { code, message };
 }
 
-/** Empty: the settings name none. */
+/** Returns the dead-letter topic in a group's settings, or an empty string if they name none. */
 export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string =>
   settings.get(DEAD_LETTER_SETTING) ?? '';
 
-/** Dead letters are written with the rights of whoever chooses their topic. */
+/**
+ * Throws unless the caller may write to the dead-letter topic in `settings`. Dead letters are
+ * written with the rights of whoever chooses their topic.
+ */
 export function authorizeDeadLetters(
   access: Access,
   caller: Caller,
@@ -51,7 +57,10 @@ export function authorizeDeadLetters(
   if (topic !== '') access.check(caller, 'produce', 'topic', topic);
 }
 
-/** A caller without a login counts only where rules apply to it. Otherwise, securing a cluster would stop its queues. */
+/**
+ * Returns the identity with whose rights dead letters will be written. An anonymous caller is
+ * recorded only while ACLs are enforced: otherwise, securing a cluster would stop its queues.
+ */
 export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefined =>
   caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 

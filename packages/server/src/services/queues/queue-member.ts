@@ -20,9 +20,9 @@ const ISOLATION = 'share.isolation.level';
 export interface Subscription {
   readonly group: string;
   readonly topics: readonly string[];
-  /** A topic is served only while the topics before it have no jobs. */
+  /** If true, a topic is served only while the topics before it in `topics` have no jobs. */
   readonly prioritized: boolean;
-  /** To store for the whole group. */
+  /** Group settings that are stored for the whole group when the worker joins. */
   readonly settings: ReadonlyMap<string, string>;
   readonly clientId: string;
 }
@@ -69,7 +69,7 @@ export class QueueMember {
     return image().index;
   }
 
-  /** Never rejects: if the coordinator does not hear of it, the session expires. */
+  /** Leaves the group. Never rejects: if the coordinator is not reached, the session expires. */
   leave(): Promise<void> {
     this.#timer?.cancel();
     this.#leaving ??= this.#leave();
@@ -95,7 +95,11 @@ export class QueueMember {
     checkNotOwnTopic(settings, topics);
   }
 
-  /** Kafka's defaults would skip the jobs that are already waiting, and deliver those of aborted transactions. */
+  /**
+   * Sets `earliest` and `read_committed` for a group that has not chosen otherwise. Kafka's
+   * defaults would skip the jobs that are already waiting, and deliver those of aborted
+   * transactions.
+   */
   async #storeDefaults(): Promise<void> {
     const { queueSettings, shares, image } = this.#deps;
     const { group } = this.#subscription;

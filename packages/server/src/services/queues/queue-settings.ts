@@ -1,4 +1,7 @@
-/** Reads and changes the settings of share groups, on any broker. The group need not exist. Its users authorize. */
+/**
+ * Reads and changes the settings of share groups, on any broker. The group need not exist. The
+ * calling services check rights.
+ */
 import type { Actor } from '@relevo/base/rights';
 import { decideAlterGroupConfig } from '@relevo/controller/group-commands';
 import { describeGroupSettings, shareSettingsOf } from '@relevo/controller/group-config';
@@ -25,9 +28,12 @@ interface QueueSettingsChange {
   readonly set: ReadonlyMap<string, string>;
   /** Settings to reset to their defaults. `others`: all that are not in `set`. Default: none. */
   readonly unset?: readonly string[] | 'others';
-  /** `set` leaves the values that the group already has. Default: false. */
+  /** If true, `set` does not overwrite values that the group already has. Default: false. */
   readonly onlyIfUnset?: boolean;
-  /** Who sets the dead-letter topic in `set`. Default: nobody is known. */
+  /**
+   * The user who sets the dead-letter topic in `set`, and with whose rights dead letters are
+   * written. Default: nobody is known.
+   */
   readonly owner?: Actor | undefined;
   /** Checks the change without making it. Default: false. */
   readonly validateOnly?: boolean;
@@ -53,15 +59,16 @@ export class QueueSettings {
     return this.known(group);
   }
 
-  /** Like `describe`, as far as this broker knows. */
+  /** Describes a group's settings as far as this broker knows, without asking the controller. */
   known(group: string): readonly DescribedGroupSetting[] {
     return describeGroupSettings(this.#deps.image(), group, this.#defaults);
   }
 
   /**
-   * Makes the whole change or nothing. Resolves when this broker has it; others may lag behind. A change without an
-   * effect writes nothing. Rejects with INVALID_CONFIG for an unknown setting or an invalid value.
-   * `operator`: who has asked for it with an admin call. Then it fences earlier changes, also without an effect.
+   * Changes a group's settings atomically. Resolves when this broker has the change; other brokers
+   * may lag behind. Rejects with INVALID_CONFIG for an unknown setting or an invalid value. A
+   * change without an effect writes nothing, unless `operator` (the caller of an admin call) is
+   * given: then it still fences earlier, delayed changes.
    */
   async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
     const { image, controller, admin, freshness } = this.#deps;

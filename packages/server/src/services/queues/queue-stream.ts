@@ -42,14 +42,17 @@ export type Wanted = { readonly group: string; readonly topics: readonly string[
 export interface QueueCall<Response> {
   readonly stream: MessageStream<Response>;
   readonly caller: Caller;
-  /** Throws like `admitWorker`. From then on, no message passes either way without these rights. */
+  /**
+   * Throws unless the caller may take jobs from this group and these topics (see `admitWorker`).
+   * From then on, the rights are checked again for each message in either direction.
+   */
   readonly admit: (wanted: Wanted) => void;
   /** Ends the call with this error. */
   readonly fail: (error: unknown) => void;
 }
 
 export interface QueueStream<Request> {
-  /** May throw an ApiError, which ends the call. */
+  /** Handles a message from the worker. May throw an ApiError, which ends the call. */
   onMessage(request: Request): void;
   onDrain?(): void;
   imageChanged?(): void;
@@ -84,7 +87,10 @@ export function admitWorker(
   }
 }
 
-/** The action with its text cut to size, or why it is invalid. */
+/**
+ * Validates a worker's action on a job. Returns it with its error text cut to the limit, or a
+ * refusal if it is invalid.
+ */
 export function checkedAction(action: GivenAction): JobAction | Refusal {
   switch (action.case) {
     case 'accept':

@@ -35,13 +35,16 @@ import type { Workers } from './workers.ts';
 import { checkCount } from '../core/request-limits.ts';
 import { sizeOf } from '../relay/consumed-messages.ts';
 
-/** The part of the client id that goes into the member id. */
+/** At most this many characters of the client id go into the member id. */
 const CLIENT_ID_LENGTH = 100;
-/** How long room is kept for a job that was given back. Another worker may have taken it. */
+/**
+ * How long memory stays reserved for a job that was given back for lack of memory. The job may
+ * never return, because another worker may have taken it.
+ */
 const ROOM_KEPT_MS = 1_000;
 
 export interface WorkRequest {
-  /** Only in the first message. */
+  /** The queue and topics to work on. It is set in the first message, and only there. */
   readonly subscribe: Subscription | undefined;
   /** The broker may send this many more jobs. */
   readonly credit: number;
@@ -55,7 +58,7 @@ interface JobAcknowledgement {
 
 export interface WorkResponse {
   readonly jobs: readonly QueueJob[];
-  /** One for each acknowledgement, in any order. */
+  /** One outcome for each acknowledgement, in any order. */
   readonly outcomes: readonly JobOutcome[];
   /** Jobs whose locks were lost. */
   readonly lost: readonly JobOutcome[];
@@ -69,7 +72,10 @@ interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
   readonly lockMs: number;
 }
 
-/** Serves one worker. At the end of its side of the stream, its other jobs are released. */
+/**
+ * Serves one worker. When the worker ends its side of the stream, its unacknowledged jobs are
+ * released.
+ */
 export type Work = (
   caller: Caller,
   stream: MessageStream<WorkResponse>,
@@ -102,7 +108,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #leaders = new Map<string, BrokerId>();
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
-  /** The room for the next message, until the stream counts it. */
+  /** The memory reserved for the next message, until the stream accounts for that message. */
   readonly #room: Reservation;
   #lacksRoom = false;
   #lastJobBytes = Infinity;
@@ -198,7 +204,10 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     });
   }
 
-  /** Leaders send all that is asked for, and what does not fit must be given back. */
+  /**
+   * An estimate of how many jobs fit into memory now. It limits the demand, because leaders send
+   * all that is asked for, and what does not fit must be given back.
+   */
   get #jobsWithRoom(): number {
     const { isTight, readBytes } = this.#deps.fetchBudget.responses;
     return isTight ? Math.max(1, Math.floor(readBytes / this.#lastJobBytes)) : Infinity;
@@ -255,7 +264,10 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     this.#reviewPause();
   }
 
-  /** The jobs for one message. */
+  /**
+   * Takes the jobs for one message from the session, within the caller's credit and the free
+   * memory.
+   */
   #takeJobs(): QueueJob[] {
     const jobs: QueueJob[] = [];
     for (let bytes = 0; this.#free > 0 && bytes < JOBS_BYTES_AIM;) {

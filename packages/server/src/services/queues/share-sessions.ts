@@ -39,31 +39,42 @@ import type { ShareSource } from './share-source.ts';
 
 export const OPEN_EPOCH = 0;
 const CLOSE_EPOCH = -1;
-/** The epoch after this one is 1. */
+/** The highest epoch of a share session. After it, the epoch wraps around to 1. */
 const EPOCH_MAX = 2 ** 31 - 1;
-/** Partitions in all sessions together. */
+/** Limit for the partitions in all share sessions of this broker together. */
 const PARTITIONS_MAX = 500_000;
-/** Kafka's consumer with a strict limit asks one broker at a time. A long wait here would hold up the jobs of the others. */
+/**
+ * The longest wait of a fetch with a strict record limit whose topics also have partitions
+ * elsewhere. Kafka's consumer then asks one broker at a time, so a long wait here would hold up the
+ * jobs on the other brokers.
+ */
 const TURN_WAIT_MS = 50;
 
 export interface SharePartition {
   readonly at: PartitionAddress;
-  /** In order of offset, without overlaps. */
+  /** The partition's acknowledgements, in order of offset and without overlaps. */
   readonly acknowledgements: readonly Acknowledgement[];
-  /** Why the door could not decode them. */
+  /** If set, why the partition's acknowledgements could not be decoded. */
   readonly invalid?: string | undefined;
 }
 
 export interface ShareRequest extends ShareMember {
   readonly epoch: number;
-  /** A fetch adds them to the session. */
+  /**
+   * The partitions of the request, with their acknowledgements. A fetch adds them to the session.
+   */
   readonly partitions: readonly SharePartition[];
 }
 
 export interface ShareFetch extends ShareRequest, Omit<AcquireRequest, 'partitions'> {
-  /** The member keeps their records: it may still acknowledge them. */
+  /**
+   * Partitions to remove from the session. The member keeps the records that it holds there, and
+   * may still acknowledge them.
+   */
   readonly forgotten: readonly PartitionAddress[];
-  /** Why the door could not decode the request. It still uses its epoch up. */
+  /**
+   * If set, why the request could not be decoded. Such a request still advances the session epoch.
+   */
   readonly invalid: string | undefined;
   /** Any object that stands for the client's connection: see `disconnected`. */
   readonly connection: object;
@@ -90,7 +101,7 @@ interface Session {
   readonly holder: OfCaller<ShareMember>;
   readonly connection: object;
   readonly source: ShareSource;
-  /** By `partitionKey`. */
+  /** The partitions that the session fetches from, by `partitionKey`. */
   readonly partitions: Map<string, PartitionAddress>;
   nextEpoch: number;
 }
@@ -100,7 +111,10 @@ type Parts = AcquireOutcome['partitions'];
 export const partitionKey = ({ topicId, partition }: PartitionAddress): string =>
   `${topicId}:${partition}`;
 
-/** Each request is authorized anew. The calls reject with an ApiError. */
+/**
+ * The share sessions (KIP-932) of this broker. Each request is authorized anew. The calls reject
+ * with an ApiError.
+ */
 export class ShareSessions {
   readonly #sessionsMax: number;
   readonly #deps: ShareSessionsDeps;
@@ -148,7 +162,7 @@ export class ShareSessions {
       acknowledged,
       fetches ? this.#acquire(caller, session, request, onGone, reservation) : [],
     ]);
-    // By then the connection counts the response.
+    // The reservation is released a moment later, when the connection accounts for the response.
     if (reservation.bytes > 0) this.#deps.timers.soon(() => reservation.release());
     // A session that has ended meanwhile has released the records.
     return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };
@@ -226,7 +240,10 @@ export class ShareSessions {
     });
   }
 
-  /** The topics of the session have partitions that are not in it. */
+  /**
+   * Whether the session's topics have partitions outside the session, which the client presumably
+   * fetches from other brokers.
+   */
   #readsElsewhere({ partitions }: Session): boolean {
     const { topicsById } = this.#deps.image();
     const topicIds = new Set([...partitions.values()].map(({ topicId }) => topicId as Uuid));
@@ -244,7 +261,8 @@ export class ShareSessions {
       const message = `this broker already has ${this.#sessions.size} share sessions: close a consumer, or raise group.share.max.share.sessions`;
       throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
     }
-    // The end of an old relayed session can reach a leader late. It must not release this one's records.
+    // Each relayed session gets its own holder name. The end of an old session can reach a leader
+    // late, and must not release the new session's records.
     const suffix = isRelayed ? `@${caller.address}/${++this.#opened}` : '';
     const holder = { caller, group, member: member + suffix };
     const source = isRelayed ? this.#deps.sharesOfLeaders : this.#deps.shares;
@@ -257,7 +275,10 @@ export class ShareSessions {
     return session;
   }
 
-  /** Uses the request's epoch up. Clients count it even if the request fails for another reason. */
+  /**
+   * Finds the request's session, and checks and advances its epoch. Clients advance the epoch even
+   * if the request fails for another reason.
+   */
   #resume(request: ShareRequest): Session {
     const { group, member, epoch } = request;
     const session = this.#sessions.get(keyOf(request));
@@ -310,7 +331,9 @@ export class ShareSessions {
   }
 }
 
-/** Throws an ApiError if a name is invalid. */
+/**
+ * Returns the key of a member's session. Throws an ApiError for an invalid group id or member id.
+ */
 function keyOf({ group, member }: ShareMember): string {
   checkGroupId(group);
   if (member === '') throw new ApiError('INVALID_REQUEST', 'the member id is empty');

@@ -8,7 +8,7 @@ import type {
   ShareMember,
 } from '../../peers/calls/queues.ts';
 
-/** See `ShareIo` for the methods. */
+/** Where a share session acquires and acknowledges records. See `ShareIo` for the methods. */
 export interface ShareSource {
   acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void;
   acknowledge(
@@ -18,7 +18,10 @@ export interface ShareSource {
   releaseAll(member: OfCaller<ShareMember>): void;
 }
 
-/** For records that the member will never get. If this fails, their locks expire. */
+/**
+ * Gives back acquired records that the member will never get, without counting an attempt. If this
+ * fails, their locks expire.
+ */
 export function giveBack(
   source: ShareSource,
   { caller, group, member }: OfCaller<ShareMember>,

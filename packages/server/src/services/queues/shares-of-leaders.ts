@@ -31,7 +31,7 @@ import { acquireWithin } from './budgeted-acquire.ts';
 import { giveBack } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
-/** How long a leader may take beyond the wait of the request. */
+/** How long a leader may take to answer, beyond the request's `maxWaitMs`. */
 const ANSWER_MS = 10_000;
 const NOTHING: AcquireOutcome = { partitions: [], lockDurationMs: 0 };
 
@@ -47,7 +47,7 @@ export interface SharesOfLeadersDeps {
 }
 
 interface Search {
-  /** Unique among the brokers. */
+  /** The id by which this search is cancelled at the leaders. It is unique across brokers. */
   readonly id: string;
   readonly request: OfCaller<AcquireRequest>;
   /** The leaders that have not answered. */
@@ -68,12 +68,13 @@ export class SharesOfLeaders implements ShareSource {
   constructor(deps: SharesOfLeadersDeps) {
     const { brokerCalls: calls, shares } = deps;
     this.#deps = deps;
-    // On the leader: at most one for each share session of the other brokers.
+    // The cancel functions of the acquire calls that wait at this leader, by search id. There is at
+    // most one for each relayed share session.
     const cancels = new Map<string, () => void>();
     this.#acquire = calls.define(PROXY_ACQUIRE, ({ id, request }) => {
       const pool = deps.fetchBudget.responses;
       const reservation = pool.reservation();
-      // This broker's own callers count the records themselves.
+      // A call from this broker itself needs no memory reservation here: its caller has one.
       const acquire: ShareSource['acquire'] = (...call) =>
         id.startsWith(`${deps.nodeId}:`)
           ? shares.acquire(...call)
@@ -125,7 +126,10 @@ export class SharesOfLeaders implements ShareSource {
     }
   }
 
-  /** The first call of `end` decides. */
+  /**
+   * Asks the leaders for records: first in turn without waiting, then all at once with the
+   * request's wait. `end` may be called several times, and the first call decides.
+   */
   async #search(search: Search, end: (outcome: AcquireOutcome) => void): Promise<void> {
     const leaders = this.#leadersOf(search.request);
     const { maxWaitMs } = search.request;
@@ -162,7 +166,10 @@ export class SharesOfLeaders implements ShareSource {
     }
   }
 
-  /** A random leader comes first, so that the backlog of one does not starve the others. */
+  /**
+   * Groups the request's partitions by leader. A random leader comes first, so that the backlog of
+   * one does not starve the others.
+   */
   #leadersOf({ partitions }: AcquireRequest): Led[] {
     const byLeader = new Map<BrokerId, PartitionAddress[]>();
     for (const at of partitions.flat()) {
@@ -176,13 +183,19 @@ export class SharesOfLeaders implements ShareSource {
     return [...all.slice(first), ...all.slice(0, first)];
   }
 
-  /** Without a leader it is this broker, which then answers why. */
+  /**
+   * Returns the partition's leader. If there is none, returns this broker, which then answers with
+   * the error.
+   */
   #leaderOf({ topicId, partition }: PartitionAddress): BrokerId {
     const leader = partitionImage(this.#deps.image(), topicId, partition)?.leader ?? NO_BROKER;
     return leader === NO_BROKER ? this.#deps.nodeId : leader;
   }
 
-  /** If the call is lost, the wait or the locks end by their timeouts. */
+  /**
+   * Lets a cancel or release call run without waiting for it. If the call is lost, the leader's
+   * wait or the locks end by their timeouts.
+   */
   #tell(call: Promise<void>): void {
     call.catch((error: unknown) => {
       this.#deps.logger.debug('a leader was not told about a share consumer', {

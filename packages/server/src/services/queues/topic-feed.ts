@@ -18,9 +18,12 @@ import type { WorkerDeps } from './queue-stream.ts';
 
 const JOBS_AT_ONCE = 1_000;
 const WAIT_MS = 10_000;
-/** A partition that has refused is left out for this long. */
+/** After a partition has refused a request, it is not asked again for this long. */
 const REFUSED_MS = 100;
-/** The worker is warned after this many such pauses without any job. */
+/**
+ * The worker gets a warning after this many pauses for refusing partitions, if no job came in
+ * between.
+ */
 const PAUSES_PER_WARNING = 100;
 
 export interface FeedOwner {
@@ -28,9 +31,9 @@ export interface FeedOwner {
   readonly holder: ShareMember;
   /** The largest message that the worker can receive. */
   readonly receiveBytesMax: number;
-  /** Call `review` after a change. */
+  /** Whether the worker accepts new jobs now. Call `TopicFeed.review` when that changes. */
   wantsJobs(): boolean;
-  /** False: acquired jobs are given back instead of being sent. */
+  /** Whether acquired jobs can still be sent to the worker. If not, they are given back. */
   isOpen(): boolean;
   workerClockMs(): number;
   onJobs(jobs: readonly LockedJobs[], bytes: number): void;
@@ -79,7 +82,7 @@ export class TopicFeed {
     this.review();
   }
 
-  /** Follows changes of the metadata and of `wantsJobs`. */
+  /** Starts or stops acquiring jobs. Call it after a change of the metadata or of `wantsJobs`. */
   review(): void {
     const { image, nodeId } = this.#deps;
     const topic = image().topicsByName.get(this.#name);
@@ -98,7 +101,10 @@ export class TopicFeed {
     else if (!this.#isRunning) this.#run().catch((error: unknown) => this.#owner.onFailed(error));
   }
 
-  /** A busy worker may give no credit for hours. Until the queue has start offsets, `latest` and retention would skip jobs. */
+  /**
+   * Gives the queue its start offsets without waiting for credit, which a busy worker may not give
+   * for hours. Until the queue has start offsets, `latest` and retention would skip jobs.
+   */
   async #start(): Promise<void> {
     const { shares, timers } = this.#deps;
     this.#isStarting = true;
@@ -107,7 +113,7 @@ export class TopicFeed {
       const started = await Promise.all(
         partitions.map((at) => shares.start(this.#owner.holder.group, at)),
       );
-      // The metadata has changed meanwhile.
+      // If the metadata has changed meanwhile, start over with the new list of partitions.
       if (partitions !== this.#unstarted) continue;
       this.#unstarted = partitions.filter((_, index) => started[index] !== true);
       if (this.#unstarted.length > 0) await sleep(timers, REFUSED_MS);
@@ -156,7 +162,7 @@ export class TopicFeed {
       if (outcome.partitions.length === 0 && !wasWaiting) this.#reportDrained();
       else await this.#deliver(outcome);
     } finally {
-      // By then the stream counts the message.
+      // The reservation is released a moment later, when the stream accounts for the message.
       if (reservation.bytes > 0) timers.soon(() => reservation.release());
     }
   }
@@ -184,7 +190,7 @@ export class TopicFeed {
         receiveBytesMax: owner.receiveBytesMax,
       };
       const { runs, bytes, rest, tooLarge } = await decodeJobs(acquired, limits, codecs);
-      // If this fails, the locks expire.
+      // Acknowledge the records that are not sent to the worker. If this fails, their locks expire.
       if (rest.length > 0)
         shares.acknowledge({ ...owner.holder, at, acknowledgements: rest }, () => undefined);
       if (runs.length === 0) {
@@ -207,7 +213,7 @@ export class TopicFeed {
   #leaveOut({ at, code, message }: AcquireRefusal): void {
     this.#refused.add(at.partition);
     if (this.#pause !== undefined) return;
-    // A full disk is only reported after seconds of trying.
+    // DISK_FULL warns at once, because that error only comes after seconds of trying.
     if (++this.#pauses % PAUSES_PER_WARNING === 0 || code === 'DISK_FULL')
       this.#owner.onWarning(message);
     this.#pause = this.#deps.timers.after(REFUSED_MS, () => {

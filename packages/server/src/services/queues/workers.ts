@@ -21,7 +21,9 @@ export class Workers implements Component {
   readonly name = 'the workers of queues';
   readonly #deps: WorkerDeps;
   readonly #holders: Holders;
-  /** Each with the function that ends it. */
+  /**
+   * The handlers of the open streams, each with the function that ends its stream with an error.
+   */
   readonly #open = new Map<QueueStream<never>, (error: unknown) => void>();
 
   /** `graceMs`: how long a worker keeps its jobs after its stream has broken. */
@@ -30,12 +32,15 @@ export class Workers implements Component {
     this.#holders = new Holders(graceMs, deps);
   }
 
-  /** The worker is a member of its group until the stream ends. Any broker serves it. */
+  /**
+   * Serves a membership stream, on any broker. The worker is a member of its group until the stream
+   * ends.
+   */
   join(caller: Caller, stream: MessageStream<Joined>): StreamEvents<JoinRequest> {
     return this.serve(caller, stream, (call) => new JoinStream(call, this.#deps));
   }
 
-  /** The jobs of the partitions that this broker leads. */
+  /** Serves a stream on which a worker gets the jobs of the partitions that this broker leads. */
   workAtLeader(
     caller: Caller,
     stream: MessageStream<LeaderWorkResponse>,
@@ -43,7 +48,10 @@ export class Workers implements Component {
     return this.serve(caller, stream, (call) => new LeaderStream(call, this.#holders, this.#deps));
   }
 
-  /** An error of a handler ends its call. A handler gets no events after `stop`. */
+  /**
+   * Serves a worker's stream with the handler that `create` returns. An error of a handler ends its
+   * call. A handler gets no events after `stop`.
+   */
   serve<Request, Response>(
     caller: Caller,
     stream: MessageStream<Response>,
@@ -84,7 +92,7 @@ export class Workers implements Component {
       onHalfClose: () => guarded(() => void handler.finish().then(() => stream.end(), fail)),
       onEnd: (error) => {
         if (!(error instanceof Revocation) || !this.#open.delete(handler)) return stop();
-        // It will not come back for its jobs.
+        // A worker that has lost its rights or login will not come back, so release its jobs now.
         void Promise.allSettled([handler.revoke?.()]).then(() => handler.stop());
       },
     };

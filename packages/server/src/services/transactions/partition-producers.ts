@@ -31,7 +31,7 @@ import type { Access } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { distinct } from '../core/request-limits.ts';
 
-/** Producers in one answer. */
+/** Limit for the number of producers in one answer. */
 const PRODUCERS_MAX = 30_000;
 
 export interface PartitionProducersDeps {
@@ -60,7 +60,9 @@ export class PartitionProducers {
     this.#abortHanging = brokerCalls.define(ABORT_HANGING, (named) => this.#abortHere(named));
   }
 
-  /** `partitions`: empty means all. */
+  /**
+   * Lists the producers that a topic's partitions know. An empty `partitions` means all partitions.
+   */
   async describe(
     caller: Caller,
     topic: string,
@@ -84,7 +86,10 @@ export class PartitionProducers {
     );
   }
 
-  /** Looks in all partitions that have a leader. Topics that the caller may not read are left out. */
+  /**
+   * Looks for hanging transactions in all partitions that have a leader. Topics that the caller may
+   * not read are left out.
+   */
   async findHanging(caller: Caller, filter: HangingFilter): Promise<readonly PartitionProducer[]> {
     const { access, image } = this.#deps;
     if (filter.topic !== undefined)
@@ -104,7 +109,10 @@ export class PartitionProducers {
     );
   }
 
-  /** Rejects with INVALID_TXN_STATE if the transaction is not open, or does not hang. */
+  /**
+   * Aborts a hanging transaction in one partition. Rejects with INVALID_TXN_STATE if the
+   * transaction is not open, or does not hang.
+   */
   async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducer> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     await this.#untilReady();
@@ -156,7 +164,8 @@ export class PartitionProducers {
       const message = `the transaction at offset ${firstOffset} of ${name} is not hanging: it belongs to "${live.transactionalId}" and is ${live.state}. Abort it by its transactional id, so that all its partitions agree`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
-    // It may have ended meanwhile, and the producer may have started another one.
+    // The transaction may have ended while the coordinators were asked, and the producer may have
+    // started another one.
     const again = this.#openProducer({ topic, partition, producerId, producerEpoch });
     if (again.transaction?.firstOffset !== firstOffset) throw notOpen(named);
     await markerWriter.write(this.#addressOf(named), {

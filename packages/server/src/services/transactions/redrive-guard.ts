@@ -5,8 +5,9 @@ import type { Groups } from '../../coordinators/groups.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
 
 /**
- * Stops a redrive whose client cannot read the marks in its position, because it would repeat jobs. Returns the commit
- * to store. `redrive-position.ts` has the format.
+ * Refuses the offset commit of a redrive by an older client, if the stored position marks single
+ * dead letters as handled. Such a client cannot read the marks, and would repeat those jobs.
+ * Returns the commit to store. `redrive-position.ts` has the format.
  */
 export async function guardRedrive(
   groups: Pick<Groups, 'callHere'>,

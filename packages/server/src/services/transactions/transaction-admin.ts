@@ -43,12 +43,15 @@ export class TransactionAdmin {
     return this.#ask(caller, 'describeTransaction', transactionalId);
   }
 
-  /** The producer learns of it with its next call, and can start a new transaction. */
+  /**
+   * Aborts the open transaction of a transactional id. The producer learns of it with its next
+   * call, and can start a new transaction.
+   */
   abort(caller: Caller, transactionalId: string): Promise<LocatedTransaction> {
     return this.#ask(caller, 'abortTransaction', transactionalId);
   }
 
-  /** From all coordinators that answer. */
+  /** Lists the transactions that the caller may describe, from all coordinators that answer. */
   async list(caller: Caller, filter: TransactionFilter): Promise<ListedTransactions> {
     checkFilter(filter);
     filter.states?.forEach(checkState);
@@ -57,8 +60,9 @@ export class TransactionAdmin {
   }
 
   /**
-   * From the coordinators on this broker. Rejects while one of them loads its state. `pattern`: for the transactional id, in
-   * RE2 syntax; empty: all. It is matched in slices, so that other requests are answered meanwhile.
+   * Lists the transactions of the coordinators on this broker. Rejects while one of them loads its
+   * state. `pattern` is an RE2 expression for the transactional id; an empty one matches all.
+   * Matching runs in time slices, so that other requests are answered meanwhile.
    */
   async listHere(
     caller: Caller,

@@ -52,8 +52,9 @@ export class TransactionalAppends {
   /** Batches that wait for the coordinator, by partition and producer. */
   readonly #waiting = new Map<string, Batch[]>();
   /**
-   * The lowest sequence that was refused while the coordinator was away. The log has not seen that batch, and may not know
-   * the producer, so it could let a later batch overtake it.
+   * The lowest sequence number that was refused while the coordinator was unreachable, per
+   * verification guard. Later batches are refused until that batch comes again: the log has not
+   * seen it, and may not know the producer, so it could let them overtake it.
    */
   readonly #missing = new WeakMap<VerificationGuard, number>();
 
@@ -66,10 +67,10 @@ export class TransactionalAppends {
     const { partitions, image } = this.#deps;
     const { topicId, partition, transactionalId = '', verifyOnly = false } = request;
     const header = headerOf(request.batch);
-    // An invalid id is just not found.
+    // The cast is safe: an invalid id is just not found.
     const isInternal = image().topicsById.get(topicId as Uuid)?.internal === true;
     if (header === undefined || !header.isTransactional || header.isControl || isInternal) {
-      // The coordinator has no part in this. The partition says what is wrong, if anything is.
+      // Such a batch needs no coordinator. The partition refuses it if it is invalid.
       partitions.append(request, request.batch, options, done);
       return;
     }
@@ -104,7 +105,8 @@ export class TransactionalAppends {
     const batches = [first];
     this.#waiting.set(key, batches);
     const verification = await this.#confirm(write, guard, first);
-    // An answer can resume a paused connection. Its batches join the end of this list.
+    // The list can grow during this loop: an answer can resume a paused connection, whose batches
+    // are added at the end.
     for (const batch of batches) {
       try {
         this.#settle(batch, verification);
@@ -115,7 +117,10 @@ export class TransactionalAppends {
     this.#waiting.delete(key);
   }
 
-  /** A returned guard was valid from before the coordinator was asked until after its answer. */
+  /**
+   * Asks the coordinator to add or verify the partition, with retries. A returned guard was valid
+   * from before the coordinator was asked until after its answer.
+   */
   async #confirm(
     write: TransactionalWrite,
     firstGuard: VerificationGuard,
@@ -159,7 +164,8 @@ export class TransactionalAppends {
     } else {
       this.#missing.delete(verification);
       partitions.append(request, request.batch, { ...options, guard: verification }, (outcome) => {
-        // The guard can become void while the batch is decompressed. Producers give up after the log's code for that.
+        // The guard can become void while the batch is decompressed. The log then answers
+        // INVALID_TXN_STATE, after which producers give up, so a retriable code replaces it.
         const isVoid = outcome.kind === 'refused' && outcome.code === 'INVALID_TXN_STATE';
         done(isVoid ? { ...outcome, ...unconfirmed(outcome.message) } : outcome);
       });
@@ -179,13 +185,17 @@ const isGuard = (verification: Verification): verification is VerificationGuard 
 const refuse = ({ done }: Batch, { code, message }: Refusal): void =>
   done({ kind: 'refused', code, message, written: 'no' });
 
-/** Kafka uses this code too: all producers repeat the batch after it, and none expects a coordinator's errors here. */
+/**
+ * The refusal for a batch whose transaction the coordinator has not confirmed. The code is
+ * NOT_ENOUGH_REPLICAS, as in Kafka: all producers repeat the batch after it, and none expects a
+ * coordinator's errors here.
+ */
 const unconfirmed = (reason: string): Refusal => ({
   code: 'NOT_ENOUGH_REPLICAS',
   message: `nothing was written, because the coordinator has not confirmed the transaction: ${reason}`,
 });
 
-/** Undefined: the batch is malformed. */
+/** Reads the header of a producer's batch, or returns undefined if the batch is malformed. */
 function headerOf(batch: Uint8Array): BatchHeader | undefined {
   try {
     return readSentHeader(batch);

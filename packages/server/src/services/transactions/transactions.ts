@@ -44,11 +44,17 @@ interface ProducerClaim extends ProducerIdentity {
 
 export interface TransactionalWrite extends ProducerClaim {
   readonly at: PartitionAddress;
-  /** True (transaction.version 2): add the partition. False: the producer must have added it. */
+  /**
+   * Whether the broker adds the partition to the transaction (transaction.version 2). If false, the
+   * producer must have added it.
+   */
   readonly adds: boolean;
 }
 
-/** `any`: pass the call on if another broker is the coordinator. `here`: refuse it with NOT_COORDINATOR then. */
+/**
+ * What happens to a call if another broker is the coordinator: `any` forwards it, and `here`
+ * refuses it with NOT_COORDINATOR.
+ */
 export type Reach = 'any' | 'here';
 
 /** Partitions that go to the coordinator in one call. */
@@ -57,21 +63,27 @@ interface Gathered {
   readonly added: Promise<void>;
 }
 
-/** All calls reject with an ApiError, and may be repeated if it is retriable. */
+/**
+ * Serves transactional producers. All calls reject with an ApiError, and may be repeated if it is
+ * retriable.
+ */
 export class Transactions {
-  /** For producers that choose no timeout. */
+  /** The transaction timeout for producers that choose none. */
   readonly defaultTimeoutMs: number;
   readonly #deps: TransactionsDeps;
-  /** By producer. An entry lives until the code that made it has returned. */
+  /**
+   * The partitions collected for each producer's next call to its coordinator. An entry lives only
+   * until the synchronous code that made it has returned.
+   */
   readonly #gathered = new Map<string, Gathered>();
 
-  /** `timeoutMaxMs`: `transaction.max.timeout.ms`. */
+  /** `timeoutMaxMs` is the longest allowed transaction timeout (`transaction.max.timeout.ms`). */
   constructor(deps: TransactionsDeps, timeoutMaxMs: number) {
     this.defaultTimeoutMs = Math.min(TIMEOUT_DEFAULT_MS, timeoutMaxMs);
     this.#deps = deps;
   }
 
-  /** Creates `__transaction_state` on first use. */
+  /** Finds the coordinator of a transactional id. Creates `__transaction_state` on first use. */
   async locate(caller: Caller, transactionalId: string): Promise<LocatedCoordinator> {
     this.#deps.access.check(caller, 'findCoordinator', 'transactionalId', transactionalId);
     checkTransactionalId(transactionalId);
@@ -88,7 +100,10 @@ export class Transactions {
     return this.#call('initProducer', { ...request, spareProducerId }, reach);
   }
 
-  /** For transaction.version 1. All partitions are added, or none. Returns a code for each, in order. */
+  /**
+   * Adds partitions to a transaction (transaction.version 1): all of them, or none. Returns an
+   * error code for each, in order.
+   */
   async addPartitions(
     caller: Caller,
     claim: ProducerClaim,
@@ -128,7 +143,9 @@ export class Transactions {
     return codes;
   }
 
-  /** For transaction.version 1: adds the partition that has the offsets of the group. */
+  /**
+   * Adds the group's partition of `__consumer_offsets` to a transaction (transaction.version 1).
+   */
   async addOffsets(
     caller: Caller,
     claim: ProducerClaim,
@@ -148,8 +165,9 @@ export class Transactions {
   }
 
   /**
-   * Commits offsets in a transaction (KIP-447), on the coordinator of the group. Returns the offsets that were refused.
-   * The transaction's coordinator must know this partition first, and the transaction must not end while it is asked
+   * Commits offsets in a transaction (KIP-447), on the coordinator of the group. Returns the
+   * offsets that were refused. The transaction's coordinator must know the group's partition of
+   * `__consumer_offsets` first, and the transaction must not end while that coordinator is asked
    * (KIP-890). Otherwise no marker would follow.
    */
   async commitOffsets(
@@ -168,7 +186,8 @@ export class Transactions {
       try {
         await this.addOrVerify({ ...transaction, ...request.producer, at: guard.at });
       } catch (error) {
-        // The caller must not look for another coordinator of its group.
+        // Retriable errors of the transaction's coordinator get another code, because the caller
+        // must not conclude that the coordinator of its group has moved.
         const isRetriable = error instanceof ApiError && error.retriable;
         throw isRetriable ? new ApiError('COORDINATOR_NOT_AVAILABLE', error.message) : error;
       } finally {
@@ -181,10 +200,12 @@ export class Transactions {
   }
 
   /**
-   * For services that have authorized a write. Resolves when the partition is durably part of the producer's open
-   * transaction (KIP-890). Rejects with PRODUCER_FENCED, INVALID_PRODUCER_EPOCH, INVALID_PRODUCER_ID_MAPPING,
-   * TRANSACTION_ABORTABLE, INVALID_REQUEST, or a code that is retriable. The partitions of one produce request share a
-   * call, and so one record of the coordinator.
+   * Adds a partition to a transaction, or verifies that it was added, for services that have
+   * authorized the write. Resolves when the partition is durably part of the producer's open
+   * transaction (KIP-890). Rejects with PRODUCER_FENCED, INVALID_PRODUCER_EPOCH,
+   * INVALID_PRODUCER_ID_MAPPING, TRANSACTION_ABORTABLE, INVALID_REQUEST, or a code that is
+   * retriable. The partitions of one produce request share a call, and so one record of the
+   * coordinator.
    */
   addOrVerify({
     transactionalId,
@@ -214,7 +235,10 @@ export class Transactions {
     return gathered.added;
   }
 
-  /** Resolves when the decision is committed, with the identity for the next transaction. */
+  /**
+   * Commits or aborts a transaction. Resolves when the decision is replicated, with the producer id
+   * and epoch for the next transaction.
+   */
   async end(
     caller: Caller,
     request: Omit<EndTransaction, 'spareProducerId'>,
@@ -226,7 +250,10 @@ export class Transactions {
     return this.#call('endTransaction', { ...request, spareProducerId }, reach);
   }
 
-  /** Whatever the controller says, the producer should try again. */
+  /**
+   * Takes an unused producer id. Any failure becomes a retriable error: whatever the controller
+   * says, the producer should try again.
+   */
   async #newProducerId(): Promise<number> {
     try {
       return (await this.#deps.producerIds.take()).id;

@@ -34,20 +34,29 @@ export interface GroupConsumeRequest extends Partial<Subscription> {
   readonly group: string;
   /** Where to start without a committed offset: `earliest`, `latest` (the default) or `none` (fail). */
   readonly start?: string;
-  /** Default, or empty: not a static member. */
+  /** The instance id of a static member. Missing or empty for a dynamic member. */
   readonly instanceId?: string;
-  /** Default: stable, which is read_committed. */
+  /** How far to read. The default is `stable`, which is Kafka's read_committed. */
   readonly upTo?: ReadEnd;
-  /** In one delivery. Default, or 0: 500. */
+  /** Limit for the records in one delivery. Missing or 0 means 500. */
   readonly maxRecords?: number;
-  /** Deliveries that are sent before `processed` is awaited. Default, or 0: 1. */
+  /**
+   * Limit for the deliveries that the caller has not confirmed with `processed`. Missing or 0 means
+   * 1.
+   */
   readonly maxUnprocessed?: number;
 }
 
 export interface GroupSink {
-  /** Records of one partition; `delivery` counts from 1. False: send no more until `drained`. */
+  /**
+   * Sends records of one partition to the caller; `delivery` counts from 1. Returns false to get no
+   * more until `drained` is called.
+   */
   deliver(records: Portion & { readonly delivery: number; readonly topic: string }): boolean;
-  /** The last call. Without an error: the consumer has left after `finish`. */
+  /**
+   * Ends the stream; no other call follows. There is no error if the consumer has left after
+   * `finish`.
+   */
   end(error?: ApiError): void;
 }
 
@@ -60,15 +69,23 @@ export interface GroupConsumerDeps extends GroupMemberDeps, GroupReaderDeps {
 interface Delivery {
   readonly number: number;
   readonly held: Held;
-  /** After its last record, and after the markers and aborted records that follow it. */
+  /**
+   * The offset to commit once the delivery is processed: after its last record, and after the
+   * markers and aborted records that follow it.
+   */
   next: NextOffset;
 }
 
 /** A partition that the member has. */
 interface Held extends GroupPartition {
-  /** Undefined: the group has no committed offset yet, or it is not known yet. */
+  /**
+   * The partition's reader. It is undefined until the group's committed offset exists and is known.
+   */
   reader: GroupReader | undefined;
-  /** It goes to another member as soon as its deliveries are processed and committed. */
+  /**
+   * The partition is being revoked. It goes to another member as soon as its deliveries are
+   * processed and committed.
+   */
   isLeaving: boolean;
 }
 
@@ -82,14 +99,17 @@ export class GroupConsumer {
   readonly #upTo: ReadEnd;
   readonly #recordsMax: number;
   readonly #unprocessedMax: number;
-  /** By partition name. The first one is read next. */
+  /** The partitions that the member owns, by name. The first entry is read next. */
   readonly #held = new Map<string, Held>();
-  /** Sent and not processed, oldest first. */
+  /** The deliveries that were sent and are not processed yet, oldest first. */
   #deliveries: Delivery[] = [];
   #lastNumber = 0;
-  /** Processed and not committed, by partition name. */
+  /** The offsets that are processed but not committed yet, by partition name. */
   readonly #toCommit = new Map<string, OffsetToCommit>();
-  /** Partitions of each topic when the call began, by topic id: a topic can be deleted and created again. */
+  /**
+   * The partition count of each topic when the call began. The key is the topic id, because a topic
+   * can be deleted and created again.
+   */
   #countsAtStart: ReadonlyMap<string, number> | undefined;
   #isCommitting = false;
   #isLookingUp = false;
@@ -164,7 +184,7 @@ export class GroupConsumer {
   #noteProcessed(held: Held, next: NextOffset): void {
     const { topicId, topic, partition } = held;
     const name = partitionName(topic, partition);
-    // Otherwise another member may have read it again by now.
+    // Commit nothing for a partition that was lost: another member may have read it again by now.
     if (this.#held.get(name) !== held) return;
     this.#toCommit.set(name, { topicId, topic, partition, ...next, metadata: '' });
   }
@@ -182,13 +202,16 @@ export class GroupConsumer {
     void this.#commit();
   }
 
-  /** The caller wants no more: it leaves when everything that it has processed is committed. */
+  /** Stops deliveries, and leaves the group once all that the caller has processed is committed. */
   finish(): void {
     this.#isFinishing = true;
     this.#goOn();
   }
 
-  /** The caller is gone. What it had not processed goes to others after a grace: it may still be working on it. */
+  /**
+   * Ends the consumer because the caller is gone. Unprocessed records go to other members only
+   * after a grace period, because the caller may still be working on them.
+   */
   stop(): void {
     if (this.#isOver) return;
     this.#close();
@@ -200,11 +223,11 @@ export class GroupConsumer {
 
   async #commitRest(): Promise<void> {
     const offsets = [...this.#toCommit.values()];
-    // If it fails, the next owner reads these records again.
+    // If the commit fails, the partition's next owner reads these records again.
     if (offsets.length > 0) await this.#member.commit(offsets).catch(() => undefined);
   }
 
-  /** This broker stops: the caller should use another one. */
+  /** Ends the consumer because this broker stops, and tells the caller to use another broker. */
   moveAway(): Promise<void> {
     const message = 'this broker is stopping: call another one to stay in the group';
     return this.#end(new ApiError('SHUTTING_DOWN', message));
@@ -218,7 +241,10 @@ export class GroupConsumer {
     this.#deliver();
   }
 
-  /** After a freeze of this broker, for example, others have the partitions. The caller stays, as a new member. */
+  /**
+   * Handles the loss of membership. If the member was fenced or removed, for example after a freeze
+   * of this broker, the caller stays and joins as a new member. Other errors end the consumer.
+   */
   #lost(error: ApiError): void {
     if (this.#isOver) return;
     if (error.code !== 'FENCED_MEMBER_EPOCH' && error.code !== 'UNKNOWN_MEMBER_ID') {
@@ -239,7 +265,10 @@ export class GroupConsumer {
     this.#member.start();
   }
 
-  /** Towards the assignment. A partition is given up when nobody works on it any more. */
+  /**
+   * Gives up and takes partitions to reach the member's assignment. A partition is given up only
+   * when its deliveries are processed and committed.
+   */
   #takeSteps(): void {
     if (this.#isOver) return;
     const first = this.#member.nextStep();
@@ -285,19 +314,20 @@ export class GroupConsumer {
       );
       for (const each of started) if (each.status === 'rejected') throw each.reason;
     } catch (error) {
-      // Otherwise the next heartbeat tries again.
+      // After a retriable error, the next heartbeat starts the look-up again.
       this.#failed(member, error);
       return;
     } finally {
       this.#isLookingUp = false;
     }
-    // More may have come meanwhile.
+    // More partitions may have been assigned during the look-up.
     void this.#startReaders();
   }
 
   /**
-   * The partition is read when this is committed. Otherwise the next member that gets it could start later, and skip records
-   * of which this one had delivered some.
+   * Commits the start offset of a partition that has no committed offset. Reading begins only after
+   * that. Otherwise the partition's next owner could start later, and skip records of which this
+   * member had delivered some.
    */
   async #commitStart(held: Held): Promise<void> {
     const { topicId, topic, partition } = held;
@@ -312,14 +342,18 @@ export class GroupConsumer {
     const isNew = counts !== undefined && partition >= (counts.get(topicId) ?? 0);
     const at = start === 'earliest' || isNew ? EARLIEST : LATEST;
     const offset = await this.#deps.offsets.find(topic, partition, at, this.#upTo);
-    // That can take seconds. Another member may have the partition by now, and have committed more.
+    // The look-up can take seconds. Another member may have the partition by now, and have
+    // committed more.
     if (!this.#canStart(held)) return;
     const first = { topicId, topic, partition, offset, leaderEpoch: -1, metadata: '' };
     this.#toCommit.set(name, first);
     void this.#commit();
   }
 
-  /** It belongs to the current member, and is not read yet. */
+  /**
+   * Whether the partition belongs to the current member, is not being revoked, and has no reader
+   * yet.
+   */
   #canStart(held: Held): boolean {
     const isCurrent = this.#held.get(partitionName(held.topic, held.partition)) === held;
     return !this.#isOver && isCurrent && !held.isLeaving && held.reader === undefined;
@@ -362,7 +396,10 @@ export class GroupConsumer {
     }
   }
 
-  /** One reader takes the place of one that has run empty. All at once would displace each other's records. */
+  /**
+   * Resumes one reader that was suspended for lack of memory, in place of one that has run empty.
+   * If all resumed at once, they would displace each other's records.
+   */
   #resumeReader(): void {
     for (const { reader } of this.#held.values()) if (reader?.resume() === true) return;
   }
@@ -372,7 +409,7 @@ export class GroupConsumer {
       if (held.isLeaving) continue;
       const portion = held.reader?.take(this.#recordsMax);
       if (portion === undefined) continue;
-      // The others come first next time.
+      // Move this partition to the end, so that the other partitions come first next time.
       this.#held.delete(name);
       this.#held.set(name, held);
       return { held, portion };
@@ -380,7 +417,10 @@ export class GroupConsumer {
     return undefined;
   }
 
-  /** One commit at a time; what was processed meanwhile goes into the next one. */
+  /**
+   * Commits the processed offsets. One commit is in flight at a time; what is processed meanwhile
+   * goes into the next one.
+   */
   async #commit(): Promise<void> {
     if (this.#isCommitting || this.#isOver) return;
     this.#isCommitting = true;
@@ -396,11 +436,12 @@ export class GroupConsumer {
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
         if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
-        // Starts may be among them. What was refused waits for the next heartbeat.
+        // The commit may have included start offsets, whose partitions can now be read. After a
+        // refusal, that waits for the next heartbeat.
         if (refusals.length === 0) void this.#startReaders();
       }
     } catch (error) {
-      // Otherwise the next answered heartbeat repeats it.
+      // After a retriable error, the next answered heartbeat repeats the commit.
       this.#failed(member, error);
       return;
     } finally {
@@ -412,7 +453,10 @@ export class GroupConsumer {
     this.#sink.end();
   }
 
-  /** What a member is told that was replaced meanwhile does not concern the new one. */
+  /**
+   * Treats a non-retriable error as the loss of membership, unless `member` has been replaced
+   * meanwhile: its errors do not concern the new member.
+   */
   #failed(member: GroupMember, error: unknown): void {
     const failure = asApiError(error);
     if (member === this.#member && !failure.retriable) this.#lost(failure);

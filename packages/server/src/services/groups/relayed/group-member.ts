@@ -36,7 +36,7 @@ import { asApiError } from '../../relay/plain-consumer.ts';
 
 /** How long the caller may take to finish what it has before a partition moves: Kafka's `max.poll.interval.ms`. */
 const REBALANCE_TIMEOUT_MS = 300_000;
-/** A coordinator that does not answer for this long gets another stream. */
+/** Timeout for an answer of the coordinator. After it, the member opens a new stream. */
 const ANSWER_MS = 5_000;
 
 export interface GroupMemberDeps extends Known {
@@ -48,9 +48,13 @@ export interface GroupMemberDeps extends Known {
 }
 
 export interface GroupMemberEvents {
-  /** A heartbeat was answered: the lease is renewed, and there may be a step to take. */
+  /**
+   * A heartbeat was answered: the lease is renewed, and there may be partitions to take or give up.
+   */
   renewed(): void;
-  /** The coordinator does not accept this member any more. Nothing may be handed out from now on. */
+  /**
+   * The coordinator does not accept this member any more. No records may be delivered from now on.
+   */
   lost(error: ApiError): void;
 }
 
@@ -60,7 +64,7 @@ export class GroupMember {
   readonly #events: GroupMemberEvents;
   readonly #state: MemberState;
   readonly #link: Link<MemberCall, MemberAnswer>;
-  /** Undefined: there is no stream. */
+  /** The coordinator that the member's stream goes to, or undefined if there is no stream. */
   #coordinator: BrokerId | undefined;
   #attempt = 0;
   #timer: TimerHandle | undefined;
@@ -85,7 +89,8 @@ export class GroupMember {
       idOf: ({ correlationId }) => correlationId,
       onNotice: () => void this.#beat(),
       onEnd: () => {
-        // The coordinator may only have moved, or may have noticed the end long before.
+        // Shorten the lease: the coordinator may only have moved, but it may also have noticed the
+        // end of the stream long before.
         this.#state.lease.cut();
         this.#coordinator = undefined;
         if (!this.#isBeating) this.#beatLater();
@@ -111,7 +116,10 @@ export class GroupMember {
     if (this.#state.hasNews) void this.#beat();
   }
 
-  /** Those without a committed offset are missing. Rejects with an ApiError. */
+  /**
+   * Fetches the group's committed offsets. Partitions without one are left out. Rejects with an
+   * ApiError.
+   */
   async committed(partitions: readonly GroupPartition[]): Promise<readonly CommittedOffset[]> {
     const request = { ...this.#claim, ...assignmentOf(partitions), requireStable: true };
     const offsets = await this.#deps.groupService.call(this.#caller, 'fetchOffsets', request);
@@ -134,16 +142,19 @@ export class GroupMember {
     );
   }
 
-  /** The others get the partitions at once. */
+  /** Leaves the group, so that the other members get the partitions at once. */
   async leave(): Promise<void> {
     if (this.#isOver) return;
     this.#isOver = true;
-    // If it is lost, the end of the stream has the same effect a little later.
+    // If this last heartbeat is lost, the end of the stream has the same effect a little later.
     if (this.#state.isMember) await this.#heartbeat(this.#state.leave()).catch(() => undefined);
     this.abandon();
   }
 
-  /** The others get the partitions after a short grace, in which the caller can finish what it has. */
+  /**
+   * Ends the stream without leaving the group. The other members get the partitions after a short
+   * grace period, in which the caller can finish its records.
+   */
   abandon(): void {
     this.#isOver = true;
     this.#timer?.cancel();
@@ -179,7 +190,7 @@ export class GroupMember {
     }
     const sentMs = clock.monotonicMs();
     const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
-    // The end of the stream has come right behind the answer, and has cut the lease.
+    // If the stream has ended right after the answer, the lease was cut, and must not be renewed.
     if (this.#coordinator === undefined) throw this.#unreachable();
     this.#state.answered(answer, sentMs);
     this.#attempt = 0;
@@ -210,7 +221,7 @@ export class GroupMember {
         defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
     );
     const { access, image } = this.#deps;
-    // An older coordinator assigns all topics that match a pattern.
+    // An older coordinator assigns all topics that match a pattern, so rights are applied here.
     const mayBeOlder = levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL;
     const topics = answer.assignment?.filter(
       ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
@@ -231,7 +242,7 @@ export class GroupMember {
     if (this.#isOver) return;
     this.#disconnect();
     this.#isBeating = false;
-    // A member can wait for space, but a caller who cannot even join must learn why.
+    // On DISK_FULL, a member can wait for space, but a caller who cannot even join must learn why.
     if (error.retriable && (error.code !== 'DISK_FULL' || this.#state.isMember)) {
       this.#beatLater();
       return;
@@ -250,7 +261,10 @@ export class GroupMember {
     this.#after(waitMs, () => void this.#beat());
   }
 
-  /** The lease learns from late timers that this process was frozen. */
+  /**
+   * Sets the member's only timer, and tells the lease when it is due. The lease learns from a late
+   * timer that this process was frozen.
+   */
   #after(waitMs: number, run: () => void): void {
     if (this.#isOver) return;
     const { clock, timers } = this.#deps;

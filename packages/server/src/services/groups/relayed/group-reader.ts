@@ -33,7 +33,7 @@ export interface GroupReaderOptions extends NextOffset {
 }
 
 export interface GroupReaderEvents {
-  /** `take` or `skip` has something again. */
+  /** Called when the reader has new records for `take`, or new offsets for `skip`. */
   ready(): void;
   /** The caller may not read the topic. */
   refused(error: ApiError): void;
@@ -42,7 +42,7 @@ export interface GroupReaderEvents {
 /** Records that follow each other, and what is missing before them. */
 export interface Portion {
   readonly records: readonly ConsumedRecord[];
-  /** Retention has deleted the records from here to the first of `records`. */
+  /** If set, retention has deleted the records from this offset up to the first of `records`. */
   readonly missingFrom: number | undefined;
 }
 
@@ -63,7 +63,7 @@ export class GroupReader {
   #failures = 0;
   #retry: TimerHandle | undefined;
   #isStopped = false;
-  /** Its records were dropped for lack of memory, and it reads nothing until `resume`. */
+  /** The buffered records were dropped for lack of memory, and nothing is read until `resume`. */
   #isSuspended = false;
 
   constructor(deps: GroupReaderDeps, options: GroupReaderOptions, events: GroupReaderEvents) {
@@ -110,7 +110,9 @@ export class GroupReader {
     return this.#records.length > 0;
   }
 
-  /** False: it was not suspended. */
+  /**
+   * Restarts a reader that was suspended for lack of memory. Returns false if it was not suspended.
+   */
   resume(): boolean {
     if (!this.#isSuspended || this.#isStopped) return false;
     this.#isSuspended = false;
@@ -125,7 +127,9 @@ export class GroupReader {
     this.#consumer?.stop();
   }
 
-  /** Undefined: nothing is there yet. */
+  /**
+   * Removes and returns up to `recordsMax` buffered records, or undefined if there are none yet.
+   */
   take(recordsMax: number): Portion | undefined {
     const records = this.#records.slice(0, recordsMax);
     const last = records.at(-1);
@@ -134,7 +138,7 @@ export class GroupReader {
     this.#next = { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
     const missingFrom = this.#missingFrom;
     this.#missingFrom = undefined;
-    // Not within this call: the consumer may send at once.
+    // Ask for more records only after this call has returned: the consumer may send them at once.
     if (this.#records.length === 0) this.#deps.timers.soon(() => this.#consumer?.drained());
     return { records, missingFrom };
   }
@@ -148,7 +152,10 @@ export class GroupReader {
     return to;
   }
 
-  /** The consumer has ended. Records that it had already sent are read again. */
+  /**
+   * Handles the end of the underlying consumer, usually by starting a new one. Buffered records are
+   * dropped, and read again.
+   */
   async #failed(error: unknown): Promise<void> {
     if (this.#isStopped) return;
     this.#consumer = undefined;
@@ -176,7 +183,10 @@ export class GroupReader {
     this.#again(name, error);
   }
 
-  /** Retention was faster than the group, or the log was lost. */
+  /**
+   * Continues at the start of the log after OFFSET_OUT_OF_RANGE: retention was faster than the
+   * group, or the log was lost.
+   */
   async #skipMissing(name: string): Promise<void> {
     const start = await this.#deps.offsets.find(this.topic, this.partition, EARLIEST);
     if (this.#isStopped) return;
