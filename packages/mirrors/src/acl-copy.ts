@@ -1,4 +1,7 @@
-/** Copies ACLs. Each copied rule names its mirror, which removes it when the source has, and never touches another rule. */
+/**
+ * Copies the ACLs of a mirror's source. Each copied rule names its mirror. A mirror removes its
+ * rule when the source has removed it, and never touches other rules.
+ */
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import { aclKey, coversName } from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
@@ -35,7 +38,7 @@ export class AclCopy {
   async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
     const { image, acls } = this.#deps;
     const warnings = await usersAndQuotas(link, image());
-    // Hosted sources may lack this call, or have kinds of rules that Kafka does not.
+    // A hosted source may lack DescribeAcls, or have kinds of ACLs that Kafka does not.
     const { rules, code } = await readRules(link).catch((error: unknown) => {
       if (!(error instanceof ApiError)) throw error;
       return { rules: [], code: error.message };
@@ -67,7 +70,7 @@ export class AclCopy {
     return { warnings, blockers: [] };
   }
 
-  /** Returns warnings. */
+  /** Adds and removes copied ACLs so that they match the source. Returns warnings. */
   async copy(link: Link): Promise<string[]> {
     const { image, acls } = this.#deps;
     if (!link.options.acls)
@@ -98,8 +101,9 @@ export class AclCopy {
 
 interface Plan {
   /**
-   * It begins with what promoted topics keep of a removed pattern. Changes that take rights away come next, so no part of
-   * the list allows more than the whole.
+   * The ACL records to commit, in order. First come the per-topic rules that promoted topics keep
+   * of a removed pattern. Changes that take rights away come next, so a partly applied list never
+   * allows more than the whole list.
    */
   readonly changes: AccessRule[];
   readonly warnings: string[];
@@ -121,7 +125,8 @@ function plan(
       internal || image.mirroredTopics.get(id)?.mirror === link.name ? [] : name,
     ),
   );
-  // An earlier mirror of this name may have copied rules for what are now this cluster's own topics.
+  // The ACLs of these topics no longer follow the source. That includes this cluster's own topics,
+  // for which an earlier mirror of this name may have copied rules.
   const settled = new Set([...own, ...promoted]);
   const following = new Set(followed.filter((name) => !settled.has(name)));
   const mirrored = new Set([...following, ...promoted]);
@@ -134,7 +139,8 @@ function plan(
   ]);
   const staying = granteesOf(rules.filter((rule) => covers(rule, following)));
   const users = new Set([...moved, ...staying]);
-  // The groups and transactional ids of an application move with its last topic.
+  // A frozen rule no longer follows the source. A principal's rules for groups and transactional
+  // ids freeze when the last of its topics is promoted.
   const isFrozen = (rule: Acl): boolean =>
     rule.type === 'topic'
       ? isLeftAlone(rule)
@@ -146,7 +152,8 @@ function plan(
       rule.deny || rule.principal === 'User:*' || users.has('User:*') || users.has(rule.principal)
     );
   };
-  // A pattern that is already here stays whole: its users may have created the other topics with it.
+  // A pattern is too wide to copy if it covers own or promoted topics of this cluster. A pattern
+  // that is already here stays whole: its users may have created those topics with it.
   const isTooWide = (rule: Acl): boolean =>
     (covers(rule, own) || covers(rule, promoted)) && !image.acls.has(aclKey(rule));
   const grants = rules.filter(
@@ -231,7 +238,10 @@ async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string
   return { rules, code: errorCodeOf(errorCode) };
 }
 
-/** Hosted sources often lack these two calls, which must not keep a mirror from starting. */
+/**
+ * Returns warnings about the source's users and quotas, which are not copied. Hosted sources often
+ * cannot list them, and that must not keep a mirror from starting.
+ */
 async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): Promise<string[]> {
   const warnings: string[] = [];
   const ask = async <Answer extends { errorCode: number }>(
@@ -251,7 +261,7 @@ async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): 
   const users = await ask(
     'users',
     source.call('any', DescribeUserScramCredentialsApi, () => ({
-      // An empty list means all. With null, Kafka never answers a user who lacks the right.
+      // An empty list means all users. With null, Kafka never answers a caller who lacks the right.
       users: [],
     })),
   );

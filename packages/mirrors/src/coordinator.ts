@@ -1,6 +1,7 @@
 /**
- * Follows all of a mirror but its records, and finishes its promotions. The live broker with the lowest id does that. It
- * keeps nothing between its rounds but their outcome, so any other can take over, and for a moment two may run.
+ * Copies a mirror's topics, settings, schemas, ACLs and group offsets, and finishes its promotions.
+ * It runs on the live broker with the lowest id. It keeps only the outcome of its last round, so
+ * any broker can take over, and for a moment two may run.
  */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -65,7 +66,11 @@ export class Coordinator {
     this.#deps = deps;
   }
 
-  /** The last round may have begun before a pause or the end of a promotion, so its failures are judged only now. */
+  /**
+   * What the last round has found. Its failures are problems while the mirror copies, and warnings
+   * otherwise. That is decided only now, because the round may have begun before a pause or the end
+   * of a promotion.
+   */
   get outcome(): Outcome {
     const { problems, warnings } = this.#outcome;
     const failures = [...new Set([...this.#promotionProblems, ...problems])].slice(0, PROBLEMS_MAX);
@@ -74,13 +79,18 @@ export class Coordinator {
       : { ...this.#outcome, problems: [], warnings: [...failures, ...warnings] };
   }
 
-  /** During a pause and after the last promotion, the source is only watched, and may go away. */
+  /**
+   * Whether the mirror still copies. During a pause and after the last promotion, the source is
+   * only watched, and may go away.
+   */
   get #isCopying(): boolean {
     const mirror = this.#deps.image().mirrors.get(this.#link.name);
     return mirror?.isPaused === false && (!mirror.isClosed || this.#topics().some(followsSource));
   }
 
-  /** Call it regularly. It never rejects. */
+  /**
+   * Advances promotions and refreshes from the source, if due. Call it regularly; it never rejects.
+   */
   async run(mirror: MirrorEntry): Promise<void> {
     const { clock, logger } = this.#deps;
     if (this.#isRunning) return;
@@ -149,7 +159,10 @@ export class Coordinator {
     return problems;
   }
 
-  /** A step that fails does not hold up the others, and its last count stays. */
+  /**
+   * Copies topics, schemas, ACLs and group offsets once, and counts what only the source has. A
+   * step that fails does not hold up later steps, and keeps its count from the last round.
+   */
   async #refresh(mirror: MirrorEntry): Promise<void> {
     const { image, groupOffsets, aclCopy, schemas } = this.#deps;
     const link = this.#link;
@@ -166,7 +179,8 @@ export class Coordinator {
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
       warnings.push(...((await schemas.recent().catch(note)) ?? []));
       warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
-      // The source's offsets mean other records in a topic that has diverged or was created again.
+      // Copy no group offsets for a topic that has diverged or was created again at the source:
+      // they would point to different records here.
       const topics = this.#topics().filter(
         (one) =>
           followsSource(one) &&
@@ -186,7 +200,11 @@ export class Coordinator {
     };
   }
 
-  /** The topics go on together or not at all, because one application may use them all (X3). Returns the problems. */
+  /**
+   * Moves the promoting topics to the sealing phase once they have all that the source has (X3).
+   * They move together or not at all, because one application may use them all. Returns the
+   * problems.
+   */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
     const { groupOffsets, aclCopy, schemas, progress } = this.#deps;
     const topics = this.#topics().filter(({ phase }) => phase === 'promoting');
@@ -210,7 +228,10 @@ export class Coordinator {
     return [];
   }
 
-  /** Returns the topics of the source, unless the promotion had to be cancelled. */
+  /**
+   * Returns the source's metadata of the promoting topics. If one has changed at the source or is
+   * no longer copied, cancels the promotion and returns undefined.
+   */
   async #unchanged(
     mirror: MirrorEntry,
     topics: readonly MirroredTopic[],

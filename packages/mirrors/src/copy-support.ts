@@ -35,7 +35,10 @@ export function groupBy<Key, Item>(
   return [...groups];
 }
 
-/** Works on all items at once. An ApiError of one is added to `failures`, and does not hold up the others. */
+/**
+ * Runs `work` on all items concurrently. If it throws an ApiError for an item, the message is added
+ * to `failures`, and the remaining items continue.
+ */
 export async function tryEach<Item>(
   items: Iterable<Item>,
   failures: string[],

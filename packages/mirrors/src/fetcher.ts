@@ -19,9 +19,12 @@ const FETCH_BYTES_MAX = 8 * 2 ** 20;
 const FETCH_BYTES_MIN = 4 * 2 ** 10;
 const PARTITION_BYTES_MAX = 2 * 2 ** 20;
 const LONG_POLL_MS = 500;
-/** The wait is short while a partition is left out of the fetch. */
+/** The long-poll time of a fetch that leaves out a partition which is not ready yet. */
 const SHORT_POLL_MS = 50;
-/** After a small answer, the next fetch waits. Each names all partitions, so the wait grows with their number. */
+/**
+ * After a fetch response below this size, the next fetch is delayed. Each fetch names all
+ * partitions, so the delay grows with their number.
+ */
 const SMALL_ANSWER_BYTES = 256 * 2 ** 10;
 const LINGER_MS = 5;
 const LINGER_MS_PER_PARTITION = 0.05;
@@ -39,12 +42,14 @@ export interface FetcherDeps extends Pick<Ports, 'clock'>, StorableDeps {
 
 interface Fetched {
   readonly copy: PartitionCopy;
-  /** It is undefined until the source has named a leader. */
+  /** The partition and its leader at the source. Undefined until the source has named a leader. */
   place: SourcePartition | undefined;
-  /** The schemas of the records below this offset are here. */
+  /** The schemas of all records below this offset have been copied to this cluster. */
   schemasTo: number;
   awaitsSchemas: boolean;
-  /** This many answers in a row had no records at all, although the partition is behind. */
+  /**
+   * The number of fetch responses in a row without any records, although the partition is behind.
+   */
   emptyAnswers: number;
   /** The source's quota has withheld every answer since this wall time. */
   throttledMs?: number | undefined;
@@ -58,7 +63,10 @@ interface Asked {
 export class Fetcher {
   readonly #link: Link;
   readonly #deps: FetcherDeps;
-  /** Those that got records last come last, because the source fills its answer in this order. */
+  /**
+   * The partitions to fetch, in request order. A partition that gets records moves to the end,
+   * because the source fills its response in this order.
+   */
   readonly #all = new Map<PartitionCopy, Fetched>();
   readonly #loops = new Set<number>();
   #locatedMs = -Infinity;
@@ -72,7 +80,10 @@ export class Fetcher {
     this.#deps = deps;
   }
 
-  /** Call it regularly with all copies that follow the source. With none, the loops end. */
+  /**
+   * Sets the partitions to fetch. Call it regularly with all copies that follow the source. An
+   * empty set ends the fetch loops.
+   */
   update(copies: ReadonlySet<PartitionCopy>): void {
     for (const copy of this.#all.keys()) if (!copies.has(copy)) this.#all.delete(copy);
     const schemasTo = this.#link.registry === undefined ? Infinity : 0;
@@ -102,7 +113,7 @@ export class Fetcher {
     return !isPaused(this.#deps.image(), this.#link, topic.name);
   }
 
-  /** Finds the leaders. */
+  /** Finds the partitions' leaders at the source, and starts a fetch loop for each leader. */
   async #locate(): Promise<void> {
     const { source } = this.#link;
     const { clock } = this.#deps;
@@ -134,7 +145,10 @@ export class Fetcher {
     this.#locatedMs = clock.monotonicMs();
   }
 
-  /** Asks for the ends that no fetch tells, because of a pause, a limit or slow followers. Otherwise their lag would stand still. */
+  /**
+   * Asks the source for the end offsets of partitions that are not being fetched, because of a
+   * pause, a limit or slow followers. Otherwise their reported lag would stand still.
+   */
   async #measure(all: readonly Fetched[]): Promise<void> {
     const nowMs = this.#deps.clock.wallMs();
     const isStale = (copy: PartitionCopy): boolean =>
@@ -184,13 +198,16 @@ export class Fetcher {
       );
       if (bytes < SMALL_ANSWER_BYTES)
         await sleep(timers, LINGER_MS + all.length * LINGER_MS_PER_PARTITION);
-      // A partition whose followers are slow is left out from then on.
+      // Wait for the previous appends to commit, but not for long. After that, fetches leave out a
+      // partition whose followers are slow.
       await Promise.race([earlier, sleep(timers, LONG_POLL_MS)]);
     }
     this.#loops.delete(node);
   }
 
-  /** Returns the size of the answer. */
+  /**
+   * Fetches once from a broker of the source, and appends the batches. Returns their size in bytes.
+   */
   async #fetch(node: number, asked: readonly Asked[], maxWaitMs: number): Promise<number> {
     const { clock, copiedBytes } = this.#deps;
     const rate = this.#bytesPerSecond();
@@ -240,7 +257,8 @@ export class Fetcher {
   ): Promise<void> {
     const { copy, schemasTo: limit } = fetched;
     fetched.throttledMs = read.kind === 'throttled' ? (fetched.throttledMs ?? askedMs) : undefined;
-    // Kafka never sends a batch that is larger than its quota allows in a whole window.
+    // Report a partition that stays throttled: Kafka never sends a batch that is larger than its
+    // quota allows in a whole window.
     if (askedMs > (fetched.throttledMs ?? Infinity) + THROTTLED_MAX_MS)
       throw new SourceError(
         "the source's quota lets nothing through: raise consumer_byte_rate there",
@@ -265,14 +283,18 @@ export class Fetcher {
     const { problem } = copy;
     await copy.take(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;
-    // An answer with records that must wait does not show that the registry works again.
+    // Keep the earlier problem while the records wait for their schemas: a successful fetch does
+    // not show that the source's registry works again.
     if (position.offset >= limit) copy.problem = problem;
     const next = copy.position()?.offset ?? -1;
     if (next >= limit || next === position.offset)
       void this.#awaitSchemas(fetched, read.highWatermark);
   }
 
-  /** The records are fetched again afterwards, so that no memory waits for a slow registry. */
+  /**
+   * Pauses a partition until the schemas of its records below `offset` are copied. The records are
+   * fetched again afterwards, so that they hold no memory while the registry is slow.
+   */
   async #awaitSchemas(fetched: Fetched, offset: number): Promise<void> {
     fetched.awaitsSchemas = true;
     await fetched.copy.attempt(async () => {
@@ -298,7 +320,10 @@ export class Fetcher {
     );
   }
 
-  /** The brokers that lead partitions of the mirror get equal shares of its limit. */
+  /**
+   * Returns this broker's share of the mirror's rate limit. All brokers that lead partitions of the
+   * mirror get equal shares.
+   */
   #bytesPerSecond(): number {
     const { name, options } = this.#link;
     if (options.bytesPerSecond === 0) return Infinity;

@@ -32,10 +32,13 @@ import { SourceError } from './source/source.ts';
 export type { SourceGroup };
 
 const DEADLINE_MS = 10_000;
-/** This many fit into one decision of a coordinator, also with the longest metadata. */
+/**
+ * Limit for the offsets in one commit. This many fit into one write of a group coordinator, even
+ * with the longest metadata.
+ */
 const OFFSETS_PER_COPY = 50;
 const CALL_CHARACTERS = 200_000;
-/** Only a right on all groups covers this name. */
+/** A made-up group name, to test whether the mirror's user has a right on all groups. */
 const ANY_GROUP = 'relevo-mirror-any-group';
 
 export interface GroupOffsetsDeps {
@@ -49,7 +52,7 @@ export interface GroupOffsetsDeps {
 
 export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
-  /** These groups had offsets in the last complete round. */
+  /** By mirror name, the source's groups that had offsets in the last complete round. */
   readonly #known = new Map<string, readonly string[]>();
 
   constructor(deps: GroupOffsetsDeps) {
@@ -64,7 +67,8 @@ export class GroupOffsets {
         return { name: round.mirror };
       }),
       route(methods.copyOffsets, async ({ copies, ...round }) => {
-        // The coordinators must know if a topic no longer follows its source.
+        // The group coordinators need current metadata, to know if a topic no longer follows its
+        // source.
         await freshness.untilCurrent();
         const [warnings, failures]: [string[], string[]] = [[], []];
         const write = async (copy: OffsetCopy): Promise<number> =>
@@ -75,7 +79,10 @@ export class GroupOffsets {
     ];
   }
 
-  /** Returns the groups with offsets in these topics, sorted. Rejects if some may be missing. */
+  /**
+   * Returns the source's groups with offsets in these topics, sorted. Rejects if the list may be
+   * incomplete.
+   */
   async read(link: Link, topics: ReadonlySet<string>): Promise<SourceGroup[]> {
     const failures: string[] = [];
     const found = await fetchOffsets(link, await listGroups(link, failures), failures, topics);
@@ -93,7 +100,8 @@ export class GroupOffsets {
     const failures: string[] = [];
     const listed = await listGroups(link, failures);
     const found = await fetchOffsets(link, listed, failures, topics);
-    // A mirror that is altered has created groups itself.
+    // Warn of groups that exist here only for a new mirror: an existing one has created groups
+    // itself.
     const isNew = !this.#deps.image().mirrors.has(link.name);
     const here = new Set(
       isNew ? (await this.#deps.groups.list()).groups.map(({ group }) => group) : [],
@@ -132,7 +140,10 @@ export class GroupOffsets {
     return { warnings, blockers: abridged(failures) };
   }
 
-  /** Returns warnings. It copies what it can, and rejects unless that is all. A later call for the mirror makes it fail. */
+  /**
+   * Copies the source's group offsets in these topics, and returns warnings. It copies what it can,
+   * and then rejects if any are missing. A later call for the same mirror makes this call fail.
+   */
   async copy(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
     const { groups, brokerCalls, random } = this.#deps;
     const followed = topics.filter(followsSource);
@@ -196,7 +207,11 @@ export class GroupOffsets {
     return abridged(warnings);
   }
 
-  /** Leaves out offsets that may be about other records: the source's topic was created again, or the partition has stopped. */
+  /**
+   * Turns the source's group offsets into commits, capped at the high watermarks here. Leaves out
+   * offsets that may point to different records, because the source's topic was created again or
+   * the partition's copy has stopped.
+   */
   async #copiesOf(
     link: Link,
     followed: readonly MirroredTopic[],

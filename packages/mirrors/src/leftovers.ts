@@ -59,7 +59,7 @@ export async function strandedOffsets(
   });
 }
 
-/** Describes the groups that have gone on with promoted topics at the source. */
+/** Describes the groups that still consume promoted topics at the source. */
 export async function strandedGroups(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
@@ -74,7 +74,7 @@ export async function strandedGroups(
   const judge = async ({ group, hasMembers, offsets }: SourceGroup): Promise<void> => {
     if (!offsets.some(({ topic }) => promoted.has(topic))) return;
     const here = await groupOffsets.committedHere(group);
-    // Such a group may be a tool's, which nobody will move.
+    // A group without members there or offsets here may belong to a tool, which nobody will move.
     if (here.size === 0 && !hasMembers) return;
     let repeats = 0;
     for (const { topic, partition, offset } of offsets) {
@@ -89,7 +89,8 @@ export async function strandedGroups(
         `group "${group}" is ${offsetsText(repeats)} further in promoted topics at the source, and repeats those records here: ` +
           'stop its consumers there, and use "relevo group reset-offsets" here',
       );
-    // If it has offsets in other topics, its members may read only those.
+    // Do not warn of a group that also has offsets in other topics: its members may read only
+    // those.
     else if (hasMembers && offsets.every(({ topic }) => promoted.has(topic)))
       lingering.push(
         `group "${group}" still has members at the source, which miss what is written here: unless they have just stopped, move them`,

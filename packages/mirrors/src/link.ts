@@ -16,7 +16,10 @@ import { encodeDefinition } from './mirror-definitions.ts';
 import { KafkaSource, checkSource } from './source/kafka-source.ts';
 import type { Source } from './source/source.ts';
 
-/** Java's default trust store has about 200 KiB. */
+/**
+ * Limit for an encoded mirror definition, including its certificates. Java's default trust store
+ * has about 200 KiB.
+ */
 const DEFINITION_BYTES_MAX = 2 ** 20;
 const REFRESH_MIN_MS = 100;
 const RATE_MIN = 1024;
@@ -34,13 +37,13 @@ export interface Link {
   readonly followsLogStart: Selection;
 }
 
-/** See `MirrorPlan`. */
+/** What the check of a mirror has found, as in `MirrorPlan`. Only blockers prevent the change. */
 export interface Findings {
   readonly warnings: readonly string[];
   readonly blockers: readonly string[];
 }
 
-/** The caller closes its source. */
+/** Makes the `Link` for a mirror's definition. The caller must close the link's `source`. */
 export function openLink(
   { name, sourceClusterId }: { readonly name: string; readonly sourceClusterId?: string },
   { source = mirrorSource(), registry, options = mirrorOptions() }: MirrorDefinition,
@@ -58,7 +61,9 @@ export function openLink(
   };
 }
 
-/** `openLink` checks the patterns. */
+/**
+ * Throws INVALID_REQUEST for an invalid definition. Its name patterns are checked by `openLink`.
+ */
 export function checkDefinition(definition: MirrorDefinition): void {
   const { source = mirrorSource(), registry, options = mirrorOptions() } = definition;
   const { topics, bytesPerSecond, refreshMs, replicationFactor } = options;
@@ -100,7 +105,7 @@ export const stopReasonOf = (image: ClusterImage, { topicId }: MirroredTopic): s
 export const resyncAdvice = (mirror: string, stopReason: string): string =>
   `${stopReason}; "relevo mirror resync ${mirror}" copies the topic again`;
 
-/** Returns undefined if all partitions of the topic are being copied. */
+/** Says why a topic is not being copied, or returns undefined if all its partitions are. */
 export function whyHalted(
   image: ClusterImage,
   link: Link,
@@ -113,10 +118,13 @@ export function whyHalted(
   return isPaused(image, link, topic.name) ? 'the mirror is paused: resume it' : undefined;
 }
 
-/** In a plain name, a dot is a dot. */
+/** Whether a pattern is a literal name, not a regular expression. Its dots match only dots. */
 export const isPlainName = (pattern: string): boolean => /^[\w.-]+$/.test(pattern);
 
-/** Throws INVALID_REQUEST for an invalid pattern. It remembers its answers, because each fetch asks again. */
+/**
+ * Returns a test for names that match an included pattern and no excluded one. The test caches its
+ * results, because each fetch asks again. Throws INVALID_REQUEST for an invalid pattern.
+ */
 export function selectionOf(
   included: readonly string[],
   excluded: readonly string[] = [],

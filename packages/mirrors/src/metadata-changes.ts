@@ -16,7 +16,7 @@ export interface MetadataChangesDeps {
 export class MetadataChanges {
   readonly #deps: MetadataChangesDeps;
   readonly #turns = new Semaphore(1);
-  /** The request that waits for its turn takes further proposals. */
+  /** The next request to the controller. Until it is sent, further proposals are added to it. */
   #next: { readonly proposals: CheckpointProposal[]; readonly sent: Promise<void> } | undefined;
 
   constructor(deps: MetadataChangesDeps) {

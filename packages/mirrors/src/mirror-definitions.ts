@@ -1,4 +1,7 @@
-/** The definitions of mirrors have credentials, which no answer and no unencrypted restore point may have. */
+/**
+ * Encodes, decodes and redacts the definitions of mirrors. They contain credentials, which must not
+ * appear in a response or an unencrypted restore point.
+ */
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
 import { MirrorDefinitionCodec } from '@relevo/rpc/gen/client/mirrors';
@@ -43,6 +46,6 @@ function withoutKey<Given extends Endpoint>(endpoint: Given, secret: string): Gi
   };
 }
 
-/** A PEM file often has the key next to its certificates. */
+/** Keeps only the certificates of a PEM text, which often contains the private key too. */
 const certificatesIn = (pem: string): string =>
   pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----\s*/g)?.join('') ?? '';

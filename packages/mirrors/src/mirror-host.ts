@@ -13,7 +13,10 @@ import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
 import type { RunningMirrorDeps } from './running-mirror.ts';
 
-/** A tick visits all partitions, so with many it comes less often. Records do not wait for it. */
+/**
+ * The interval of the mirrors' periodic work. A tick visits all mirrored partitions led here, so
+ * the interval grows with their number. Records do not wait for a tick.
+ */
 const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
 export type MirrorHostDeps = RunningMirrorDeps & PartitionCopyDeps;
@@ -73,7 +76,10 @@ export class MirrorHost {
     for (const mirror of this.#mirrors.values()) mirror.close();
   }
 
-  /** Throws MIRROR_NOT_FOUND. */
+  /**
+   * Returns the running mirror, and starts it anew if its definition has changed. Throws
+   * MIRROR_NOT_FOUND for an unknown name.
+   */
   running(name: string): RunningMirror {
     if (this.#isStopped)
       throw new ApiError('SHUTTING_DOWN', 'this broker is stopping: use another broker');
@@ -97,7 +103,8 @@ export class MirrorHost {
       mirror.close();
       this.#mirrors.delete(name);
     }
-    // Without a lease, the image may be from before a pause or a promotion.
+    // Start no work without the broker's lease: the image may be from before a pause or a
+    // promotion.
     if (!this.#deps.partitions.hasLease()) return;
     const byMirror = new Map([...mirrors.keys()].map((name) => [name, new Array<PartitionCopy>()]));
     for (const copy of this.#copies.values()) {

@@ -1,4 +1,6 @@
-/** Each broker reports its own part of a mirror, so the values of all brokers add up. */
+/**
+ * The metrics of mirrors. Each broker reports its own part, so the values of all brokers add up.
+ */
 import type { Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { totalOf } from './leftovers.ts';

@@ -24,11 +24,14 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 import type { KnownProducer } from '@relevo/replicas/partition-io';
 
-/** A segment spans at most 2^31 offsets, so a wide gap needs several batches, and several segments. */
+/**
+ * The most offsets of a gap that one empty batch fills. A segment spans at most 2^31 offsets, so a
+ * wide gap needs several batches, and several segments.
+ */
 const FILLER_OFFSETS_MAX = 2 ** 30;
 const GAP_FILLERS_MAX = 16;
 
-/** The partition cannot go on. The message says why. */
+/** Thrown when the copy of a partition must stop, and a retry cannot help. The message says why. */
 export class CopyStop extends Error {
   override readonly name = 'CopyStop';
 }
@@ -36,9 +39,12 @@ export class CopyStop extends Error {
 type RunDeps = Pick<Ports, 'clock' | 'crc32c'>;
 
 export class MirroredRun {
-  /** The source's leader epochs of the run. A gap belongs to the batch after it. */
+  /**
+   * The source's leader epochs for these batches. A gap in the offsets has the epoch of the batch
+   * after it.
+   */
   readonly epochs: { readonly epoch: number; readonly startOffset: number }[] = [];
-  /** The source has removed records from within the run. */
+  /** Whether the source has removed records from the offsets that these batches cover. */
   isCompacted = false;
   readonly #leaderEpoch: LeaderEpoch;
   readonly #deps: RunDeps;
@@ -77,7 +83,8 @@ export class MirroredRun {
       const { baseOffset, nextOffset, recordCount, partitionLeaderEpoch: epoch } = header;
       if (this.epochs.at(-1)?.epoch !== epoch) this.epochs.push({ epoch, startOffset: this.#end });
       this.isCompacted ||= recordCount < nextOffset - this.#end;
-      // An empty batch may begin below the end, if the source is a mirror too.
+      // If the source is a mirror too, an empty batch may begin below the local log end. It is
+      // replaced by one that begins there.
       const isReplaced = baseOffset < this.#end;
       if (baseOffset !== this.#end) cut();
       if (!this.fillTo(isReplaced ? nextOffset : baseOffset, header.maxTimestamp)) break;
@@ -89,7 +96,10 @@ export class MirroredRun {
     cut();
   }
 
-  /** Returns false if the gap is too wide for one run. Without a timestamp, retention would take the gap for new. */
+  /**
+   * Fills the gap up to `offset` with empty batches. Returns false if the gap is too wide for one
+   * run. Without `timestampMs`, retention would treat these batches as new.
+   */
   fillTo(offset: number, timestampMs = -1): boolean {
     for (let count = 0; count < GAP_FILLERS_MAX && this.#end < offset; count++) {
       const offsets = Math.min(offset - this.#end, FILLER_OFFSETS_MAX);
@@ -98,7 +108,10 @@ export class MirroredRun {
     return this.#end >= offset;
   }
 
-  /** Adds an operator's marker, which fences no coordinator. */
+  /**
+   * Adds an abort marker for the producer's transaction. Like an operator's marker, it has no
+   * coordinator epoch, and so fences no coordinator.
+   */
   abort({ producerId, producerEpoch }: KnownProducer): void {
     const batch = {
       producerId: producerId as ProducerId,
@@ -115,7 +128,10 @@ export class MirroredRun {
     this.#end += offsets;
   }
 
-  /** A text says why the batch cannot be copied. The log checks the CRC. */
+  /**
+   * Returns the batch's header, or a text that says why the batch cannot be copied. The CRC is
+   * checked later, by the log.
+   */
   #headerAt(batches: Uint8Array, at: number): BatchHeader | string {
     const unfit = (why: string): string =>
       `the source's next batch from offset ${this.#end} on ${why}: delete the records up to it at the source`;
@@ -138,7 +154,10 @@ export class MirroredRun {
 export const divergence = (offset: number): string =>
   `the source has diverged: it has lost or replaced records that were copied, at least from offset ${offset} on`;
 
-/** It has no producer. `@relevo/record/batch-header` has the layout. */
+/**
+ * Builds a batch without records or producer that spans this many offsets.
+ * `@relevo/record/batch-header` has the layout.
+ */
 function emptyBatch(offsets: number, timestampMs: number, { crc32c }: RunDeps): Uint8Array {
   const writer = new ByteWriter(BATCH_OVERHEAD);
   writer.int64(0).int32(BATCH_OVERHEAD - LOG_OVERHEAD);

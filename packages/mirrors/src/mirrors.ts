@@ -30,9 +30,9 @@ import type { VerifyDeps } from './verify.ts';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
-/** A source that needs longer to answer does not hold up a failover. */
+/** How long a failover waits to see if the source still answers. A slower source counts as down. */
 const PROBE_MS = 1_500;
-/** An answer waits this long for the coordinator to create the topics. */
+/** How long an admin call waits for the mirror's coordinator to create the topics. */
 const CREATION_WAIT_MS = 20_000;
 
 const NO_PLAN: api.MirrorPlan = { topics: [], groups: [], warnings: [], blockers: [] };
@@ -61,7 +61,8 @@ export class Mirrors {
     const { name, definition = NO_DEFINITION, validateOnly } = request;
     await this.#checkManages(caller);
     const existing = this.#deps.image().mirrors.get(name)?.definition;
-    // The client repeats a call whose answer was lost.
+    // Creating the same mirror again succeeds, because a client repeats a call whose answer was
+    // lost.
     if (!validateOnly && existing && bytesEqual(existing, encodeDefinition(definition)))
       return NO_PLAN;
     checkNewMirror(this.#deps.image(), name);
@@ -86,7 +87,8 @@ export class Mirrors {
     const definition = { source, registry: registry?.url === '' ? undefined : registry, options };
     const isOnlyPaused = isPaused && !given.source && !given.registry && !given.options;
     if (!isOnlyPaused) checkDefinition(definition);
-    // A pause or a lower rate must not depend on a source that is overloaded.
+    // Check against the source only if more than the rate or the refresh interval changes. A pause
+    // or a lower rate must not depend on a source that is overloaded.
     const scopeOf = (one: api.MirrorDefinition): string =>
       encodeDefinition({
         ...one,
@@ -252,7 +254,11 @@ export class Mirrors {
     }
   }
 
-  /** A mirror creates topics, commits offsets and adds rights, and it makes the brokers connect to any address. */
+  /**
+   * Throws unless the caller may manage mirrors. That also needs the right to alter settings,
+   * because a mirror creates topics, commits offsets, adds ACLs, and makes the brokers connect to
+   * any address.
+   */
   async #checkManages(caller: Caller): Promise<void> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, 'alterMirrors', 'cluster');
@@ -266,7 +272,9 @@ export class Mirrors {
     return mirrorNamed(this.#deps.image(), name);
   }
 
-  /** No patterns stand for all topics. */
+  /**
+   * Returns the mirror's topics that match the patterns, or all of them if there are no patterns.
+   */
   #topics(mirror: string, patterns: readonly string[], withDeleted = false): MirroredTopic[] {
     const image = this.#deps.image();
     const all = topicsOfMirror(image, mirror)

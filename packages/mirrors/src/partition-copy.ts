@@ -1,6 +1,7 @@
 /**
- * One leadership of a mirrored partition. Its position is the end of its log, and all else that a later leader needs is
- * in the checkpoint. It stops if it cannot be sure that the copy equals the source (X1, X2).
+ * Copies one mirrored partition during one leader epoch. The fetch position is the end of the local
+ * log, and all else that a later leader needs is in the checkpoint. Copying stops if it is not
+ * certain that the copy equals the source (X1, X2).
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -25,11 +26,17 @@ import type { MetadataChanges } from './metadata-changes.ts';
 import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
 import type { SourcePosition, SourceRead } from './source/source.ts';
 
-/** The next run is fetched while the followers copy the last one. */
+/**
+ * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the
+ * followers replicate the last ones.
+ */
 const APPENDS_IN_FLIGHT = 2;
 const TIMEOUT_MS = 10_000;
 const RETRY_MS = 500;
-/** These epochs of committed records are kept too, for an unclean election. */
+/**
+ * How many of the source's leader epochs a checkpoint keeps for records that are already committed.
+ * They are needed after an unclean election.
+ */
 const OLD_EPOCHS_KEPT = 4;
 /** The time of the last catch-up is stored four times per `delete.retention.ms`, but not more often than this. */
 const SAVE_INTERVAL_MIN_MS = 2_000;
@@ -40,7 +47,7 @@ export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'log
   readonly changes: MetadataChanges;
 }
 
-/** These fields change with each fetch, and are stored only now and then. */
+/** The fields of a checkpoint that change with each fetch, and are stored only now and then. */
 type Observed = Pick<
   MirrorCheckpoint,
   'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
@@ -50,9 +57,9 @@ class GapStop extends CopyStop {}
 
 export class PartitionCopy {
   readonly held: HeldPartition;
-  /** The source has confirmed the position in the last fetch. */
+  /** Whether the last fetch has confirmed that the copy's position matches the source's log. */
   isChecked = false;
-  /** Why the last attempt has failed. */
+  /** Why the last attempt to copy has failed, or empty if it has succeeded. */
   problem = '';
   /** It resolves when the last append is committed or has failed. */
   appended: Promise<void> = Promise.resolve();
@@ -61,7 +68,10 @@ export class PartitionCopy {
   readonly #deps: PartitionCopyDeps;
   readonly #commits = new Semaphore(1);
   #observed: Observed;
-  /** The copy had caught up with this moment once its high watermark is at `end`. */
+  /**
+   * The source's end offset at a wall time. Once the local high watermark reaches `end`, the copy
+   * counts as caught up as of that time.
+   */
   #goal: { readonly wallMs: number; readonly end: number } | undefined;
   #sourceStart = 0;
   #appends = 0;
@@ -107,7 +117,7 @@ export class PartitionCopy {
     const end = this.#log()?.logEndOffset;
     const waits =
       this.#appends >= APPENDS_IN_FLIGHT || this.#deps.clock.monotonicMs() < this.#retryMs;
-    // The first append waits for the files of the log.
+    // The log end can be below `#appendedTo`, because the first append waits for the log's files.
     if (end === undefined || waits || (this.#appends > 0 && end < this.#appendedTo))
       return undefined;
     const { startOffset, epochs } = this.checkpoint;
@@ -115,7 +125,10 @@ export class PartitionCopy {
     return { offset: end, lastEpoch: epochs.findLast((one) => one.startOffset < end)?.epoch ?? -1 };
   }
 
-  /** Never rejects: a CopyStop stops the partition, and after another error it waits a moment. */
+  /**
+   * Runs `work`, and never rejects. A CopyStop stops the partition's copy, and any other error
+   * delays its next fetch.
+   */
   async attempt(work: () => Promise<void>): Promise<void> {
     try {
       await work().catch(async (error: unknown) => {
@@ -171,7 +184,10 @@ export class PartitionCopy {
     else if (this.topic !== undefined && followsSource(this.topic)) this.#append(run);
   }
 
-  /** The source had no record at `offset`, and its log now has these bounds. */
+  /**
+   * Handles OFFSET_OUT_OF_RANGE for a fetch at `offset`, given the present bounds of the source's
+   * log. Moves on to the source's log start if that is allowed, and throws otherwise.
+   */
   async outOfRange(
     offset: number,
     source: { readonly start: number; readonly end: number; readonly maySkip: boolean },
@@ -197,7 +213,10 @@ export class PartitionCopy {
     this.#deps.logger.warn('a mirrored partition has skipped records', this.#facts(gap));
   }
 
-  /** Does what needs no source. Call it regularly. */
+  /**
+   * Starts the work that needs no source: advancing the log start, sealing for a promotion, or
+   * storing the checkpoint. Call it regularly.
+   */
   maintain(): void {
     const log = this.#log();
     if (log === undefined || this.#isMaintaining) return;
@@ -219,14 +238,19 @@ export class PartitionCopy {
     }
     const { caughtUpMs, tombstonesUntilMs, sourceEndOffset } = this.#observed;
     const intervalMs = Math.max((tombstonesUntilMs - caughtUpMs) / 4, SAVE_INTERVAL_MIN_MS);
-    // The source may be gone for good, and a failover must report the lag.
+    // After a failure, store the source's last known end at once. The source may be gone for good,
+    // and a failover must report the lag.
     const isLastSight = this.problem !== '' && sourceEndOffset !== stored.sourceEndOffset;
     return isLastSight || caughtUpMs > stored.caughtUpMs + intervalMs
       ? () => this.#commit({})
       : undefined;
   }
 
-  /** The open transactions are noted before they are aborted, so that a crash cannot hide them (X3). */
+  /**
+   * Ends the copy: stores its final offset and aborts open transactions, because a topic becomes
+   * writable only without them (X3). They enter the checkpoint first, so that a crash cannot hide
+   * them.
+   */
   async #seal(log: LedPartition): Promise<void> {
     const producers = this.#producers();
     const aborted = producers.flatMap(({ producerId, transaction }) =>
@@ -241,7 +265,10 @@ export class PartitionCopy {
     this.#append(run);
   }
 
-  /** The markers of open transactions may have been in the gap. Their records are deleted with all that is before it. */
+  /**
+   * Fills a gap of offsets that the source has deleted, and aborts open transactions, whose markers
+   * may have been in the gap. Their records are deleted with everything before the gap.
+   */
   #bridge(run: MirroredRun, gapEnd: number): void {
     for (const producer of this.#producers())
       if (producer.transaction && run.endOffset < gapEnd) run.abort(producer);
@@ -259,7 +286,10 @@ export class PartitionCopy {
     this.#observed = { ...this.#observed, caughtUpMs, tombstonesUntilMs };
   }
 
-  /** A tombstone that the copy needs was written after the last catch-up, and stays for `delete.retention.ms`. */
+  /**
+   * Stops the copy if the source may have removed a tombstone that the copy needs. Such a tombstone
+   * was written after the last catch-up, and stays for `delete.retention.ms`.
+   */
   #checkTombstones(): void {
     const { caughtUpMs, tombstonesUntilMs } = this.#observed;
     const untilMs = Math.min(tombstonesUntilMs, caughtUpMs + this.#tombstoneMs);
@@ -291,7 +321,8 @@ export class PartitionCopy {
       const checkpoint = { ...this.checkpoint, ...this.#observed, ...change, version };
       const leaderEpoch = this.#leaderEpoch;
       await this.#deps.changes.propose({ ...this.#at, leaderEpoch, checkpoint, lastProducerId });
-      // The version does not tell, because an earlier proposal that got no answer may have taken it.
+      // Compare the content to see if the proposal was accepted. The version does not tell, because
+      // an earlier proposal that got no answer may have used it.
       if (JSON.stringify({ ...this.checkpoint, ...change }) === JSON.stringify(this.checkpoint))
         return;
       throw new ApiError('FENCED_LEADER_EPOCH', 'the controller has not accepted its checkpoint');
@@ -304,7 +335,11 @@ export class PartitionCopy {
     return producers;
   }
 
-  /** While a replica that could be elected may have more records, the checkpoint must go on describing those. */
+  /**
+   * Returns the partition's state if this broker leads it and may copy now. It may not while an
+   * electable replica may have more records, because the checkpoint must still describe those
+   * records.
+   */
   #log(): LedPartition | undefined {
     const led = this.#deps.partitions.led(this.#at);
     const isReady =
@@ -326,7 +361,10 @@ function checkDone(outcome: AppendOutcome | DeletionOutcome): void {
 
 type Epochs = MirrorCheckpoint['epochs'];
 
-/** Returns `known` itself if it already describes the run. */
+/**
+ * Returns the source's leader epochs for the checkpoint, including those of `run`. Returns `known`
+ * itself if nothing changes.
+ */
 function epochsAfter(known: Epochs, log: LedPartition, run: MirroredRun): Epochs {
   const kept = known.filter(({ startOffset }) => startOffset < log.logEndOffset);
   const added = run.epochs.slice(run.epochs[0]?.epoch === kept.at(-1)?.epoch ? 1 : 0);

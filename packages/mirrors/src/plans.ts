@@ -26,7 +26,10 @@ export interface PlansDeps extends RunningMirrorDeps {
 
 type Offsets = ReadonlyMap<string, readonly number[]>;
 
-/** The plan has the topics that would be new. Rejects if the source cannot be read. */
+/**
+ * Checks a mirror's definition against its source, and returns a plan with the topics that would be
+ * new. Rejects if the source cannot be read.
+ */
 export async function planDefinition(
   deps: PlansDeps,
   link: Link,
@@ -90,7 +93,7 @@ export async function planDefinition(
   };
 }
 
-/** Only a fetch proves the right to read. */
+/** Rejects unless the mirror's user may read the topics at the source. Only a fetch proves that. */
 async function checkReadable(
   { source }: Link,
   topics: readonly SourceTopic[],
@@ -138,7 +141,10 @@ function topicWarnings(
   return [...byWarning].map(([text, names]) => `${listed(names)}: ${text}`);
 }
 
-/** Looks at the source twice, `quietMs` apart. `isAll`: no selected topic may stay behind. */
+/**
+ * Finds what blocks a promotion, by comparing two looks at the source that are `quietMs` apart.
+ * With `isAll`, a selected topic that the promotion would leave out blocks it too.
+ */
 export async function planPromotion(
   deps: PlansDeps,
   mirror: RunningMirror,

@@ -39,7 +39,7 @@ export class RunningMirror {
   readonly entry: MirrorEntry;
   readonly link: Link;
   readonly schemas: SchemaRounds;
-  /** This broker leads these partitions. */
+  /** The copies of the mirror's partitions that this broker leads. */
   copies: readonly PartitionCopy[] = [];
   copiedBytes = 0;
   readonly #deps: RunningMirrorDeps;
@@ -66,7 +66,9 @@ export class RunningMirror {
     return coordinatorOf(this.#deps.image()) === this.#deps.nodeId;
   }
 
-  /** It is undefined on the other brokers. */
+  /**
+   * What the mirror's coordinator has last found. Undefined unless this broker is the coordinator.
+   */
   get outcome(): Outcome | undefined {
     return this.isCoordinator ? this.#coordinator.outcome : undefined;
   }
@@ -78,7 +80,7 @@ export class RunningMirror {
     );
   }
 
-  /** Call it regularly. */
+  /** Drives the fetcher and the coordinator, and samples the progress. Call it regularly. */
   update(entry: MirrorEntry, copies: readonly PartitionCopy[]): void {
     this.copies = copies;
     this.#fetcher.update(new Set(copies.filter(({ topic }) => topic && followsSource(topic))));
@@ -98,7 +100,7 @@ export class RunningMirror {
     const nowMs = this.#deps.clock.monotonicMs();
     const { lag } = this;
     const [first] = this.#samples;
-    // The lag is 0 in the samples from before the source has answered.
+    // Estimate from the first sample with a lag: the lag is 0 until the source has answered.
     const start = this.#samples.find((one) => one.lag > 0);
     const msPerOffset =
       start && start.lag > lag ? (nowMs - start.atMs) / (start.lag - lag) : undefined;

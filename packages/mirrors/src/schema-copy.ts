@@ -48,7 +48,7 @@ import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
-/** Ids that this cluster chooses are at least this far above those of the source. */
+/** Schema ids that this cluster assigns are at least this far above those of the source. */
 const ID_GAP = 1_000_000;
 const ID_GAPS_MAX = 64;
 const TOPIC_RESOURCE = 2;
@@ -73,7 +73,9 @@ export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random'> {
 
 interface Progress {
   readonly changeId: string;
-  /** The subject that was read longest ago comes first. */
+  /**
+   * The source's subjects as they were last read. The one that was read longest ago comes first.
+   */
   readonly subjects: Map<string, { readonly versions: string; readonly problems: Problem[] }>;
   nextTurnMs: number;
 }
@@ -81,7 +83,7 @@ interface Progress {
 interface Problem {
   readonly subject: string;
   readonly text: string;
-  /** Its id or version means something else here. */
+  /** Whether the schema's id or version already means a different schema in this cluster. */
   readonly isClash: boolean;
 }
 
@@ -114,7 +116,10 @@ export class SchemaCopy {
     return { warnings: [...warnings, ...more], blockers };
   }
 
-  /** Returns warnings. Rejects if records may need a schema that is missing here. */
+  /**
+   * Copies what has changed in the source's registry, and returns warnings. Rejects if records may
+   * need a schema that is missing here.
+   */
   async copy(link: Link): Promise<string[]> {
     const image = this.#deps.image();
     const changeId = image.mirrors.get(link.name)?.changeId ?? '';
@@ -124,7 +129,7 @@ export class SchemaCopy {
     this.#progress.set(link.name, progress);
     if (link.registry !== undefined)
       await this.#round(link, this.#client(link.registry), progress).catch(asSourceError);
-    // The mirror may have had a registry before.
+    // The mirror may have had a registry before: remove its mark from the subjects that it copied.
     else
       for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
         await this.#commit(link, subject, { ...NO_CHANGE, settings: new Map([[COPIED_BY, '']]) });
@@ -161,7 +166,8 @@ export class SchemaCopy {
       for (const subject of [...due, ...remote.subjects.keys()]) {
         const own = problems.filter((one) => one.subject === subject);
         subjects.delete(subject);
-        // A clash is mended here, so its subject stays due.
+        // A clash of ids or versions is repaired in this cluster, without a change at the source.
+        // So its subject is read again in each round.
         const versions = own.some(({ isClash }) => isClash) ? '' : versionsOf(subject);
         subjects.set(subject, { versions, problems: own });
       }
@@ -169,7 +175,10 @@ export class SchemaCopy {
     if (isTurn) progress.nextTurnMs = clock.monotonicMs() + (link.options.refreshMs || TURN_MS);
   }
 
-  /** Each change is first made on a private image, so a dry run finds what the controller would refuse. */
+  /**
+   * Copies the schemas of `remote`, and returns the problems. Each change is first made on a
+   * private image, so a dry run finds what the controller would refuse.
+   */
   async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
     const { freshness, image, schemaParser, slices, random } = this.#deps;
     await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
@@ -182,7 +191,8 @@ export class SchemaCopy {
       state = replay(state, records, state).image;
       changes.push([subject, value]);
     };
-    // The distance is random, because the source may itself have been the target of a mirror.
+    // Move this cluster's next schema id far above the source's ids. The distance is random,
+    // because the source may itself have been the target of a mirror.
     const floor = highest(remote.versions.map(({ id }) => id)) + ID_GAP;
     if (state.lastSchemaId < floor)
       plan('', {
@@ -242,7 +252,10 @@ export class SchemaCopy {
     );
   }
 
-  /** Its errors never quote an answer, which could come from any server that the broker reaches. */
+  /**
+   * Returns a function that reads JSON from the source's registry. Its errors never quote a
+   * response, which could come from any server that the broker reaches.
+   */
   #client({ url, tls, authorization }: MirrorRegistry): Get {
     const { registryGet } = this.#deps;
     if (registryGet === undefined)
@@ -272,7 +285,10 @@ export class SchemaCopy {
   }
 }
 
-/** The defaults here stay, so a subject also gets what it inherits at the source. */
+/**
+ * Returns the settings that a copied subject must change to match the source. They include what it
+ * inherits there, because this cluster's defaults stay as they are.
+ */
 function changedSettings(
   state: ClusterImage,
   link: Link,
@@ -294,7 +310,10 @@ function changedSettings(
   return changed;
 }
 
-/** Every Relevo has a registry, and only its topics have the setting that is asked for. */
+/**
+ * Guesses whether the source has a schema registry: it has the topic `_schemas`, or it is a Relevo
+ * cluster, which always has one. Only Relevo's topics have `schema.id.required`.
+ */
 async function hasRegistry(
   { source }: Link,
   [resourceName = '']: ReadonlySet<string>,
@@ -311,7 +330,10 @@ async function hasRegistry(
 
 const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.max(a, b), 0);
 
-/** A schema that cannot be parsed blocks only if its subject is named after one of the topics. */
+/**
+ * Sorts problems into warnings and blockers. A clash of ids or versions always blocks. A schema
+ * that cannot be parsed blocks only if its subject is named after one of the topics.
+ */
 function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): Findings {
   const [warnings, blockers]: [string[], string[]] = [[], []];
   for (const { subject, text, isClash } of problems)

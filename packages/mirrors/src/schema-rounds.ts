@@ -1,6 +1,7 @@
 /**
- * Decides when the schemas of a mirror are copied. Records wait for a round that has begun after they were written, so none
- * arrives before its schema. The index of a registry has all its texts, so rounds are the rarer the longer they take.
+ * Decides when the schemas of a mirror are copied. Records wait for a round of copying that began
+ * after they were written, so no record arrives before its schema. Each round reads the registry's
+ * index, which has all schema texts, so slow rounds are followed by longer pauses.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -14,7 +15,10 @@ import { coordinatorOf } from './link.ts';
 import type { Link } from './link.ts';
 import type { SchemaCopy } from './schema-copy.ts';
 
-/** The pause after a round keeps the registry busy for at most a tenth of the time, within these limits. */
+/**
+ * The pause between two rounds of copying schemas. Within its minimum and maximum, it keeps the
+ * source's registry busy for at most a tenth of the time.
+ */
 const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
 const DEADLINE_MS = 120_000;
 
@@ -46,7 +50,7 @@ export class SchemaRounds {
     const { name, registry } = this.#link;
     if (registry === undefined) return schemaCopy.copy(this.#link);
     this.#next ??= this.#turns.run(async () => {
-      // A promotion can shorten the pause.
+      // Sleep in short steps, because a promotion can shorten the pause.
       while (this.#waitMs > 0) await sleepOrYield(timers, Math.min(this.#waitMs, PAUSE.minMs));
       this.#next = undefined;
       const coordinator = coordinatorOf(image()) ?? nodeId;
@@ -57,12 +61,18 @@ export class SchemaRounds {
     return this.#next;
   }
 
-  /** Repeats the outcome of the last round in place of a long wait, which would hold up the copy of group offsets. */
+  /**
+   * Like `next`, but returns the outcome of the last round if the next one is not due soon. A long
+   * wait would hold up the copy of group offsets.
+   */
   recent(): Promise<readonly string[]> {
     return this.#waitMs > PAUSE.minMs && this.#last !== undefined ? this.#last : this.next();
   }
 
-  /** Producers stand still during a promotion, so it does not spare the registry. */
+  /**
+   * The time until schemas may be copied again. During a promotion the shortest pause applies,
+   * because producers stand still.
+   */
   get #waitMs(): number {
     const { clock, image } = this.#deps;
     const topics = topicsOfMirror(image(), this.#link.name);
@@ -78,7 +88,8 @@ export class SchemaRounds {
     } finally {
       this.#endedMs = clock.monotonicMs();
       const tookMs = this.#endedMs - beganMs;
-      // Many new schemas make one round slow, and a large index makes all of them slow.
+      // Use the faster of the last two rounds: many new schemas make only one round slow, while a
+      // large index makes every round slow.
       const pauseMs = PAUSE.perRoundMs * Math.min(tookMs, this.#lastTookMs);
       this.#pauseMs = Math.min(Math.max(pauseMs, PAUSE.minMs), PAUSE.maxMs);
       this.#lastTookMs = tookMs;

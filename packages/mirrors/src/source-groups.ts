@@ -19,7 +19,7 @@ import type { Link } from './link.ts';
 import { SourceError } from './source/source.ts';
 
 const GROUPS_PER_FETCH = 200;
-/** OffsetFetch takes several groups from this version on. */
+/** The first version of OffsetFetch that accepts several groups. */
 const WITH_GROUPS = 8;
 /** These are the last versions of OffsetFetch with the names of topics, and of FindCoordinator with one key. */
 const [WITH_NAMES, WITH_ONE_KEY] = [9, 3];
@@ -44,7 +44,10 @@ interface SourceOffset {
   readonly metadata: string;
 }
 
-/** No broker lists a group while its coordinator moves or is down, so the `expected` ones are also looked up by name. */
+/**
+ * Lists the source's groups that the mirror selects. No broker lists a group while its coordinator
+ * moves or is down, so the `expected` groups are also looked up by name.
+ */
 export async function listGroups(
   { source, selectsGroup }: Link,
   failures: string[],
@@ -84,7 +87,10 @@ export async function listGroups(
   return [...listed.values()].filter(({ group }) => selectsGroup(group));
 }
 
-/** A listing leaves out these groups without a word. Any broker tells them by name, also if they do not exist. */
+/**
+ * Returns those of the named groups that the mirror's user may not describe. ListGroups omits them
+ * silently, but any broker refuses DescribeGroups for them, even if they do not exist.
+ */
 export async function deniedGroups({ source }: Link, names: readonly string[]): Promise<string[]> {
   const { groups } = await source.call('any', DescribeGroupsApi, () =>
     describeGroupsRequest({ groups: names }),
@@ -94,7 +100,11 @@ export async function deniedGroups({ source }: Link, names: readonly string[]): 
   );
 }
 
-/** Offsets in open transactions are never returned. In the `final` topics they are a failure, because they may still count. */
+/**
+ * Fetches the groups' committed offsets in `topics` from the source. Offsets in open transactions
+ * are never returned. In the `final` topics such offsets are a failure, because they may still be
+ * committed.
+ */
 export async function fetchOffsets(
   { source }: Link,
   listed: readonly ListedGroup[],

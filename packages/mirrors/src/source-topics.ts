@@ -1,4 +1,4 @@
-/** Questions about whole topics of the source. */
+/** Reads the offsets and settings of the source's topics, and tells which can be mirrored. */
 import { ERRORS, errorCodeOf, messageOf } from '@relevo/base/errors';
 import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirror-rules';
 import { checkTopicSetting } from '@relevo/controller/topic-config';
@@ -10,7 +10,7 @@ import { SourceError } from './source/source.ts';
 import type { Source, SourceBound, SourceMetadata, SourceTopic } from './source/source.ts';
 
 const TOPICS_PER_REQUEST = 500;
-/** Kafka has these numbers for a kind of resource, and for where a value comes from. */
+/** Kafka's codes in DescribeConfigs, for the resource type and for where a value comes from. */
 const TOPIC_RESOURCE = 2;
 const SET_ON_TOPIC = 1;
 const BUILT_IN = 5;
@@ -19,7 +19,7 @@ export const RECREATED = 'the topic was deleted and created again at the source'
 
 export interface SourceSettings {
   readonly config: ReadonlyMap<string, string>;
-  /** The topic has these settings too, but they do not carry over. */
+  /** The settings of the source's topic that are not copied, as `name=value`. */
   readonly dropped: readonly string[];
 }
 
@@ -28,7 +28,9 @@ export const selectedTopics = ({ selectsTopic }: Link, { topics }: SourceMetadat
     .filter(({ name, isInternal }) => !isInternal && selectsTopic(name))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 
-/** Returns undefined if the source has the topic with this id. */
+/**
+ * Says why a topic of the source cannot be copied, or returns undefined if it exists with this id.
+ */
 export function whyUnusable(
   topic: SourceTopic | undefined,
   id: string | undefined,
@@ -55,7 +57,10 @@ export async function boundsOf(
   );
 }
 
-/** The returned function throws for a topic whose settings the source has not told. */
+/**
+ * Reads the topics' settings from the source, and returns a lookup by topic name. The lookup throws
+ * for a topic that the source has not described.
+ */
 export async function settingsOf(
   source: Source,
   topics: readonly SourceTopic[],

@@ -23,11 +23,14 @@ import { definitionOf, redacted } from './mirror-definitions.ts';
 
 export interface ClusterProgress {
   readonly reports: readonly MirrorProgress[];
-  /** Returns undefined if the leader has not reported. */
+  /** Returns a partition's progress, or undefined if its leader has not reported. */
   readonly partitionAt: (topicId: string, partition: number) => PartitionProgress | undefined;
 }
 
-/** It is -1 if the source's end is unknown, or was last seen before the copy passed it. */
+/**
+ * Returns how many offsets a partition's copy is behind the source. It is -1 if either end is
+ * unknown, or if the copy has passed the source's last known end.
+ */
 export function lagOf(
   { endOffset, sourceEndOffset }: Pick<PartitionProgress, 'endOffset' | 'sourceEndOffset'>,
   { startOffset }: MirrorCheckpoint,
@@ -79,7 +82,8 @@ export function statusOf(
     ],
     warnings: [
       ...reports.flatMap(({ warnings }) => warnings),
-      // A member that has stopped stays in its group until its session ends, so this is no problem yet.
+      // Groups with members at the source are only a warning: a member that has stopped stays in
+      // its group until its session ends.
       ...abridged(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
       ...finding('the lag includes partitions that have no copy here yet, in', [...waiting.keys()]),
     ],

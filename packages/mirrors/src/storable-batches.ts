@@ -21,7 +21,10 @@ export interface StorableDeps extends Pick<Ports, 'timers' | 'crc32c'> {
   readonly codecs: CompressionCodecs;
 }
 
-/** Replaces such batches in `reads`. One that cannot be converted stays, so that its reader refuses it with its offset. */
+/**
+ * Rewrites the batches in `reads` whose base timestamp the log cannot store. A batch that cannot be
+ * converted stays, so that its reader refuses it and names its offset.
+ */
 export async function makeStorable(reads: SourceRead[], deps: StorableDeps): Promise<void> {
   const steps = { count: 0 };
   for (const [index, read] of reads.entries()) {
@@ -70,7 +73,7 @@ async function rebased(
     if (++steps.count % STEPS_PER_TURN === 0) await nextTurn(timers);
     const end = reader.varint() + reader.position;
     const attributes = reader.int8();
-    // The sum overflows as it does in Java.
+    // Base timestamp plus delta wraps around at 64 bits, as it does in Java.
     const createdMs = Number(BigInt.asIntN(64, base + bigVarlong(reader)));
     const timestamp = header.timestampType === 'createTime' ? createdMs : maxTimestamp;
     if (timestamp < layout.TIMESTAMP_MIN_MS || timestamp > layout.TIMESTAMP_MAX_MS)

@@ -29,11 +29,17 @@ import type { StorableDeps } from './storable-batches.ts';
 
 const PROGRESS_MS = 1_000;
 const RETRY_MS = 60_000;
-/** A source that is down from the start is reported sooner. */
+/**
+ * How long the first calls to the source are retried. It is short, so that a source that is down
+ * from the start is reported soon.
+ */
 const FIRST_RETRY_MS = 5_000;
 const READ_BYTES = 4 * 1024 * 1024;
 const PARTITIONS_PER_REQUEST = 100;
-/** A partition is compared again if retention or compaction may have interfered. */
+/**
+ * Limit for the comparisons of one partition. It is compared again if retention or compaction may
+ * have interfered.
+ */
 const ATTEMPTS_MAX = 10;
 
 export interface VerifyDeps extends CursorDeps {
@@ -45,8 +51,9 @@ export interface VerifyDeps extends CursorDeps {
 }
 
 /**
- * If it cannot tell for some partitions, it reports all others and then fails. With `needsAll`, a selected topic without a
- * copy is a difference.
+ * Compares the topics with their source, and yields the progress and result of each partition. If
+ * some partitions cannot be decided, it reports the rest and then fails. With `needsAll`, a
+ * selected topic without a copy is a difference.
  */
 export async function* verifyTopics(
   deps: VerifyDeps,
@@ -75,7 +82,9 @@ export async function* verifyTopics(
 interface Task {
   readonly entry: MirroredTopic;
   readonly report: { -readonly [Field in keyof VerifiedPartition]: VerifiedPartition[Field] };
-  /** These are the answers for the start of the range. */
+  /**
+   * The first fetch response from the source and from the copy, at the start of the compared range.
+   */
   fetched: Partial<Record<Side, SourceRead | Fetched | undefined>>;
 }
 
@@ -136,7 +145,10 @@ class Verification {
     );
   }
 
-  /** Selected topics may be missing while the mirror is paused, or if their names are taken. */
+  /**
+   * Returns the selected topics of the source that have no copy. That can happen while the mirror
+   * is paused, or if their names are taken here.
+   */
   async #neverCopied(): Promise<string[]> {
     const link = this.#link;
     const known = new Set(topicsOfMirror(this.#deps.image(), link.name).map(({ name }) => name));
@@ -165,7 +177,8 @@ class Verification {
   }
 
   async #prepare(tasks: readonly Task[]): Promise<void> {
-    // The copy's log start follows the source's, so it must be read first.
+    // Read the copy's log start before the source's: it follows the source's, and could otherwise
+    // seem to be ahead.
     const ownStarts = await this.#offsets('copy', tasks, 'earliest');
     const starts = await this.#offsets('source', tasks, 'earliest');
     const ends = await this.#offsets('source', tasks, 'latest');
@@ -175,7 +188,8 @@ class Verification {
       const checkpoint = checkpointOf(image, entry.topicId, report.partition);
       const { finalOffset, stopReason, startOffset: copiedFrom } = checkpoint;
       const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
-      // A copy that goes on may have read these records since the command began.
+      // If the source starts after the compared range, that proves a loss only for a copy that
+      // stands still. A running copy may have read those records since the verification began.
       const standsStill = entry.phase === 'promoted' || isPaused(image, this.#link, entry.name);
       const maySkip =
         copiedFrom < 0 || copiedFrom >= start || this.#link.followsLogStart(entry.name);
@@ -336,7 +350,9 @@ class Verification {
     }
   }
 
-  /** `call` gets the tasks that have no difference yet. */
+  /**
+   * Runs `call` with retries for up to `retryMs`. It gets the tasks that have no difference yet.
+   */
   async #retrying<Result>(
     tasks: readonly Task[],
     call: (some: Task[]) => Promise<Result>,

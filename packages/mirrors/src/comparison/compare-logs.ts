@@ -28,18 +28,21 @@ export type Side = (typeof SIDES)[number];
 
 export interface Comparison extends Record<Side, ComparedLog> {
   readonly isCompacted: boolean;
-  /** It has the range. Each pass updates `offset` and `records`. */
+  /** The range of offsets to compare. Each pass over it updates `offset` and `records`. */
   readonly progress: { startOffset: number; endOffset: number; offset: number; records: number };
   readonly suspectsMax?: number;
 }
 
 export interface Finding {
-  /** A compaction between two reads can cause a `suspected` difference, but not the same one twice. */
+  /**
+   * How sure it is that the logs differ. A compaction between two reads can cause a `suspected`
+   * difference, but not the same one twice.
+   */
   readonly kind: 'certain' | 'suspected' | 'unknown';
   readonly text: string;
 }
 
-/** Returns nothing if the logs are equal. */
+/** Compares a range of the source's log with its copy. Returns undefined if they are equal. */
 export async function compareLogs(
   deps: CursorDeps,
   logs: Comparison,
@@ -66,7 +69,10 @@ export async function compareLogs(
 }
 
 type KeyOf = (cursor: LogCursor) => string | undefined;
-/** A log lacks this record. `producerId` is -1 unless its transaction is open at the end of the range. */
+/**
+ * A record that one of the two logs lacks. `producerId` is -1 unless the record's transaction is
+ * open at the end of the compared range.
+ */
 type Missing = Version & { readonly key: string; readonly producerId: number };
 
 const lacks = (side: Side, offset: number, what = 'record'): string =>
@@ -76,7 +82,10 @@ class Pass {
   readonly #deps: CursorDeps;
   readonly #logs: Comparison;
   readonly #keyOf: KeyOf;
-  /** Each key has the last offset that only one log has. A second pass has a fixed set of keys. */
+  /**
+   * The keys of records that only one log has, each with the last offset of such a record. A second
+   * pass has a fixed set of keys.
+   */
   readonly #suspects: Map<string, number>;
   readonly #isSecond: boolean;
   readonly #values = { source: new LastValues(), copy: new LastValues() };
@@ -164,7 +173,8 @@ class Pass {
     const key = this.#suspectAt(cursor);
     source.note(cursor, key);
     for (const one of copy.note(cursor, key) ?? (key === undefined ? [] : [key])) {
-      // An open transaction may still commit an older record of the key, and must then find the newer one.
+      // A key stays a suspect while it is in an open transaction. The transaction may still commit
+      // an older record of the key, which must then be compared with the newer one.
       if (
         copy.of(one).offset <= (this.#suspects.get(one) ?? -1) ||
         source.isOpen(one) ||
@@ -191,7 +201,10 @@ class Pass {
     return undefined;
   }
 
-  /** Adds the keys to `deleted` for which the log lacks a tombstone, and may have an older value. */
+  /**
+   * Returns the latest records of keys that the other log has and the log of `side` lacks. If it
+   * lacks a tombstone and may have an older value, the key is added to `deleted` instead.
+   */
   #missingIn(side: Side, deleted: string[]): Missing[] {
     const [own, other] = [this.#values[side], this.#values[OTHER[side]]];
     const missing: Missing[] = [];
@@ -253,7 +266,10 @@ class Pass {
   }
 }
 
-/** Compaction changes the other fields of a batch. */
+/**
+ * The fields that must be equal in a record and its copy. Other fields of a batch are not compared,
+ * because compaction changes them.
+ */
 const FIELDS = Object.entries<(cursor: LogCursor) => unknown>({
   'transaction marker': ({ header, record }) => header.isControl && [record?.key, record?.value],
   key: ({ record }) => record?.key,

@@ -12,7 +12,7 @@ const ABSENT: Version = { offset: -1, hasValue: false };
 
 export class LastValues {
   readonly committed: Map<string, Version> = new Map();
-  /** These are the open transactions, by producer id. */
+  /** The last record of each key in the open transactions, by producer id and key. */
   readonly open: Map<number, Map<string, Version>> = new Map();
   openVersions = 0;
 
@@ -25,7 +25,10 @@ export class LastValues {
     return false;
   }
 
-  /** Notes the cursor's batch, and its record if `key` is given. Returns what a marker has committed. */
+  /**
+   * Tracks the cursor's batch, and its record if `key` is given. For a commit marker, returns the
+   * keys that the transaction has committed.
+   */
   note({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
     const open = this.#transactionOf(header);
     if (header.isControl) {

@@ -22,7 +22,10 @@ export interface ComparedLog {
 }
 
 export class LogCursor {
-  /** This is the offset of `record`, or else that of the batch. It is infinite at the end. */
+  /**
+   * The offset of `record`, or the base offset of a batch that is not decoded yet. It is Infinity
+   * at the end of the range.
+   */
   offset = -1;
   record: RecordCursor | undefined;
   batch: Uint8Array = new Uint8Array();
@@ -63,7 +66,7 @@ export class LogCursor {
     await this.nextRecord();
   }
 
-  /** Returns a promise only if the caller has to wait. */
+  /** Moves to the next record or batch. Returns a promise only if the caller has to wait. */
   nextRecord(): Promise<void> | undefined {
     if (!this.record?.next() || this.record.offset >= this.#range.end) return this.nextBatch();
     this.offset = this.record.offset;

@@ -13,7 +13,10 @@ const CONCURRENT_CALLS_MAX = 4;
 
 type Work<Result> = (connection: Connection) => Promise<Result>;
 
-/** There is one for each address and API, so that waiting or throttled fetches delay nothing else. */
+/**
+ * The calls for one address and API. Each pair has its own queue, so that waiting or throttled
+ * fetches delay nothing else.
+ */
 interface Queue {
   readonly slots: Semaphore;
   throttledUntilMs?: number;
@@ -50,7 +53,8 @@ export class ConnectionPool {
         .finally(() => (queue.throttledUntilMs = one.throttledUntilMs));
     const before = queue.failure;
     return queue.slots.run(async () => {
-      // Waiting calls share a failure, so that their timeouts do not add up.
+      // If a call has failed while this one was queued, fail with it, so that timeouts do not add
+      // up.
       if (queue.failure !== before) throw queue.failure;
       await this.#sleepUntil(queue.throttledUntilMs);
       return this.#run(address, work, this.#takeIdle(address)).catch((error: unknown) => {
@@ -101,7 +105,8 @@ export class ConnectionPool {
       return result;
     } catch (error) {
       this.#drop(connection);
-      // The broker may have closed an idle connection while the request was on its way.
+      // Retry on a new connection: the broker may have closed the idle one while the request was on
+      // its way.
       if (idle !== undefined && error instanceof Disconnected) return this.#run(address, work);
       throw error;
     }

@@ -1,6 +1,6 @@
 /**
- * A connection to a broker of the source, for one request at a time. The deadline is for silence, so a large response may
- * take as long as its bytes keep arriving. They are copied once.
+ * A connection to a broker of the source, for one request at a time. Only silence times out, so a
+ * large response may take as long as its bytes keep arriving. Received bytes are copied once.
  */
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
@@ -15,7 +15,10 @@ import { SourceError } from './source.ts';
 
 const SETUP_TIMEOUT_MS = 5_000;
 const SILENCE_MS = 15_000;
-/** Load balancers forget idle connections without closing them. */
+/**
+ * A connection that was idle for longer is not reused, because load balancers forget idle
+ * connections without closing them.
+ */
 const IDLE_MS_MAX = 120_000;
 const RESPONSE_BYTES_MAX = 100 * 1024 * 1024;
 /** A response starts with its size and its correlation id. */
@@ -31,7 +34,7 @@ export class Oversized extends SourceError {}
 
 export interface CallOptions {
   readonly versionMax?: number | undefined;
-  /** The broker may hold the request back for so long. */
+  /** How long the broker may hold the request back, as in a long poll. It extends the timeout. */
   readonly waitMs?: number;
   readonly timeoutMs?: number;
   readonly bytesMax?: number;

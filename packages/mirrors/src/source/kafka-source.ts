@@ -23,7 +23,10 @@ const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS];
 
 type Work<Result> = (address: string) => Promise<Result>;
 
-/** Throws INVALID_REQUEST. */
+/**
+ * Throws INVALID_REQUEST if the source's addresses, TLS settings or credentials are malformed or
+ * incomplete.
+ */
 export function checkSource(settings: MirrorSource): void {
   const { bootstrap, mechanism, username, password, tls } = settings;
   const need = (isMet: boolean, what: string): void => {
@@ -47,9 +50,12 @@ export class KafkaSource implements Api.Source {
   readonly #bootstrap: readonly string[];
   readonly #pool: ConnectionPool;
   readonly #brokers = new Map<number, string>();
-  /** Calls for any node go here. */
+  /** The address that is tried first for calls that any broker can answer. */
   #preferred: string | undefined;
-  /** A leader was not where the metadata said. The preferred broker may be cut off from its cluster. */
+  /**
+   * Set when a leader was not where the metadata said. The preferred broker may be cut off from its
+   * cluster, so the next call for any broker chooses again.
+   */
   #isStale = false;
   #turn = 0;
 
@@ -89,7 +95,7 @@ export class KafkaSource implements Api.Source {
       ).map(({ topic, partitions }) => ({ name: topic, partitions }));
       const isolationLevel = which === 'stable' ? 1 : 0;
       const request = listOffsetsRequest({ replicaId: -1, isolationLevel, topics });
-      // Later versions only add look-ups in remote storage.
+      // Use at most version 7 of ListOffsets: later versions only add look-ups in remote storage.
       const answer = await this.call(leader, ListOffsetsApi, () => request, 7);
       for (const { name, partitions } of answer.topics)
         for (const one of partitions) found.set(`${name}-${one.partitionIndex}`, one);
@@ -136,7 +142,8 @@ export class KafkaSource implements Api.Source {
       if (!(error instanceof Oversized)) throw error;
       const message = `a batch is larger than 32 MiB: ${error.message}`;
       if (positions.length <= 1) return [{ kind: 'refused', code: 'MESSAGE_TOO_LARGE', message }];
-      // Bisection finds the partition with the large batch, so that the others go on.
+      // Fetch each half separately to find the partition with the oversized batch, so that the
+      // other partitions continue.
       const half = positions.length >> 1;
       const less = { ...limits, maxWaitMs: 0, maxBytes: Math.ceil(maxBytes / 2) };
       const first = await this.fetch(node, positions.slice(0, half), less);
@@ -195,7 +202,7 @@ export class KafkaSource implements Api.Source {
       }
     }
     this.#preferred = undefined;
-    // A broker that refuses says more than one that is down.
+    // Prefer the error of a broker that was reached: it says more than that of one that is down.
     const errors = all.map((one) => failures.get(one));
     throw errors.find((one) => !(one instanceof Unreachable)) ?? errors[0];
   }
@@ -213,7 +220,7 @@ export class KafkaSource implements Api.Source {
     }
     const bytes = data.records ?? new Uint8Array(0);
     let end = 0;
-    // All record formats have their length at the same place.
+    // Find the end of the last whole batch. All record formats have their length at the same place.
     while (end + LOG_OVERHEAD <= bytes.length) {
       const size = sizeInBytesAt(bytes, end);
       if (size <= MAGIC_AT && end === 0)
@@ -251,7 +258,10 @@ function topicOf(answer: MetadataResponseTopic): Api.SourceTopic {
   return { name: topic, id: topicId, error: errorCodeOf(answer.errorCode), isInternal, partitions };
 }
 
-/** Only neighbours are joined, because a broker fills its response in the order of the request. */
+/**
+ * Groups partitions by topic for a request. Only adjacent partitions are grouped, because a broker
+ * fills its response in the order of the request.
+ */
 function byTopic<From extends Api.SourcePartition, To>(
   all: readonly From[],
   convert: (one: From) => To,

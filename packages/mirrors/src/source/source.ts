@@ -1,12 +1,16 @@
 /**
- * The cluster that a mirror reads, over Kafka's protocol. It connects on first use, and again after a failure. Nothing is
- * repeated here. Every call has a deadline, and rejects with a `SourceError`.
+ * The cluster that a mirror reads, over Kafka's protocol. The client connects on first use, and
+ * again after a failure. Retries are left to the caller. Every call has a deadline, and fails with
+ * a `SourceError`.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 
-/** Its message names the address, and says what to do. It never has credentials. */
+/**
+ * A failure to read a mirror's source. The message names the address and says what to do. It never
+ * contains credentials.
+ */
 export class SourceError extends ApiError {
   constructor(message: string, options?: ErrorOptions) {
     super('MIRROR_SOURCE_FAILED', message, options);
@@ -14,24 +18,32 @@ export class SourceError extends ApiError {
 }
 
 export interface Source {
-  /** It never creates a topic. Default: all topics that the user may describe. */
+  /**
+   * Reads the metadata of `topics`, by default of all that the user may describe. Creates no topic.
+   */
   metadata(topics?: readonly string[]): Promise<SourceMetadata>;
-  /** Asks the leaders. The answers are in order, and a partition without an answer fails the call. */
+  /**
+   * Asks the leaders for an offset of each partition, and returns them in the order of
+   * `partitions`. A partition without an answer fails the call.
+   */
   offsets(partitions: readonly SourcePartition[], which: SourceBound): Promise<number[]>;
-  /** Reads with read_uncommitted, on a connection that other calls do not use. The answers are in order. */
+  /**
+   * Fetches from one broker with read_uncommitted, on a connection that other calls do not use. The
+   * results are in the order of `positions`.
+   */
   fetch(
     node: number,
     positions: readonly SourcePosition[],
     limits: FetchLimits,
   ): Promise<SourceRead[]>;
-  /** Uses the highest version that both sides know. */
+  /** Sends a Kafka request, in the highest version up to `versionMax` that both sides know. */
   call<Request, Response>(
     node: number | 'any',
     api: ApiMessages<Request, Response>,
     request: (version: number) => Request,
     versionMax?: number,
   ): Promise<Response>;
-  /** Running and later calls fail. */
+  /** Closes all connections. Calls in flight and later calls fail. */
   close(): void;
 }
 
@@ -46,7 +58,7 @@ export interface SourceTopic {
   readonly id: string;
   readonly error: ErrorCode;
   readonly isInternal: boolean;
-  /** The index is the number of the partition. */
+  /** The topic's partitions, indexed by partition number. */
   readonly partitions: readonly SourcePartition[];
 }
 
@@ -54,12 +66,12 @@ export interface SourcePartition {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
-  /** It is -1 if there is none. */
+  /** The node id of the leader at the source, or -1 if there is none. */
   readonly leader: number;
   readonly leaderEpoch: number;
 }
 
-/** These are the log start, the last stable offset and the high watermark. */
+/** Which offset to look up: the log start, the last stable offset or the high watermark. */
 export type SourceBound = 'earliest' | 'stable' | 'latest';
 
 export interface SourcePosition extends SourcePartition {
@@ -77,12 +89,12 @@ export interface FetchLimits {
 export type SourceRead =
   | {
       readonly kind: 'records';
-      /** They are whole, but not checked. The caller owns the bytes. */
+      /** Whole record batches, not yet validated. The caller owns the bytes. */
       readonly batches: Uint8Array;
       readonly logStartOffset: number;
       readonly highWatermark: number;
     }
   | { readonly kind: 'diverging'; readonly endOffset: number }
   | { readonly kind: 'refused'; readonly code: ErrorCode; readonly message: string }
-  /** The source's quota has left the partition out. */
+  /** The source has left the partition out of its response, because of a quota. */
   | { readonly kind: 'throttled' };
