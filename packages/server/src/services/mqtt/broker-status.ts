@@ -13,10 +13,12 @@ import type { SessionStoreDeps } from './session-store.ts';
 
 const PREFIX = '$SYS/broker/';
 const INTERVAL_MS = 10_000;
-/** Subscribers within this time share one measurement. */
+/** How long one measurement of the `$SYS` values is reused for further subscribers. */
 const FRESH_MS = 1_000;
 
-/** The door counts it. `messages` are packets of all kinds. */
+/**
+ * Traffic counters for `$SYS`, which the MQTT door updates. `messages` are packets of all kinds.
+ */
 export type Traffic = Record<
   `${'bytes' | 'messages' | 'publish/messages'}/${'received' | 'sent'}`,
   number
@@ -124,7 +126,7 @@ export class BrokerStatus {
     });
   }
 
-  /** Undefined: a coordinator cannot tell. */
+  /** Adds up the counts of all coordinators. Returns undefined if one of them cannot answer. */
   async #sum(ask: () => Promise<number>[]): Promise<number | undefined> {
     const counts = hasEpochs(this.#deps)
       ? await Promise.all(ask()).catch(() => undefined)

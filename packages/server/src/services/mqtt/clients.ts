@@ -54,7 +54,10 @@ export class MqttClients {
     };
   }
 
-  /** Rejects with RESOURCE_NOT_FOUND. */
+  /**
+   * Describes a client's session and its lag. Rejects with RESOURCE_NOT_FOUND for an unknown
+   * client.
+   */
   async describe(caller: Caller, clientId: string): Promise<MqttClientDetails> {
     const { connections, image } = this.#deps;
     await this.#admit(caller);
@@ -104,7 +107,10 @@ export class MqttClients {
     await access.audited(caller, 'deleteMqttSession', { clientId }, this.#delete(clientId));
   }
 
-  /** The call names the connection, so that a late copy of it cannot end a later session. */
+  /**
+   * Deletes the session at its coordinator. The request names the connection, so that a delayed
+   * duplicate cannot end a later session.
+   */
   async #delete(clientId: string): Promise<void> {
     const { connection } = (await this.#read(clientId)).client;
     if (await callCoordinator(this.#deps, 'delete', { clientId, connection }, clientId)) return;
@@ -122,7 +128,10 @@ export class MqttClients {
     return stored;
   }
 
-  /** Questions do not create the coordinators' topic. */
+  /**
+   * Checks that the caller may describe MQTT clients. If the coordinators' topic is unknown, waits
+   * for current metadata: a read does not create that topic.
+   */
   async #admit(caller: Caller): Promise<void> {
     const { access, coordinators, freshness } = this.#deps;
     access.check(caller, 'describeMqttClients', 'cluster');

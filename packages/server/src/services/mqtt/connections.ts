@@ -35,9 +35,12 @@ import { isShared } from './subscriptions.ts';
 import { sessionOwner } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
-/** Between heartbeats, while requests wait for a confirmation. */
+/**
+ * The shorter interval between heartbeats, while requests wait for the coordinator to confirm their
+ * session.
+ */
 const HURRIED_MS = 200;
-/** No device gives up a CONNECT sooner. */
+/** A CONNECT that has waited at most this long counts as current: no device gives up sooner. */
 const PROMPT_MS = 500;
 /** The time for sessions to store their state when the broker stops. */
 const STOP_MS = 2_000;
@@ -57,26 +60,31 @@ export interface ConnectionsDeps extends SessionDeps {
 
 export interface OpenRequest extends ConnectRequest {
   readonly clientId: string;
-  /** Asked about the latest connection of the client id. */
+  /**
+   * Whether the new connection may take over from the latest connection with the same client id.
+   */
   readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
-  /** Asked about other clients with the same will. */
+  /** Whether the new connection may proceed although this other client has the same will. */
   readonly mayFollow?: (other: StoredClient) => boolean;
 }
 
 interface Slot {
   readonly clientId: string;
-  /** Undefined: it is still connecting. */
+  /** The connection's session, or undefined while it is still connecting. */
   session?: Session;
-  /** The coordinator's partition. */
+  /** The partition of the internal topic whose coordinator stores the session. */
   shard?: number | undefined;
 }
 
 export class Connections {
-  /** The present state of a session; undefined: the broker has no such connection. */
+  /**
+   * Asks a broker for the present state of a connection's session. The result is undefined if the
+   * broker has no such connection.
+   */
   readonly inspect: BrokerCall<ConnectionId, SessionState | undefined>;
   readonly #deps: ConnectionsDeps;
   readonly #predecessors: Predecessors;
-  /** By serial. */
+  /** The MQTT connections of this broker, by serial number. */
   readonly #slots = new Map<number, Slot>();
   #host = '';
   #lastSerial = 0;
@@ -98,8 +106,9 @@ export class Connections {
   }
 
   /**
-   * Rejects with an ApiError: INVALID_REQUEST for the client id, a refusal as in `DeviceSession` for the will or
-   * the session of another user, or a retriable one.
+   * Opens or resumes the session for a CONNECT. Rejects with an ApiError: INVALID_REQUEST for a bad
+   * client id, a refusal as in `DeviceSession` for the will or for another user's session, or a
+   * retriable error.
    */
   async connect(
     caller: Caller,
@@ -117,7 +126,8 @@ export class Connections {
     const lastSerial = this.#lastSerial;
     const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
       waitedMs() > PROMPT_MS && (host !== this.#host || serial > lastSerial);
-    // A device that has given up on this connection may have made a newer one. If it has not, it tries again.
+    // A delayed CONNECT must not replace a newer connection, which the device may have made after
+    // giving up on this one. A device that is refused without need tries again.
     const session = await this.open(caller, {
       ...request,
       clientId,
@@ -157,14 +167,17 @@ export class Connections {
     }
   }
 
-  /** Those of devices, without those of shares. */
+  /** The sessions of connected devices, without the internal sessions of shared subscriptions. */
   get devices(): Session[] {
     return [...this.#slots.values()].flatMap(({ session }) =>
       session?.isDetached === false && session.caller !== CLUSTER ? session : [],
     );
   }
 
-  /** A mapped topic was created or deleted, or has new partitions. */
+  /**
+   * Updates which partitions the sessions read. Call it when a topic that stores MQTT messages was
+   * created or deleted, or has new partitions.
+   */
   topicsChanged(): void {
     for (const { session } of this.#slots.values()) session?.inbox.follow();
   }
@@ -201,7 +214,8 @@ export class Connections {
         await Promise.all(others.map((other) => this.#predecessors.settle(other)));
       }
       const confirmedMs = clock.monotonicMs();
-      // The clock keeps the epoch growing when the coordinator has forgotten the client.
+      // The connection's epoch is at least the wall time, so that it grows even when the
+      // coordinator has forgotten the client.
       const epoch =
         hasEpochs(this.#deps) || previous?.epoch !== undefined
           ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
@@ -210,16 +224,20 @@ export class Connections {
         client: epoch > 0 ? { ...client, epoch } : client,
         replaces: previous?.connection,
         cleanStart,
-        // A will fences its own connection.
+        // The will has the next epoch, so that writing it fences later records of its own
+        // connection.
         will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
       };
       const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
-      // A copy of the call whose answer was lost may have held the session meanwhile. Then its will is already sent.
+      // Do not try again with a will: an earlier attempt whose answer was lost may have held the
+      // session meanwhile, and then the will is already sent.
       if (state === null && will && !isMutated('mqtt-session-taken-twice')) break;
       if (state === null) continue;
-      // The will of the last connection must not follow the messages of this one.
+      // Flush the outbox first, so that the previous connection's will is written before the
+      // messages of this connection.
       if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
-      // A partition that this broker does not know counts as deleted.
+      // Catch up on metadata if a stored position names an unknown partition, which would otherwise
+      // count as deleted.
       if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
         await withRetries(this.#deps, () => freshness.untilCurrent());
       return { ...state, confirmedMs, epoch };
@@ -284,10 +302,14 @@ export class Connections {
     }
   }
 
-  /** `slots` have one coordinator. */
+  /**
+   * Sends one heartbeat for `slots`, which must have the same coordinator. Confirms or fails their
+   * sessions by its answer.
+   */
   async #beat(slots: ReadonlyMap<number, Slot>, nowMs: number): Promise<void> {
     const [{ clientId } = { clientId: '' }] = slots.values();
-    // The answer says nothing about those that are still connecting.
+    // List the sessions before the call: its answer says nothing about clients that are still
+    // connecting.
     const sessions = [...slots.values()].flatMap(({ session }) => session ?? []);
     const request = { host: this.#host, serials: [...slots.keys()], lastSerial: this.#lastSerial };
     const lost = new Set(await this.#deps.coordinators.call(clientId, 'heartbeat', request));

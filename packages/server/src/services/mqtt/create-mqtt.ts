@@ -48,7 +48,10 @@ type Deps = CoordinatorsDeps &
   Pick<JointWritesDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
 
-/** Small, because a new coordinator replays all of the segment that is not compacted yet. */
+/**
+ * The segment size of MQTT's internal topics. It is small, because a new coordinator replays the
+ * whole segment that is not compacted yet.
+ */
 const SEGMENT_BYTES = 32 * 1024 * 1024;
 
 export function createMqtt(

@@ -22,7 +22,7 @@ import { expiresMsOf, messageIn } from './messages.ts';
 import type { MqttRights } from './rights.ts';
 
 const PACKET_ID_MAX = 65_535;
-/** Taken from the inbox at a time. */
+/** About how many bytes of messages are taken from a session's inbox at a time. */
 const TAKEN_BYTES = 128 * 1024;
 const NO_IDENTIFIERS: readonly number[] = [];
 
@@ -40,16 +40,21 @@ export interface DeliveriesOwner {
   readonly caller: Caller;
   readonly receiveMaximum: number;
   readonly inbox: Inbox;
-  /** Undefined: nothing may be sent now. */
+  /** Where messages are delivered. Undefined while nothing may be sent. */
   readonly receiver: Receiver | undefined;
-  /** Calls `then` when the present progress is stored. Calls keep their order. */
+  /**
+   * Stores the session's progress, and then calls `then`. Callbacks run in the order of the calls.
+   */
   store(then: () => void): void;
   wake(): void;
 }
 
 interface Flight extends StoredFlight {
   isReleased: boolean;
-  /** Until it is sent. That of an earlier connection must be read again first. */
+  /**
+   * The message, kept only until it is sent. For a delivery from an earlier connection, it must
+   * first be read again.
+   */
   message: LoggedMessage | undefined;
   isSent: boolean;
   readonly from: Queued['from'] | 'earlierConnection';
@@ -58,7 +63,7 @@ interface Flight extends StoredFlight {
 export class Deliveries {
   readonly #owner: DeliveriesOwner;
   readonly #deps: DeliveriesDeps;
-  /** By packet id, oldest first. */
+  /** The unfinished deliveries with QoS 1 or 2, by packet id, oldest first. */
   readonly #flights = new Map<number, Flight>();
   readonly #unsent: Flight[] = [];
   #sentCount = 0;
@@ -74,7 +79,10 @@ export class Deliveries {
       this.#add({ ...stored, message: undefined, isSent: false, from: 'earlierConnection' });
   }
 
-  /** A shared subscription keeps its own messages. */
+  /**
+   * The unfinished deliveries to store with the session. Those of a shared subscription are left
+   * out, because it tracks its messages itself.
+   */
   get progress(): Pick<Progress, 'flights' | 'lastPacketId'> {
     const own = [...this.#flights.values()].filter(({ from }) => typeof from === 'string');
     const flights = own.map(
@@ -120,7 +128,10 @@ export class Deliveries {
     this.#reading?.abort();
   }
 
-  /** False: there is nothing to take, or no room. */
+  /**
+   * Takes messages from the inbox, and stores their packet ids where needed. Returns false if the
+   * inbox is empty or the Receive Maximum is reached.
+   */
   #take(): boolean {
     const { inbox, receiveMaximum } = this.#owner;
     let bytes = 0;
@@ -130,7 +141,8 @@ export class Deliveries {
       this.#add(this.#flightOf(item));
       bytes += item.message.size;
     }
-    // The packet ids of a share reach no device, and its members resume none of its messages.
+    // Packet ids are stored before sending, except for shared subscriptions: the ids of their
+    // internal session reach no device, and members do not resume shared messages.
     const mustStore =
       this.#owner.caller !== CLUSTER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
@@ -144,7 +156,10 @@ export class Deliveries {
     return bytes > 0;
   }
 
-  /** Overlapping subscriptions get one delivery, with the highest QoS. */
+  /**
+   * Makes the delivery for a queued message. Overlapping subscriptions get one delivery, with the
+   * highest QoS.
+   */
   #flightOf({ message, subscriptions, from }: Queued): Flight {
     let granted: Qos = 0;
     let retain = from === 'retained';
@@ -192,12 +207,16 @@ export class Deliveries {
     flight.message = undefined;
     const delivery = message && this.#deliveryOf(flight, message);
     if (delivery !== undefined && receiver?.deliver(delivery) === true && qos > 0) return;
-    // The device may hold the packet id, and would take the next message with it for a repeat.
+    // Send PUBREL even if the message was not sent again. The device may still hold the packet id,
+    // and would mistake the next message with that id for a duplicate.
     if (qos === 2 && from === 'earlierConnection') this.#release(flight);
     else this.#finish(flight);
   }
 
-  /** Undefined: it has expired, or is not allowed. */
+  /**
+   * Makes the PUBLISH for a message. Returns undefined if the message has expired, or the client
+   * may not receive it.
+   */
   #deliveryOf(
     flight: Flight,
     message: LoggedMessage,
@@ -210,7 +229,7 @@ export class Deliveries {
     let { expirySeconds } = message;
     if (expiresMs !== undefined) {
       const left = Math.ceil((expiresMs - clock.wallMs()) / 1000);
-      // With an interval of 0, it still reaches those who do not keep it waiting.
+      // A message with an expiry interval of 0 still reaches subscribers that get it without delay.
       if (left < (expirySeconds === 0 ? 0 : 1) && !isDuplicate) return undefined;
       expirySeconds = Math.max(0, Math.min(left, expirySeconds ?? 0));
     }
@@ -240,7 +259,7 @@ export class Deliveries {
       let page;
       do [page] = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
-      // If it was replaced, the new one follows from the log.
+      // If the retained message was replaced, none is found, and the new one follows from the log.
       flight.message = page.messages[0];
     }
     if (signal.aborted) return;

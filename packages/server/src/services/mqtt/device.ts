@@ -1,8 +1,11 @@
-/** What the MQTT door and the services say to each other. The door has checked all against the standard. */
+/**
+ * The interface between the MQTT door and the services. The door has already validated all requests
+ * against the MQTT standard.
+ */
 import type { ApiError } from '@relevo/base/errors';
 import type { Message, Qos } from '../../peers/calls/mqtt.ts';
 
-/** The client id is in the `Caller`, and is not empty. */
+/** The fields of an MQTT CONNECT. The client id is in the `Caller`, and is not empty. */
 export interface ConnectRequest {
   readonly version: '3.1' | '3.1.1' | '5';
   readonly cleanStart: boolean;
@@ -14,13 +17,13 @@ export interface ConnectRequest {
 
 /** Tells whether the device may have given up a CONNECT, and sent a newer one. */
 export interface Arrival {
-  /** By the monotonic clock. */
+  /** When the CONNECT was read from the socket, by the monotonic clock. */
   readonly readMs: number;
   readonly isAbandoned: () => boolean;
 }
 
 export interface SubscribeRequest {
-  /** As the client has written it, with any `$share/GROUP/`. */
+  /** The topic filter as the client has written it, with any `$share/GROUP/`. */
   readonly filter: string;
   readonly qos: Qos;
   readonly noLocal: boolean;
@@ -33,7 +36,7 @@ export interface SubscribeRequest {
 /** A PUBLISH for the device. Its fields replace those of `message`, which all receivers share. */
 export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySeconds'> {
   readonly message: Message;
-  /** 0 with QoS 0. */
+  /** The MQTT packet identifier, or 0 with QoS 0. */
   readonly packetId: number;
   readonly isDuplicate: boolean;
   readonly identifiers: readonly number[];
@@ -41,21 +44,24 @@ export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySecond
 
 /** The door's side of a connection. It is called only between `start` and `close`. */
 export interface Device {
-  /** False: deliver nothing until `DeviceSession.drained`. */
+  /**
+   * Whether the connection has room for more. If not, deliver nothing until
+   * `DeviceSession.drained`.
+   */
   readonly hasRoom: boolean;
-  /** False: it is larger than the device accepts, and was not sent. */
+  /** Sends a PUBLISH. Returns false, and sends nothing, if it is larger than the device accepts. */
   deliver(delivery: Delivery): boolean;
   /** Sends PUBREL. */
   release(packetId: number): void;
-  /** The session has closed itself. */
+  /** Tells the door to end the connection, because the session has closed itself. */
   end(cause: 'takenOver' | 'unavailable', reason: string): void;
 }
 
 export interface Farewell {
-  /** For operators, such as "keep-alive expired". */
+  /** Why the connection has ended, as shown to operators, such as "keep-alive expired". */
   readonly reason: string;
   readonly sendsWill: boolean;
-  /** Replaces that of the `ConnectRequest`. */
+  /** A new session expiry interval, which replaces that of the `ConnectRequest`. */
   readonly expirySeconds?: number | undefined;
 }
 
@@ -66,20 +72,26 @@ export interface Farewell {
  */
 export interface DeviceSession {
   readonly isResumed: boolean;
-  /** Call it when CONNACK is sent. */
+  /** Starts the deliveries to the device. Call it when CONNACK is sent. */
   start(device: Device): void;
-  /** Done when the record is on all in-sync replicas. Keeps the bytes. */
+  /**
+   * Writes a PUBLISH, and calls `done` when the record is on all in-sync replicas or refused. The
+   * session keeps the message's bytes, so the caller must not reuse them.
+   */
   publish(message: Message, packetId: number, done: (refusal?: ApiError) => void): void;
-  /** PUBREL. */
+  /** Handles a PUBREL from the device, which frees the packet id of a QoS 2 message. */
   release(packetId: number, done: () => void): void;
   subscribe(
     requests: readonly SubscribeRequest[],
     done: (granted: readonly (Qos | ApiError)[]) => void,
   ): void;
   unsubscribe(filters: readonly string[], done: (existed: readonly boolean[]) => void): void;
-  /** `isRefusal`: its reason code is 0x80 or more. */
+  /** Handles the device's answer to a delivery. `isRefusal` means a reason code of 0x80 or more. */
   acknowledge(kind: 'puback' | 'pubrec' | 'pubcomp', packetId: number, isRefusal: boolean): void;
   drained(): void;
-  /** Also without `start`. Earlier requests are still carried out and answered. Further calls do nothing. */
+  /**
+   * Detaches the session from its connection; call it even if `start` was not called. Earlier
+   * requests are still carried out and answered. Further calls do nothing.
+   */
   close(farewell: Farewell): void;
 }

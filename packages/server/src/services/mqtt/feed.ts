@@ -16,20 +16,26 @@ import type { Mapping } from './mapping.ts';
 import { messageIn } from './messages.ts';
 import type { Subscriber, Subscription } from './subscription.ts';
 
-/** Then other work gets its turn, such as the broker's heartbeat. */
+/**
+ * After this many records and subscription matches, a reader yields to the event loop, so that
+ * other work such as the broker's heartbeat can run.
+ */
 const MATCHES_PER_TURN = 20_000;
 
 export interface FeedDeps {
   readonly timers: Timers;
   readonly logs: MappedLogs;
   readonly mapping: Mapping;
-  /** Those of all sessions on this broker. */
+  /** The subscriptions of all sessions on this broker. */
   readonly subscriptions: FilterTree<Subscription>;
 }
 
 interface Cursor {
   readonly subscriber: Subscriber;
-  /** It gets no earlier record. While it is live, the live reader does not update this. */
+  /**
+   * The lowest offset that the subscriber may still get. It is not advanced while the subscriber
+   * keeps up with the live reader.
+   */
   next: number;
   reader: 'live' | 'waiting' | 'catchingUp';
 }
@@ -38,13 +44,13 @@ export class Feed {
   readonly partition: Partition;
   readonly #deps: FeedDeps;
   readonly #cursors = new Map<Subscriber, Cursor>();
-  /** The one that has waited longest comes first. */
+  /** The cursors that are behind the live reader. The one that has waited longest comes first. */
   readonly #behind = new Set<Cursor>();
   readonly #stop = new AbortController();
   #next: number;
   #isCatchingUp = false;
 
-  /** `end`: where the live reader starts. */
+  /** Starts the partition's live reader at the offset `end`. */
   constructor(partition: Partition, end: number, deps: FeedDeps) {
     this.partition = partition;
     this.#next = end;
@@ -63,7 +69,7 @@ export class Feed {
     this.wake(subscriber);
   }
 
-  /** The feed stops when the last one leaves. */
+  /** Removes a subscriber. The feed stops when its last subscriber leaves. */
   leave(subscriber: Subscriber): void {
     const cursor = this.#cursors.get(subscriber);
     if (cursor !== undefined) this.#behind.delete(cursor);
@@ -71,13 +77,16 @@ export class Feed {
     if (this.#cursors.size === 0) this.#stop.abort();
   }
 
-  /** All earlier records were offered to it. For one that has not joined: the position of the live reader. */
+  /**
+   * Returns the offset below which all records were offered to the subscriber. For a subscriber
+   * that has not joined, that is the position of the live reader.
+   */
   positionOf(subscriber: Subscriber): number {
     const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
     return reader === 'live' ? Math.max(next, this.#next) : next;
   }
 
-  /** It may want more again. */
+  /** Resumes reading for a subscriber that is behind, and may have room again. */
   wake(subscriber: Subscriber): void {
     if (!this.#isCatchingUp && this.#cursors.get(subscriber)?.reader === 'waiting')
       void this.#catchUp();
@@ -106,7 +115,9 @@ export class Feed {
     for (let turn = 0; ; turn++) {
       const wanted = this.#wanting().map(({ next }) => next);
       if (wanted[0] === undefined) break;
-      // The lowest position gathers the others as it advances. The longest wait keeps it from delaying them.
+      // Alternate between two starts. Reading from the lowest position picks up other sessions as
+      // it advances. Reading for the session that has waited longest keeps it from starving
+      // meanwhile.
       let from = turn % 2 === 0 ? wanted[0] : wanted.reduce((a, b) => Math.min(a, b));
       const chunk = await logs.read(this.partition, from, this.#stop.signal);
       if (chunk === undefined) break;
@@ -119,7 +130,10 @@ export class Feed {
     this.#isCatchingUp = false;
   }
 
-  /** Returns the records that are left for the next turn. */
+  /**
+   * Offers a chunk to the lagging subscribers whose position is in it. Returns the records that are
+   * left for the next turn of the event loop.
+   */
   #serveBehind(chunk: Chunk, from: number): readonly ConsumedRecord[] {
     const served = this.#wanting().filter(({ next }) => next >= from && next < chunk.next);
     const tree = new FilterTree<Subscription>();
@@ -136,7 +150,10 @@ export class Feed {
     return rest;
   }
 
-  /** Returns the records that are left for the next turn. */
+  /**
+   * Offers records to the matching subscribers of this reader. A subscriber that refuses one falls
+   * behind. Returns the records that are left for the next turn of the event loop.
+   */
   #offer(
     records: readonly ConsumedRecord[],
     tree: FilterTree<Subscription>,

@@ -31,7 +31,10 @@ import type { RetainedMessages } from './retained-messages.ts';
 import { hasEpochs } from './session-store.ts';
 import type { Subscriber, Subscription } from './subscription.ts';
 
-/** Less room is not worth a read. */
+/**
+ * A session that is behind reads again when its queue is filled below this fraction. Less room is
+ * not worth a read.
+ */
 const WANTS_BELOW_LOAD = 0.25;
 const POLL_MAX_MS = 200;
 
@@ -40,7 +43,7 @@ export interface InboxDeps extends FeedDeps {
   readonly image: () => ClusterImage;
   readonly status: BrokerStatus;
   readonly retainedMessages: RetainedMessages;
-  /** Those of this broker, by partition key. */
+  /** The partition readers that all sessions of this broker share, by partition key. */
   readonly feeds: Map<string, Feed>;
   readonly queueMemory: QueueMemory;
   readonly missedRecords: Counter;
@@ -49,7 +52,7 @@ export interface InboxDeps extends FeedDeps {
 export interface InboxOwner {
   readonly clientId: string;
   readonly isDetached: boolean;
-  /** Messages are waiting, or the progress has changed. */
+  /** Tells the session that messages are waiting, or that its progress has changed. */
   wake(): void;
 }
 
@@ -61,7 +64,7 @@ export class Inbox implements Subscriber {
   readonly #queue: MessageQueue;
   readonly #retained = new RetainedBacklog();
   #isSendingRetained = false;
-  /** Earlier records came while the device was away. */
+  /** The log ends when the session was resumed. Earlier records came before this connection. */
   #resumedAt: Offsets = {};
   #missedRecords = 0;
   #topics: readonly string[] = [];
@@ -97,7 +100,10 @@ export class Inbox implements Subscriber {
     });
   }
 
-  /** `ends`: those of the subscriptions' topics. */
+  /**
+   * Restores the subscriptions and positions of a stored session. `ends` are the end offsets of the
+   * subscriptions' topics.
+   */
   resume({ subscriptions, progress }: SessionState, ends: Offsets): void {
     this.#resumedAt = ends;
     this.#missedRecords = progress?.missedRecords ?? 0;
@@ -106,7 +112,8 @@ export class Inbox implements Subscriber {
     // After an unclean election, stored offsets may be beyond the end.
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
     this.follow(ends, ({ partition }) => {
-      // A new rule does not bring the whole history of its topic.
+      // A topic that a new mapping rule adds starts where MQTT first used it, not with its whole
+      // history.
       const stored =
         progress?.positions[partition.key] ??
         (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
@@ -115,7 +122,10 @@ export class Inbox implements Subscriber {
     void this.#sendRetained();
   }
 
-  /** `ends`: those of the requests' topics. `status`: the broker's values, if a request asks for them. */
+  /**
+   * Adds or replaces subscriptions. `ends` are the end offsets of their topics. `status` has the
+   * broker's `$SYS` values, if a request asks for them.
+   */
   subscribe(
     requests: readonly SubscribeRequest[],
     ends: Offsets,
@@ -138,7 +148,10 @@ export class Inbox implements Subscriber {
     void this.#sendRetained();
   }
 
-  /** Messages that were already read are still sent. Call `follow` afterwards. */
+  /**
+   * Removes a subscription, and returns whether it existed. Messages that were already read are
+   * still sent. Call `follow` afterwards.
+   */
   unsubscribe(filter: string): boolean {
     const subscription = this.subscriptions.get(filter);
     if (subscription !== undefined) this.#deps.subscriptions.delete(subscription);
@@ -178,7 +191,8 @@ export class Inbox implements Subscriber {
     const { from, noLocal, qos } = subscription.options;
     if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId))
       return true;
-    // QoS 0 is at most once, and an earlier connection may have got it.
+    // Skip QoS 0 from before the resume: it is sent at most once, and an earlier connection may
+    // have got the message.
     if ((qos === 0 || message.qos === 0) && offset < (this.#resumedAt[partition] ?? 0)) return true;
     const last = this.#queue.items.at(-1);
     if (last?.message === message) last.subscriptions.push(subscription);
@@ -198,7 +212,10 @@ export class Inbox implements Subscriber {
     this.#owner.wake();
   }
 
-  /** From now on, the message is no part of the `progress`. Call `refill` afterwards. */
+  /**
+   * Removes the next message from the queue, so that `progress` no longer covers it. Call `refill`
+   * afterwards.
+   */
   take(): Queued | undefined {
     const item = this.#queue.shift();
     if (item?.query !== undefined) item.query.after = item.message.name;
@@ -248,7 +265,10 @@ export class Inbox implements Subscriber {
     if (asksForStatus(options)) this.#deps.status.watch(this);
   }
 
-  /** A device without room misses these values, and gets later ones. */
+  /**
+   * Queues the `$SYS` values that the subscriptions match. A device whose queue is full misses
+   * them, and gets later ones.
+   */
   #pushStatus(
     messages: readonly LoggedMessage[],
     asking: Queued['subscriptions'],
@@ -283,7 +303,8 @@ export class Inbox implements Subscriber {
     if (pages.some(({ messages }) => messages.length > 0)) {
       const hasReached = (): boolean =>
         [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
-      // An earlier record may wait for another query, which must then be served first.
+      // Retained messages wait until all earlier records are read. Give way if such a record waits
+      // for another retained query, which must then be served first.
       await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
       if (!hasReached() || this.#owner.isDetached) return;
       for (const { query, messages } of answered) {
@@ -301,7 +322,10 @@ export class Inbox implements Subscriber {
     }
   }
 
-  /** It polls, because the live reader does not tell a session that its position has moved. */
+  /**
+   * Waits until the condition holds or the connection ends. It polls, because the live reader does
+   * not tell a session that its position has moved.
+   */
   async #until(condition: () => boolean): Promise<void> {
     for (
       let ms = 0;

@@ -1,7 +1,9 @@
 /**
- * Joins the records of all connections for one partition into batches, with one in flight. Each attempt needs all its
- * connections to be confirmed since the leader's guard arrived (`relay/writer-epochs.ts`). If one is not, the batch is
- * taken apart. If it may be in the log already, it cannot change: it waits, or all its connections fail.
+ * Joins the records of all MQTT connections for one partition into batches, with one in flight.
+ * Before each attempt, the session of every connection in the batch must have been confirmed since
+ * the leader's fencing token arrived (the guard of `relay/writer-epochs.ts`). Otherwise the batch
+ * is taken apart. A batch that may already be in the log cannot change: it waits, or all its
+ * connections fail.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -29,9 +31,12 @@ export interface JointWritesDeps extends Omit<SessionStoreDeps, 'coordinators'> 
 export interface Author {
   readonly clientId: string;
   readonly epoch: number;
-  /** No more of its records may be written. */
+  /** Whether the connection has failed, so that no more of its records may be written. */
   readonly hasFailed: boolean;
-  /** Whether it held its session after this time. If that is unknown, its coordinator is asked. */
+  /**
+   * Whether the connection is known to have held its session after this time. If not, its
+   * coordinator is asked in the background.
+   */
   isConfirmedSince(ms: number): boolean;
   fail(error: unknown): void;
 }
@@ -54,21 +59,24 @@ interface Entry {
 
 interface Batch {
   readonly authors: readonly Author[];
-  /** The attempts that may have written it. */
+  /** The number of append attempts that may have written the batch. */
   doubts: number;
   isTakenApart: boolean;
 }
 
 export class JointWrites {
   readonly #deps: JointWritesDeps;
-  /** By topic id and partition. */
+  /** The write queue of each partition, by topic id and partition number. */
   readonly #lanes = new Map<LiveTopic['id'], (Lane | undefined)[]>();
 
   constructor(deps: JointWritesDeps) {
     this.#deps = deps;
   }
 
-  /** If a record fails, so does its author. So no later record overtakes it. */
+  /**
+   * Writes the records of one connection. If a record fails, so does the connection, so that no
+   * later record overtakes it.
+   */
   write(author: Author, records: readonly PlacedRecord[]): Promise<void> {
     return new Promise((resolve, reject) => {
       const endMs = this.#deps.clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
@@ -123,7 +131,10 @@ class Lane {
     this.#isBusy = false;
   }
 
-  /** A connection that waits for its coordinator delays no other one. */
+  /**
+   * Takes the waiting records for the next batch. It skips connections that wait for their
+   * coordinator's confirmation, so that they delay nobody else.
+   */
   #take(): Entry[] {
     const taken: Entry[] = [];
     let bytes = BATCH_OVERHEAD;

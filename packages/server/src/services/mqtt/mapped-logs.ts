@@ -22,7 +22,10 @@ import type { Relay } from '../relay/relay.ts';
 const RETRY_MS = 500;
 
 export interface Partition {
-  /** Names it in `Offsets`. A topic that is deleted and created again has other keys. */
+  /**
+   * The partition's key in `Offsets`: topic id and number. A topic that is deleted and created
+   * again has other keys.
+   */
   readonly key: string;
   readonly topic: string;
   readonly number: number;
@@ -30,7 +33,10 @@ export interface Partition {
 
 export interface Chunk {
   readonly records: readonly ConsumedRecord[];
-  /** Where to read on. Below the start: the log has lost its end, in an unclean election. */
+  /**
+   * The next offset to read. If it is below the requested offset, the log has lost its end in an
+   * unclean election.
+   */
   readonly next: number;
   /** All records below `next` were deleted. */
   readonly isGap?: boolean;
@@ -51,7 +57,7 @@ export const partitionsOf = (topic: LiveTopic | undefined): Partition[] =>
     number,
   })) ?? [];
 
-/** Undefined: its topic is deleted. */
+/** Finds the partition with this key. Returns undefined if its topic is deleted. */
 export function partitionAt(image: ClusterImage, key: string): Partition | undefined {
   const slash = key.lastIndexOf('/');
   const topic = image.topicsById.get(key.slice(0, slash) as Uuid);
@@ -70,7 +76,7 @@ export class MappedLogs {
     this.#creator = new AutoTopics(deps);
   }
 
-  /** Undefined: it needs `open`. */
+  /** Returns the topic if it is ready for MQTT, or undefined if `open` must be called first. */
   opened(name: string): LiveTopic | undefined {
     const topic = this.#deps.image().topicsByName.get(name);
     return topic?.id === this.#opened.get(name)?.id ? topic : undefined;
@@ -91,12 +97,15 @@ export class MappedLogs {
     return partitionsOf(this.#deps.image().topicsByName.get(topic));
   }
 
-  /** Where it ended when MQTT first used its topic. */
+  /** Returns the end offset that the partition had when MQTT first used its topic. */
   origin({ topic, key }: Partition): number {
     return this.#opened.get(topic)?.origins[key] ?? 0;
   }
 
-  /** Opens the topics, and finds the offsets of their next records. One that cannot be created now has none. */
+  /**
+   * Opens the topics, and returns the end offsets of their partitions. A topic that cannot be
+   * created now is left out.
+   */
   async ends(topics: Iterable<string>): Promise<Offsets> {
     const opened = await Promise.all(
       [...topics].map(async (name) =>
@@ -106,7 +115,10 @@ export class MappedLogs {
     return this.#endsOf(opened.flatMap(partitionsOf));
   }
 
-  /** Waits for records, and tries again after errors. Undefined: the signal has aborted, or the topic is deleted. */
+  /**
+   * Reads from the offset `from`, waiting for records and retrying after errors. Returns undefined
+   * if the signal has aborted, or the topic is deleted.
+   */
   async read(partition: Partition, from: number, signal: AbortSignal): Promise<Chunk | undefined> {
     const { logger, timers } = this.#deps;
     while (!signal.aborted && this.#exists(partition)) {
@@ -131,7 +143,7 @@ export class MappedLogs {
 
   async #tryToCreate(name: string): Promise<boolean> {
     const { image, freshness } = this.#deps;
-    // After a failure, it may exist all the same.
+    // If the creation fails, the topic may exist all the same, so catch up on metadata.
     await this.#creator
       .ensure(CLUSTER, name)
       .catch(() => withRetries(this.#deps, () => freshness.untilCurrent()));
@@ -144,7 +156,8 @@ export class MappedLogs {
     const topic = await relay.producer.topic(name);
     const follow = (ends?: Offsets): Promise<Offsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
-    // Only the first use needs a leader for every partition.
+    // Look up the end offsets only at the topic's first use: that needs a leader for every
+    // partition.
     const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
     return topic;

@@ -18,12 +18,15 @@ export class Mapping {
     this.#hasLevels = rules.some(({ levels }) => levels !== undefined);
   }
 
-  /** Where a message is written. */
+  /** Returns the topic that stores the messages with this MQTT name. */
   topicOf(name: string): string {
     return this.#ruleOf(name)?.topic ?? DEFAULT_TOPIC;
   }
 
-  /** `key`: the name as bytes. */
+  /**
+   * Returns the partition for an MQTT name, by hashing the name or the levels that its rule
+   * chooses. `key` is the name as bytes.
+   */
   partitionOf(name: string, partitions: number, key: Uint8Array = utf8Encode(name)): number {
     const levels = this.#hasLevels ? this.#ruleOf(name)?.levels : undefined;
     if (levels === undefined) return partitionForKey(key, partitions);
@@ -31,7 +34,7 @@ export class Mapping {
     return partitionForKey(utf8Encode(chosen.join('/')), partitions);
   }
 
-  /** Where the messages that match a filter are written. */
+  /** Returns the topics to which messages that match the filter are written. */
   targetsOf(filter: string): string[] {
     const topics = new Set<string>();
     for (const rule of this.#rules) {
@@ -41,7 +44,10 @@ export class Mapping {
     return [...topics.add(DEFAULT_TOPIC)];
   }
 
-  /** Where a subscription reads. That is more than where messages are written today, so a new rule hides no older ones. */
+  /**
+   * Returns the topics that a subscription reads. They can be more than `targetsOf`, so that a new
+   * mapping rule hides no older messages.
+   */
   topicsOf(filter: string): string[] {
     const rules = this.#rules.filter((rule) => overlap(rule.filter, filter));
     return [...new Set([...rules.map(({ topic }) => topic), DEFAULT_TOPIC])];
@@ -52,9 +58,10 @@ export class Mapping {
   }
 
   /**
-   * The first of `KEY`, `TOPIC/KEY` and `TOPIC` that a rule of the topic matches. So the right to write one topic
-   * does not reach the subscribers of another, except for the default topic: it carries every name, because it may
-   * hold messages from before a rule. Undefined: the record is not for MQTT.
+   * Returns a record's MQTT name, or undefined if the record is not for MQTT. The name is the first
+   * of `KEY`, `TOPIC/KEY` and `TOPIC` that a mapping rule of the topic matches. So the right to
+   * write one topic does not reach the subscribers of another. Only the default topic carries every
+   * name, because it may hold messages from before a rule.
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
     const key = keyOf(record) ?? '';

@@ -3,7 +3,10 @@ import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import type { Subscription } from './subscription.ts';
 
 const QUEUE_BYTES = 2 * 1024 * 1024;
-/** While all queues of a broker together have more than `BROKER_BYTES`. */
+/**
+ * The limit for one session's queue while all queues of the broker together have more than
+ * `BROKER_BYTES`.
+ */
 const TIGHT_QUEUE_BYTES = 16 * 1024;
 const BROKER_BYTES = 128 * 1024 * 1024;
 const ITEM_BYTES = 128;
@@ -11,13 +14,19 @@ const ITEM_BYTES = 128;
 export interface Queued {
   readonly message: LoggedMessage;
   readonly subscriptions: Pick<Subscription, 'options'>[];
-  /** Where it is from. A shared subscription wants to be told when it is finished. */
+  /**
+   * Where the message is from. The object stands for a shared subscription, whose `done` must be
+   * called when the delivery is finished.
+   */
   readonly from: 'log' | 'retained' | { readonly done: () => void };
-  /** That of a retained message. It moves on when the message is taken. */
+  /** The query that found this retained message. Its `after` advances when the message is taken. */
   readonly query?: { after: string };
 }
 
-/** The memory of all queues of a broker. A message counts once, however many have it. */
+/**
+ * The memory of all MQTT message queues of a broker. A message counts once, however many queues
+ * hold it.
+ */
 export class QueueMemory {
   bytes = 0;
   readonly #holders = new Map<LoggedMessage, { count: number }>();
@@ -45,7 +54,7 @@ export class MessageQueue {
     return this.#items;
   }
 
-  /** From 1 on, it is full. */
+  /** How full the queue is, as a fraction of its limit. At 1 or more it is full. */
   get load(): number {
     return this.#bytes / (this.#memory.bytes > BROKER_BYTES ? TIGHT_QUEUE_BYTES : QUEUE_BYTES);
   }

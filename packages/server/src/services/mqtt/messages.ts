@@ -6,15 +6,15 @@ import type { LoggedMessage, Message, Source } from '../../peers/calls/mqtt.ts';
 import type { ConsumedRecord, RecordHeader } from '../../peers/calls/records.ts';
 import type { PlainRecord } from '../relay/records.ts';
 
-/** Marks a user property whose name has a meaning as a header. */
+/** The header prefix for an MQTT user property whose own name is reserved for Relevo's headers. */
 const ESCAPE = 'mqtt-user-';
 const RESERVED = /^(mqtt|relevo)-/;
-/** Clients may close the connection for these (section 1.5.4). */
+/** Characters for which a client may close the connection (MQTT standard, section 1.5.4). */
 const DISALLOWED = /[\p{Cc}\p{Noncharacter_Code_Point}]/u;
 const QOS_TEXTS = ['0', '1', '2'].map((text) => Buffer.from(text));
 const FIELD_BYTES_MAX = 65_535;
 const EXPIRY_SECONDS_MAX = 2 ** 32 - 1;
-/** About the memory of a message's objects, and of each user property. */
+/** The estimated memory overhead of a message, and of each user property. */
 const MESSAGE_BYTES = 400;
 const PROPERTY_BYTES = 100;
 
@@ -44,7 +44,10 @@ export function recordOf(message: Message, clientId: Uint8Array): KeyedRecord {
   return { name: message.name, key: Buffer.from(message.name), value: message.payload, headers };
 }
 
-/** Copies the bytes, so that a waiting message keeps no batch alive. Headers that MQTT cannot carry are left out. */
+/**
+ * Converts a record to an MQTT message, without the headers that MQTT cannot carry. It copies the
+ * bytes, so that a waiting message keeps no batch alive.
+ */
 export function messageIn(record: PlainRecord, name: string, source: Source): LoggedMessage {
   const clientId = textOf(header(record, 'mqtt-client-id'));
   const text = clientId === undefined ? plainTextOf : textOf;
@@ -96,11 +99,11 @@ export const isRetained = (record: PlainRecord): boolean =>
 export const expiresMsOf = ({ timestampMs, expirySeconds }: LoggedMessage): number | undefined =>
   expirySeconds === undefined ? undefined : timestampMs + 1000 * expirySeconds;
 
-/** The key as text; undefined: MQTT cannot carry it. */
+/** Returns the record's key as text, or undefined if MQTT cannot carry it. */
 export const keyOf = (record: Pick<ConsumedRecord, 'key' | 'headers'>): string | undefined =>
   header(record, 'mqtt-client-id') === undefined ? plainTextOf(record.key) : textOf(record.key);
 
-/** For the coordinators, which store bytes. */
+/** Serializes a record and its MQTT name for the coordinators, which store bytes. */
 export function packRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {
   const packed: PackedRecord = {
     name,
@@ -113,7 +116,7 @@ export function packRecord(name: string, { value, headers = [] }: PlainRecord): 
 }
 
 export function unpackRecord(packed: Uint8Array): PlainRecord & { readonly name: string } {
-  // Only `packRecord` makes these bytes.
+  // The cast is safe, because only `packRecord` makes these bytes.
   const { name, headers, bytes = new Uint8Array() } = unpackRow(packed) as PackedRecord;
   return {
     name,
@@ -131,7 +134,10 @@ function textOf(bytes: Uint8Array | undefined): string | undefined {
   return isUtf8(bytes) ? bufferOf(bytes).toString() : undefined;
 }
 
-/** Other protocols often carry numbers as bytes, which are not meant as text. */
+/**
+ * Like `textOf`, but also refuses control characters and noncharacters. Records from other
+ * protocols often carry numbers as bytes, which are not meant as text.
+ */
 function plainTextOf(bytes: Uint8Array | undefined): string | undefined {
   const text = textOf(bytes);
   return text === undefined || DISALLOWED.test(text) ? undefined : text;

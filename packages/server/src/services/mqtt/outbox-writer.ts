@@ -24,7 +24,10 @@ export interface OutboxWriterDeps extends PublisherDeps {
 interface Writer {
   isBusy: boolean;
   hasMore: boolean;
-  /** The last one that it has offered. No other lane uses its id, so only this lane's next batch can fence it. */
+  /**
+   * The producer id and epoch that this writer last offered to the coordinator. No other writer
+   * uses the id, so only this writer's next batch can fence it.
+   */
   producer?: BatchProducer;
 }
 
@@ -36,7 +39,10 @@ export class OutboxWriter {
     this.#deps = deps;
   }
 
-  /** The coordinator repeats this while the lane has work, so a writer that fails just ends. */
+  /**
+   * Starts writing a coordinator's outbox for one partition. The coordinator repeats the call while
+   * entries wait, so a writer that fails just ends.
+   */
   wake({ topic, partition }: Lane, shard: number): void {
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;

@@ -43,7 +43,10 @@ export class Predecessors {
     });
   }
 
-  /** The connection stores its progress, so that nothing is sent twice. If it cannot, the coordinator fences it. */
+  /**
+   * Asks a client's broker to end its connection. The connection stores its progress, so that
+   * nothing is sent twice. If it cannot, the coordinator fences it.
+   */
   async evict({ broker, connection }: StoredClient): Promise<void> {
     if (!this.#isFenced(broker))
       await this.#answer(broker, this.#evict(brokerId(broker), connection));
@@ -74,7 +77,10 @@ export class Predecessors {
     await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
   }
 
-  /** A broker that is only slow, or cut off from this one, keeps its connections. */
+  /**
+   * Asks a client's broker whether the connection is still open. Silence counts as closed only if
+   * that broker is fenced: one that is slow, or cut off from this broker, keeps its connections.
+   */
   #isOpen({ broker, connection }: StoredClient): Promise<boolean> {
     return withRetries(this.#deps, async () => {
       const state = await this.#answer(broker, this.#probe(brokerId(broker), connection));
@@ -87,7 +93,10 @@ export class Predecessors {
     });
   }
 
-  /** Undefined: the call has failed or takes too long, or the broker is fenced. */
+  /**
+   * Waits for a broker's answer. Returns undefined if the call fails or takes too long, or the
+   * broker is fenced.
+   */
   async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
     const settled = Promise.allSettled([call]);
     for (let waitedMs = 0; waitedMs < CONFIRMED_MS; waitedMs += LOOK_MS) {

@@ -57,7 +57,7 @@ export class Publisher {
   readonly #store: SessionStore | undefined;
   readonly #deps: PublisherDeps;
 
-  /** Without a store, the session ends with the connection. */
+  /** `store` is undefined for a session that ends with its connection. */
   constructor(
     author: Author & { readonly caller: Caller },
     store: SessionStore | undefined,
@@ -72,12 +72,17 @@ export class Publisher {
     this.#deps = deps;
   }
 
-  /** A group must not mix both ways. */
+  /**
+   * Whether the request goes through the coordinator's outbox, and not straight to the log. One
+   * call of `write` must not mix both kinds.
+   */
   usesOutbox(request: Publish | Release): boolean {
     return this.#store !== undefined && (request.kind === 'release' || request.message.qos === 2);
   }
 
-  /** Answers all of the group, or rejects and answers none. */
+  /**
+   * Carries out a group of PUBLISH and PUBREL packets. Answers all, or rejects and answers none.
+   */
   async write(group: readonly (Publish | Release)[]): Promise<void> {
     const { mapping, rights, logs, writes, relay } = this.#deps;
     const direct: PlacedRecord[] = [];
@@ -122,7 +127,10 @@ export class Publisher {
   }
 }
 
-/** Returns an error if the topic would refuse the record. Later, it shares its fate with those of other devices. */
+/**
+ * Chooses a record's partition, or returns an error if it is too large for the topic. A later
+ * refusal would also fail the records of other devices in the same batch.
+ */
 export function place(
   { relay, mapping }: PublisherDeps,
   record: KeyedRecord,
@@ -142,7 +150,10 @@ export function place(
   return new ApiError('MESSAGE_TOO_LARGE', message);
 }
 
-/** Checks a message against the schemas of its topic. An empty retained one deletes, and passes like a tombstone. */
+/**
+ * Checks a message against the schemas of its topic, and returns the error if it is refused. An
+ * empty retained message is a deletion, and passes like a tombstone.
+ */
 export async function payloadRefusal(
   { relay }: PublisherDeps,
   caller: Caller,
@@ -152,7 +163,8 @@ export async function payloadRefusal(
   if (message.retain && message.payload.length === 0) return undefined;
   const record = recordOf(message, utf8Encode(caller.clientId));
   const refusal = await relay.payloadChecks.refusalOf(caller, topic, [record]);
-  // A device takes a refusal as final. After a lost connection it sends the message again.
+  // Throwing ends the connection, after which the device sends the message again. It would treat a
+  // refusal as final.
   if (refusal?.retriable === true) throw refusal;
   return refusal;
 }

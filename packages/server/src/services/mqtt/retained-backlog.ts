@@ -1,27 +1,39 @@
 /**
- * The retained messages that the new subscriptions of a session are still to get. A record waits only if the retained
- * message of its own name may be among them. It then stops its partition, so its query is served first.
+ * The retained messages that the new subscriptions of a session are still to get. A record from the
+ * log waits only if the retained message of its own name may be among them. Such a record blocks
+ * its partition, so the query that it waits for is served first.
  */
 import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import { FilterTree } from './filter-tree.ts';
 
-/** Live messages queue up behind the retained ones of a round. */
+/**
+ * Limit for the filters whose retained messages are fetched in one round. Live messages queue up
+ * behind those of a round.
+ */
 const ROUND_FILTERS = 100;
-/** A device that repeats its request and reads nothing must not fill the memory. */
+/**
+ * Limit for pending retained queries with the same filter. A device that repeats its SUBSCRIBE and
+ * reads nothing must not fill the memory.
+ */
 const REPEATS_MAX = 2;
 
 export type Query = { -readonly [Key in keyof RetainedQuery]: RetainedQuery[Key] };
 type Place = Pick<LoggedMessage, 'name' | 'partition' | 'offset'>;
 
 export class RetainedBacklog {
-  /** Oldest first, so `before` never falls. */
+  /**
+   * The pending queries for retained messages. The oldest is first, so their `before` never falls.
+   */
   readonly #queries = new Set<Query>();
   readonly #tree = new FilterTree<Query>();
-  /** The last record that had to wait, by partition key. */
+  /** The last record that had to wait for a retained message, by partition key. */
   readonly #held = new Map<string, Place>();
 
-  /** `isCompact`: queries share their offsets, which older brokers cannot read. */
+  /**
+   * Returns the pending queries for storing. With `isCompact`, a query omits `before` if it shares
+   * that of the previous query; older brokers cannot read this form.
+   */
   stored(isCompact: boolean): Progress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
       isCompact && before === all[at - 1]?.before ? { filter, after } : { filter, after, before },
@@ -57,7 +69,9 @@ export class RetainedBacklog {
     for (const query of this.#queries) query.before = move(query.before);
   }
 
-  /** True: the record must wait. */
+  /**
+   * Returns true, and remembers the record, if it must wait for the retained message of its name.
+   */
   hold(record: Place): boolean {
     if (this.#queries.size === 0 || this.#holders(record).length === 0) return false;
     const { name, partition, offset } = record;

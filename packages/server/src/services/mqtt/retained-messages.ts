@@ -21,7 +21,10 @@ import type { Mapping } from './mapping.ts';
 import { expiresMsOf, isRetained, messageIn, packRecord, unpackRecord } from './messages.ts';
 
 const RETRY_MS = 200;
-/** A larger chunk takes several decisions. */
+/**
+ * About how many bytes of retained messages the coordinator stores in one call. A larger read from
+ * the log is split.
+ */
 const CHANGES_BYTES = 4 * 1024 * 1024;
 
 export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
@@ -32,7 +35,7 @@ export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 
   readonly mapping: Mapping;
 }
 
-/** Ask again with `after`, until it is undefined. */
+/** A page of retained messages. Ask again with `after`, until it is undefined. */
 export interface Page {
   readonly messages: readonly LoggedMessage[];
   readonly after: string | undefined;
@@ -40,7 +43,7 @@ export interface Page {
 
 export class RetainedMessages {
   readonly #deps: RetainedMessagesDeps;
-  /** By partition key. */
+  /** The running readers that look for retained messages in the logs, by partition key. */
   readonly #readers = new Map<string, AbortController>();
   readonly #dropped: Counter;
 
@@ -52,7 +55,10 @@ export class RetainedMessages {
     );
   }
 
-  /** One page for the query, and one each for the first few of `more` filters. An error gives an empty page. */
+  /**
+   * Returns one page of retained messages for the query, and one each for the first few filters in
+   * `more`. An error gives an empty page.
+   */
   async find(query: RetainedQuery, more: readonly string[] = []): Promise<[Page, ...Page[]]> {
     const { retained, image, timers, logger } = this.#deps;
     const existing = Object.entries(query.before).filter(([key]) => partitionAt(image(), key));
@@ -72,7 +78,10 @@ export class RetainedMessages {
     }
   }
 
-  /** The coordinator repeats this every second, so a reader that fails just ends. */
+  /**
+   * Starts reading the topics' partitions for retained messages. The coordinator repeats the call
+   * every second, so a reader that fails just ends.
+   */
   follow({ topicIds, positions }: Followed): void {
     const { image, logger } = this.#deps;
     const failed = (error: unknown): void =>
@@ -91,7 +100,7 @@ export class RetainedMessages {
     }
   }
 
-  /** The coordinator has moved, or loads its state again. */
+  /** Stops all log readers, as when the coordinator has moved or loads its state again. */
   stop(): void {
     for (const reader of this.#readers.values()) reader.abort();
     this.#readers.clear();

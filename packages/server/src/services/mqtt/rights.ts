@@ -13,21 +13,27 @@ export class MqttRights {
     this.#access = deps.access;
   }
 
-  /** Undefined: it is allowed. */
+  /**
+   * Returns the error if the caller may not publish under this MQTT name, or undefined if it may.
+   */
   publishRefusal(caller: Caller, name: string, topic: string): ApiError | undefined {
     return this.#access.holdsMqtt(caller, 'publish', { filter: name, topic, extent: 'all' })
       ? undefined
       : this.#access.lacks(caller, 'publish', 'mqttTopic', name);
   }
 
-  /** `filter` is without `$share/GROUP/`. `topics` are those that its names map to. */
+  /**
+   * Returns the error if the caller may not subscribe. `filter` is without `$share/GROUP/`, and
+   * `topics` are the topics that its names map to.
+   */
   subscribeRefusal(
     caller: Caller,
     filter: string,
     topics: readonly string[],
   ): ApiError | undefined {
     const access = this.#access;
-    // Deliveries leave no trace, so this is the only chance to learn that some of them lack a right.
+    // In learn mode, check all names of the filter. Deliveries are not audited, so this is the only
+    // chance to learn that some of them lack a right.
     const extent = access.mode === 'learn' ? 'all' : 'some';
     const holds = (topic: string): boolean =>
       access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });

@@ -16,9 +16,12 @@ import type { Coordinators } from '../../coordinators/coordinators.ts';
 import { retrying } from '../../shares/retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
 
-/** Longer than any failover. */
+/** How long a call to a session's coordinator is retried. It is longer than any failover. */
 const RETRY_TIMEOUT_MS = 10_000;
-/** Slower than usual, because thousands of sessions may try at once. */
+/**
+ * The backoff for calls to a session's coordinator. It is slower than usual, because thousands of
+ * sessions may retry at once.
+ */
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 2_000 };
 
 export interface SessionStoreDeps extends RetryDeps {
@@ -38,7 +41,10 @@ export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =
 export const sessionLost = (): ApiError =>
   new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');
 
-/** Repeats the call during a failover, and while the coordinator is too busy. */
+/**
+ * Calls the coordinator of a client's session, with retries during a failover and while the
+ * coordinator is too busy.
+ */
 export function callCoordinator<Kind extends keyof SessionCalls>(
   deps: SessionStoreDeps,
   kind: Kind,
@@ -56,9 +62,12 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 }
 
 export class SessionStore {
-  /** They go with the next write. */
+  /** The QoS 2 messages that the next `save` adds to the coordinator's outbox. */
   readonly outbox: OutboxEntry[] = [];
-  /** Set it while they change: positions without their subscriptions would skip messages. */
+  /**
+   * Whether saves include the subscriptions. Set it while they change: positions that are stored
+   * without their subscriptions would skip messages.
+   */
   isSavingSubscriptions = false;
   readonly #session: Stateful;
   readonly #deps: SessionStoreDeps;
@@ -71,7 +80,10 @@ export class SessionStore {
     this.#deps = deps;
   }
 
-  /** After a failure, all later calls fail too: they could store a packet id without its message. */
+  /**
+   * Stores the session's state at its coordinator. After a failure, all later calls fail too: they
+   * could store a packet id without its message.
+   */
   save(): Promise<void> {
     if (!this.#isLastWaiting) this.#last = this.#last.then(() => this.#write());
     this.#isLastWaiting = true;

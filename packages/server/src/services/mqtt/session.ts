@@ -27,11 +27,17 @@ import { Subscriptions, isShared } from './subscriptions.ts';
 import type { SubscriptionsDeps } from './subscriptions.ts';
 
 const GROUP_MAX = 1_000;
-/** Without a confirmation this recent, requests wait: a broker that was frozen may have lost the session. */
+/**
+ * A session's requests wait unless its coordinator has confirmed it within this time: a broker that
+ * was frozen may have lost the session.
+ */
 export const CONFIRMED_MS = 3_000;
 const UNCONFIRMED_MAX_MS = 15_000;
 const POLL_MS = 50;
-/** The positions of an idle session move too, and a crash should not set them far back. */
+/**
+ * How often an idle session is stored. Its positions in the logs move too, and a crash should not
+ * set them far back.
+ */
 const IDLE_SAVE_MS = 60_000;
 
 export type SessionDeps = PublisherDeps & SubscriptionsDeps & { readonly stalls: Stalls };
@@ -42,7 +48,10 @@ export interface SessionOptions extends ConnectRequest, SessionState {
   readonly isResumed: boolean;
   readonly confirmedMs: number;
   readonly epoch: number;
-  /** A confirmation from after this time is needed soon. */
+  /**
+   * Asks for an early heartbeat, because the session needs its coordinator's confirmation from
+   * after `sinceMs`.
+   */
   readonly onDoubt: (sinceMs: number) => void;
   readonly onClosed: () => void;
 }
@@ -67,7 +76,10 @@ export class Session implements DeviceSession {
   readonly inbox: Inbox;
   readonly epoch: number;
   hasFailed = false;
-  /** The coordinator has confirmed a request of this time. */
+  /**
+   * When the last request was sent for which the coordinator confirmed that this connection holds
+   * the session.
+   */
   confirmedMs: number;
   receiver: Receiver | undefined;
   readonly #deps: SessionDeps;
@@ -83,7 +95,7 @@ export class Session implements DeviceSession {
   #closing: Promise<void> | undefined;
   #isSendDue = false;
   #hasRetained = false;
-  /** SUBACK comes before the messages. */
+  /** Holds back deliveries while subscriptions change, so that SUBACK comes before the messages. */
   #isSubscribing = false;
   #saveMs = 0;
 
@@ -135,7 +147,10 @@ export class Session implements DeviceSession {
     return this.#subscriptions.count;
   }
 
-  /** Call it first. If it fails, the session holds nothing, and must not be stored. */
+  /**
+   * Restores the stored subscriptions; call it before other methods. If it fails, the session holds
+   * nothing, and must not be stored.
+   */
   resume(state: SessionState): Promise<void> {
     return this.#subscriptions.resume(state);
   }
@@ -198,7 +213,10 @@ export class Session implements DeviceSession {
     return this.confirmedMs > sinceMs;
   }
 
-  /** Call it every second. */
+  /**
+   * Fails the session if its coordinator has not confirmed it for too long, and stores its progress
+   * when due. Call it every second.
+   */
   review(nowMs: number): void {
     if (nowMs - this.confirmedMs > UNCONFIRMED_MAX_MS)
       this.fail(
@@ -216,7 +234,8 @@ export class Session implements DeviceSession {
     this.receiver = undefined;
     if (this.isDetached) return;
     this.#closing = this.#close(farewell);
-    // It broke while the broker stood still. Under another client id, the device may have retained newer values since.
+    // Drop the waiting requests if the connection broke while this broker was stalled. The device
+    // may since have published newer retained values under another client id.
     if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
       this.fail(sessionLost());
   }
@@ -229,7 +248,9 @@ export class Session implements DeviceSession {
     await this.#closing;
   }
 
-  /** Drops the waiting requests. The device repeats them on its next connection. */
+  /**
+   * Ends the connection and drops its waiting requests. The device repeats them when it reconnects.
+   */
   fail(error: unknown): void {
     const reason = messageOf(error);
     if (!this.isDetached)
@@ -242,19 +263,23 @@ export class Session implements DeviceSession {
     void this.end('unavailable', reason);
   }
 
-  /** A change takes time for each subscription of the session, so a group of packets makes one change. */
+  /**
+   * Applies a group of SUBSCRIBE or UNSUBSCRIBE packets as one change, because the cost of each
+   * change grows with the number of the session's subscriptions.
+   */
   async #changeSubscriptions<Item extends { readonly filter: string }, Outcome>(
     group: readonly Change<Item, Outcome>[],
     change: (items: readonly Item[]) => Promise<Outcome[]> | Outcome[],
   ): Promise<void> {
     const all = group.flatMap(({ items }) => items);
     const hasShared = all.some(({ filter }) => isShared(filter));
-    // Only a share can have messages before the change is complete.
+    // Only a shared subscription can deliver messages before the change is complete.
     this.#isSubscribing = hasShared;
     this.#store.isSavingSubscriptions = true;
     const outcomes = await change(all);
     this.#isSubscribing = true;
-    // A share lasts while any session has stored it.
+    // Store shared subscriptions even if the session is not persistent: one lasts only while some
+    // session has stored it.
     if (this.#isPersistent || hasShared) await this.#store.save();
     this.#store.isSavingSubscriptions = false;
     this.#isSubscribing = false;
@@ -272,7 +297,7 @@ export class Session implements DeviceSession {
 
   async #work(): Promise<void> {
     const { clock, timers } = this.#deps;
-    // The other packets of this read join the group.
+    // Yield once, so that all packets from the same socket read are queued, and served as a group.
     await Promise.resolve();
     try {
       for (let first; (first = this.#requests[0]) !== undefined;) {
@@ -320,7 +345,10 @@ export class Session implements DeviceSession {
     return group;
   }
 
-  /** If the coordinator cannot be told, it learns from the next heartbeat. */
+  /**
+   * Finishes the earlier requests, stores the state, and tells the coordinator that the connection
+   * has ended. If that call fails, the coordinator learns it from the next heartbeat.
+   */
   async #close(farewell: Farewell): Promise<void> {
     this.#deliveries.close();
     await this.#working;

@@ -19,7 +19,10 @@ export interface ShareMemberDeps extends SessionStoreDeps {
   readonly joinShare: BrokerStream<ShareHead, Tags, Tagged>;
 }
 
-/** The broker that runs the share with this session. If none does, it is this one. */
+/**
+ * Returns the broker that runs a shared subscription, given its stored session. If no live broker
+ * does, returns this broker.
+ */
 export function brokerOfShare(
   { image, nodeId }: ShareMemberDeps,
   client: StoredClient | undefined,
@@ -82,7 +85,7 @@ export class ShareMember {
     }
   }
 
-  /** Settles when the stream ends. */
+  /** Receives messages from the broker that runs the shared subscription, until the stream ends. */
   #join(broker: BrokerId): Promise<void> {
     const { caller, receiveMaximum, inbox } = this.#owner;
     const { joinShare, nodeId, timers } = this.#deps;

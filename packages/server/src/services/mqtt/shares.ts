@@ -16,7 +16,7 @@ import type { Receiver } from './deliveries.ts';
 import type { Session, SessionDeps } from './session.ts';
 import { brokerOfShare } from './share-member.ts';
 
-/** Messages that are not acknowledged. */
+/** Limit for the unacknowledged messages of one shared subscription. */
 const IN_FLIGHT_MAX = 10_000;
 const MEMBER_BYTES = 1024 * 1024;
 
@@ -28,20 +28,20 @@ export interface SharesDeps extends SessionDeps {
 
 interface Item {
   readonly tag: number;
-  /** 0 with QoS 0. */
+  /** The packet id in the shared subscription's own session, or 0 with QoS 0. */
   readonly packetId: number;
   readonly message: LoggedMessage;
 }
 
 interface Member extends ShareHead {
   readonly stream: MessageStream<Tagged>;
-  /** By tag. */
+  /** The messages that this member has been given and has not acknowledged, by tag. */
   readonly held: Map<number, Item>;
   readonly unsent: Tagged[number][];
   bytes: number;
 }
 
-/** The shares that this broker runs. */
+/** The shared subscriptions that this broker runs. */
 export class Shares {
   readonly #deps: SharesDeps;
   readonly #running = new Map<string, Share>();
@@ -58,7 +58,7 @@ export class Shares {
     return share.add({ ...head, stream, held: new Map(), unsent: [], bytes: 0 });
   }
 
-  /** The streams of a frozen broker stay open. */
+  /** Removes the members on fenced brokers, because the streams of a frozen broker stay open. */
   dropFenced(): void {
     const { brokers } = this.#deps.image();
     for (const share of this.#running.values())
@@ -69,9 +69,9 @@ export class Shares {
 class Share implements Receiver {
   readonly #deps: SharesDeps;
   readonly #onEnded: () => void;
-  /** The next in turn comes first. */
+  /** The members of the shared subscription, in round-robin order: the next in turn comes first. */
   readonly #members = new Set<Member>();
-  /** In order of tag. */
+  /** The messages that wait for a member with room, in order of tag. */
   #waiting: Item[] = [];
   #lastTag = 0;
   #session: Session | undefined;
@@ -117,7 +117,7 @@ class Share implements Receiver {
     return true;
   }
 
-  /** A share has no QoS 2. */
+  /** Does nothing: a shared subscription has no QoS 2, and so no PUBREL. */
   release(): void {}
 
   end(_cause: string, reason: string): void {
@@ -131,7 +131,8 @@ class Share implements Receiver {
   async #open(name: string): Promise<void> {
     const { coordinators, connections, expirySeconds, nodeId } = this.#deps;
     const before = await coordinators.call(name, 'read', { clientId: name });
-    // It has ended with its last subscription, and the next member gets nothing from before.
+    // If no session has the shared subscription stored, it has ended. It then starts clean, so that
+    // the next member gets nothing from before.
     const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
     const session = await connections.open(CLUSTER, {
       clientId: name,
@@ -139,7 +140,8 @@ class Share implements Receiver {
       cleanStart: !subscribed.includes(true),
       expirySeconds,
       receiveMaximum: IN_FLIGHT_MAX,
-      // After another connection, `subscribed` is out of date.
+      // Refuse if another connection has held the session meanwhile: `subscribed` is then out of
+      // date.
       mayReplace: (previous) =>
         isSameConnection(previous.connection, before?.client.connection) &&
         brokerOfShare(this.#deps, previous) === nodeId,
@@ -174,7 +176,10 @@ class Share implements Receiver {
     if (this.hasRoom) this.#session?.drained();
   }
 
-  /** False: it must wait for room. */
+  /**
+   * Gives a message to the next member with room, or drops it if no member may receive it. Returns
+   * false if the message must wait for room.
+   */
   #assign(item: Item): boolean {
     const { rights, timers, memberInFlightMax } = this.#deps;
     const { tag, message } = item;

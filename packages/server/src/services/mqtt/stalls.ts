@@ -4,7 +4,9 @@ import type { Ports, TimerHandle } from '@relevo/base/ports';
 
 const TICK_MS = 250;
 const STALL_MS = 1_000;
-/** The time that the broker needs to read what has waited. */
+/**
+ * The time that the broker needs after a stall to read the packets that have waited in its sockets.
+ */
 const BACKLOG_MS = 1_000;
 
 export class Stalls {
@@ -18,7 +20,10 @@ export class Stalls {
     this.#deps = deps;
   }
 
-  /** When the last stall ended. Sockets may be served before timers, so it looks at the clock itself. */
+  /**
+   * Returns when this broker's last stall ended. It checks for a new stall itself, because sockets
+   * may be served before timers.
+   */
   lastEndMs(): number {
     const nowMs = this.#deps.clock.monotonicMs();
     if (
@@ -31,7 +36,10 @@ export class Stalls {
     return this.#endMs;
   }
 
-  /** The earliest time at which a packet may have arrived. */
+  /**
+   * Returns the earliest time at which a packet that was read at `readMs` may have arrived. Shortly
+   * after a stall, that is the start of the stall.
+   */
   arrivalMs(readMs: number): number {
     return readMs < this.lastEndMs() + BACKLOG_MS ? Math.min(readMs, this.#startMs) : readMs;
   }

@@ -7,18 +7,23 @@ export interface Subscription {
   readonly filter: string;
   readonly subscriber: Subscriber;
   readonly topics: readonly string[];
-  /** Another SUBSCRIBE replaces them, and the flow of messages goes on. */
+  /**
+   * The subscription's options. Another SUBSCRIBE replaces them without interrupting the messages.
+   */
   options: StoredSubscription;
 }
 
-/** No method calls back into a feed. */
+/** An MQTT session as a partition's reader (`Feed`) sees it. No method calls back into a feed. */
 export interface Subscriber {
-  /** By filter. */
+  /** The session's subscriptions, by topic filter. */
   readonly subscriptions: ReadonlyMap<string, Subscription>;
-  /** Called once for each matching subscription. False: offer this message again when it `wants`. */
+  /**
+   * Offers a message, once for each matching subscription. If it returns false, offer the message
+   * again when `wants` is true.
+   */
   offer(message: LoggedMessage, subscription: Subscription): boolean;
   wants(partition: string, offset: number): boolean;
-  /** Records were deleted before it had read them. */
+  /** Reports that `count` records were deleted before the subscriber had read them. */
   missed(partition: Partition, count: number): void;
   /** The log has lost its records from `end` on, and their offsets are used again. */
   truncated(partition: string, end: number): void;

@@ -13,7 +13,10 @@ import type { ShareMemberDeps } from './share-member.ts';
 export const SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;
 const SHARED_MAX = 100;
-/** A packet with all filters of a session: three bytes for each character, and a few for each filter. */
+/**
+ * The size of a SUBSCRIBE with all filters that a session may have: three bytes for each character,
+ * and a few for each filter.
+ */
 export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
 
 export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {
@@ -62,7 +65,7 @@ export class Subscriptions {
     return outcomes.map((outcome) => (outcome instanceof ApiError ? outcome : outcome.qos));
   }
 
-  /** Returns whether each existed. */
+  /** Removes the subscriptions with these filters, and returns for each whether it existed. */
   remove(filters: readonly string[]): boolean[] {
     const { inbox } = this.#owner;
     const existed = filters.map((filter) => {
@@ -76,7 +79,10 @@ export class Subscriptions {
     return existed;
   }
 
-  /** Other members get what the device has not acknowledged. The subscriptions stay. */
+  /**
+   * Stops receiving from all shared subscriptions, which stay stored in the session. Other members
+   * get what the device has not acknowledged.
+   */
   leaveShares(): void {
     for (const member of this.#members) member.leave();
   }
@@ -103,7 +109,8 @@ export class Subscriptions {
         filters.add(filter);
         length += filter.length;
       }
-      // A half-finished exchange of QoS 2 cannot move to another member.
+      // A shared subscription is granted at most QoS 1, because a half-finished QoS 2 exchange
+      // cannot move to another member.
       return isShared(filter) && qos === 2 ? { ...request, qos: 1 } : request;
     });
   }

@@ -40,8 +40,9 @@ export function createRelay(deps: CreateRelayDeps): {
 }
 
 /**
- * The requests come from this process, or over a cluster service, and are authorized already.
- * Appends may be held back and fetches have large answers, so each has a lane of its own.
+ * Defines the calls that relays make to partition leaders. The requests come from this process or
+ * another broker, and are already authorized. Appends may be held back and fetches have large
+ * responses, so each has its own stream.
  */
 function defineLeaders(deps: CreateRelayDeps): Leaders {
   const { brokerCalls, produces, fetches, offsets } = deps;
@@ -50,10 +51,12 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      // The idle consumers of a whole broker wait for its short request.
+      // A short fetch must not wait for the object store, because the idle consumers of a whole
+      // broker wait for it to return.
       const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
       fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
-        // A caller that does not wait would take an empty answer for the end of the log.
+        // Fail if a lack of memory has left the response empty: a caller that does not wait would
+        // mistake it for the end of the log.
         if (
           request.maxWaitMs === 0 &&
           parts.every(isEmpty) &&
@@ -116,7 +119,7 @@ function fetchedOf({ target: { topicId, partition }, outcome }: FetchedPart): Fe
   const { kind } = outcome;
   if (kind === 'refused') return { topicId, partition, ...outcome };
   if (kind === 'diverging') return { topicId, partition, kind, endOffset: outcome.from.endOffset };
-  // The memory of the read is used again, but decoded records are views of these bytes.
+  // Copy the batches: the read's memory is reused, but decoded records are views of these bytes.
   const batches = new Uint8Array(outcome.batches);
   return { topicId, partition, kind, batches, aborted: outcome.aborted };
 }

@@ -16,7 +16,10 @@ import type { FetchedBatches } from '../../peers/leaders.ts';
 import { TOO_MANY_HEADERS, sizeOf } from './consumed-messages.ts';
 
 export interface DecodedBatch {
-  /** Within the batch, if the rest of it is left for the next fetch. */
+  /**
+   * The offset after the decoded records. It is within the batch if the rest of the batch is left
+   * for the next fetch.
+   */
   readonly nextOffset: number;
   readonly leaderEpoch: number;
   /** The records from the wanted offset on; empty for a marker or an aborted batch. */
@@ -26,7 +29,7 @@ export interface DecodedBatch {
 
 export interface DecodedBatches {
   readonly batches: readonly DecodedBatch[];
-  /** Why the batch after these cannot be read; undefined: there is no damage. */
+  /** Why the batch after `batches` cannot be read, or undefined if there is no damage. */
   readonly damage: BatchError | undefined;
   /** The offset after the damaged batch; undefined if its header cannot be read. */
   readonly afterDamage: number | undefined;
@@ -40,10 +43,12 @@ const SKIPPED_PER_TURN = 30_000;
 /** Decoding of a response stops when its batches have given this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
-/** About the memory of the objects for a record or a header, and the least that one has in a batch. */
+/** The estimated memory of a decoded record or header, and its minimum size in a batch. */
 const OBJECT_BYTES = 256;
 const ENCODED_BYTES_MIN = 8;
-/** A larger result is shared only while it is made. */
+/**
+ * A decoded response above this size is not cached. Consumers share it only while it is decoded.
+ */
 const SHARED_BYTES_MAX = 1024 * 1024;
 
 /** The memory to set aside for decoding. A single record can still be larger. */
@@ -54,7 +59,7 @@ export function expectedBytes({ batches }: FetchedBatches): number {
         return 2 * EXPANDED_BYTES_AIM;
     }
   } catch (error) {
-    // Decoding reports the damage.
+    // Ignore a damaged batch here: `BatchDecoder.decode` reports it.
     if (!(error instanceof BatchError)) throw error;
   }
   return Math.min(EXPANDED_BYTES_AIM, (batches.length * OBJECT_BYTES) / ENCODED_BYTES_MIN);
@@ -68,7 +73,10 @@ export interface BatchDecoderDeps {
 
 export class BatchDecoder {
   readonly #deps: BatchDecoderDeps;
-  /** An entry lives as long as a consumer holds the response. */
+  /**
+   * The decoded form of each fetch response. An entry lives as long as a consumer holds the
+   * response.
+   */
   readonly #decoded = new WeakMap<
     FetchedBatches,
     { from: number; result: Promise<DecodedBatches> }
@@ -78,7 +86,10 @@ export class BatchDecoder {
     this.#deps = deps;
   }
 
-  /** The result is shared: callers must not change it. `bytesAim`: stop earlier than usual. */
+  /**
+   * Decodes a response from the offset `from` on. `bytesAim` lowers the decoded size at which it
+   * stops. The result is shared, so callers must not change it.
+   */
   decode(
     fetched: FetchedBatches,
     from: number,
@@ -121,7 +132,7 @@ export class BatchDecoder {
       damage = error;
     }
     const { memoryBytes } = progress;
-    // A slow consumer that holds the response must not keep that much alive.
+    // Do not cache a large result: a slow consumer that holds the response would keep it alive.
     if (memoryBytes > SHARED_BYTES_MAX) this.#decoded.delete(fetched);
     return { batches, damage, afterDamage: after, memoryBytes };
   }
@@ -154,7 +165,8 @@ export class BatchDecoder {
         const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
         progress.room -= Math.max(size, objectBytes);
         progress.memoryBytes += objectBytes + (isHuge ? size : 0);
-        // A view would keep the whole batch alive. A record that cannot be sent ends the call.
+        // Copy records out of a huge batch, which a view would keep alive. A record that is too
+        // large to send needs no copy, because it ends the call.
         records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyOf(record) : record);
       }
       return { nextOffset, leaderEpoch, records };
@@ -171,7 +183,10 @@ export function copyOf(record: ConsumedRecord): ConsumedRecord {
   return { ...record, key: copy(record.key), value: copy(record.value), headers };
 }
 
-/** Leaves out headers only if the record is too large to be sent even without them. */
+/**
+ * Returns the record at the cursor. It leaves out headers only if the record is too large to be
+ * sent even without them.
+ */
 export function plainRecord(
   cursor: RecordCursor,
   { partition, leaderEpoch }: Pick<ConsumedRecord, 'partition' | 'leaderEpoch'>,

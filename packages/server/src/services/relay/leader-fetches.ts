@@ -19,23 +19,29 @@ import type { Timers } from '@relevo/base/ports';
 import type { ReadEnd } from '@relevo/replicas/partition-io';
 import type { FetchPosition, Fetched, Leaders } from '../../peers/leaders.ts';
 
-/** Long-poll time of the only request to a leader. */
+/** Long-poll time of a fetch while no other fetch to its leader is in flight. */
 const LONG_WAIT_MS = 2000;
-/** Long-poll time of all other requests. */
+/** Long-poll time of a fetch that is sent while another fetch to the same leader is in flight. */
 export const SHORT_WAIT_MS = 50;
-/** Concurrent requests to one leader, by isolation. The old route accepts 16 in all. */
+/**
+ * Limit for concurrent fetches to one leader, by isolation level. Below `metadata.version` 7, a
+ * leader accepts 16 in all.
+ */
 const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
-/** Entries in one request. */
+/** Limit for the partitions in one fetch request. */
 const WANTS_PER_REQUEST_MAX = 1_000;
-/** Bytes in one response. */
+/** Limit for the bytes in one fetch response. */
 const FETCH_BYTES = 1024 * 1024;
-/** Entries added within this time are sent in one request, ms. */
+/** Fetches that consumers ask for within this time are sent in one request. */
 const GATHER_MS = 1;
 /** Bytes delivered to consumers per event-loop turn. */
 const TURN_BYTES = 512 * 1024;
 /** Added to the size of each delivery, for the fixed cost of a message. */
 const DELIVERY_BYTES = 16 * 1024;
-/** Responses count towards the budget only when they are delivered. With this much before that, no request is sent. */
+/**
+ * No fetch is sent while this many bytes of responses wait to be passed to consumers. The memory
+ * budget counts a response only from then on.
+ */
 const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
 /** A consumer that waits for one partition. */
@@ -45,7 +51,10 @@ export interface FetchWaiter {
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
   readonly wantsEmpty: () => boolean;
-  /** False: it has no room for the response, and has dropped it. */
+  /**
+   * Passes a response to the consumer. Returns false if the consumer has no room, and has dropped
+   * it.
+   */
   readonly fetched: (answer: Fetched) => boolean;
   /** The leader did not answer. */
   readonly failed: (error: ApiError) => void;
@@ -68,10 +77,10 @@ interface Lane {
   readonly key: string;
   readonly upTo: ReadEnd;
   readonly leader: BrokerId;
-  /** Entries by everything that they ask for. */
+  /** The fetches that wait to be sent, keyed by all fields of their `FetchPosition`. */
   readonly queued: Map<string, Want>;
   inFlight: number;
-  /** How many of them have the short wait time. */
+  /** How many of the requests in flight have the short long-poll time. */
   short: number;
   scheduled: boolean;
 }
@@ -87,14 +96,14 @@ export class LeaderFetches {
   #deliveries: (Delivery | undefined)[] = [];
   #delivered = 0;
   #delivering = false;
-  /** The responses that have arrived since all were delivered. */
+  /** The bytes of the responses that have arrived since the delivery queue was last empty. */
   #arrivedBytes = 0;
 
   constructor(deps: LeaderFetchesDeps) {
     this.#deps = deps;
   }
 
-  /** Calls the waiter once, unless it is gone. */
+  /** Queues a fetch for one partition. The waiter gets one response or error, unless it is gone. */
   fetch(leader: BrokerId, at: FetchPosition, waiter: FetchWaiter): void {
     const { upTo } = waiter;
     const key = `${leader} ${upTo}`;
@@ -244,5 +253,5 @@ const bytesOf = (answer: Fetched): number =>
 
 const nameOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;
 
-/** Entries are equal if they ask for the same. */
+/** The key under which identical fetches of several consumers share one queue entry. */
 const keyOf = (at: FetchPosition): string => Object.values(at).join('/');

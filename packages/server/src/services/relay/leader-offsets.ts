@@ -13,7 +13,7 @@ import type { Leaders, OffsetAnswer, OffsetLookUp } from '../../peers/leaders.ts
 const GATHER_MS = 1;
 /** Concurrent requests to one leader. Later lookups wait for one of them to be answered. */
 const REQUESTS_MAX = 2;
-/** Lookups in one request. */
+/** Limit for the offset lookups in one request. */
 const LOOK_UPS_MAX = 1_000;
 
 interface Question {
@@ -21,11 +21,17 @@ interface Question {
   readonly waiters: ((answer: OffsetAnswer) => void)[];
 }
 
-/** The requests to one leader with one isolation, either for times or for ends. */
+/**
+ * The offset lookups for one leader and isolation level: either those by timestamp, or those for
+ * the start and end of a log.
+ */
 interface Lane {
   readonly leader: BrokerId;
   readonly upTo: ReadEnd;
-  /** By their content. A lookup that was already sent is not shared: "latest" may have moved since. */
+  /**
+   * The unsent lookups, keyed by their content so that equal ones are shared. A lookup that was
+   * already sent is not shared: "latest" may have moved since.
+   */
   readonly queued: Map<string, Question>;
   inFlight: number;
   isScheduled: boolean;
@@ -44,9 +50,10 @@ export class LeaderOffsets {
     this.#deps = deps;
   }
 
-  /** If the leader does not answer, the lookup is refused with LEADER_NOT_AVAILABLE. */
+  /** Asks a leader for an offset. If it does not answer, the result is LEADER_NOT_AVAILABLE. */
   lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadEnd): Promise<OffsetAnswer> {
-    // A lookup by time may wait for the store, and must not hold up those for the ends.
+    // Lookups by timestamp have their own queue. They may wait for the object store, and must not
+    // hold up lookups of the earliest or latest offset.
     const name = `${leader} ${upTo} ${typeof at.spec}`;
     let lane = this.#lanes.get(name);
     if (lane === undefined) {

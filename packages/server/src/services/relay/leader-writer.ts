@@ -41,7 +41,10 @@ export interface WriterOptions {
   readonly partition: number;
   /** True: the caller has set the sequence numbers, and can repeat the call with them. */
   readonly isNumbered: boolean;
-  /** Returns the first numbers. Undefined: this broker does not know yet that the id was issued. */
+  /**
+   * Returns the producer id, epoch and sequence for the first batch, or undefined if this broker
+   * does not know yet that the id was issued.
+   */
   readonly firstNumbers: () => Promise<BatchNumbers> | BatchNumbers | undefined;
 }
 
@@ -168,12 +171,15 @@ export class LeaderWriter {
     throw new ApiError(code, message);
   }
 
-  /** The tokens of all records in the batch; empty if no call needs them. */
+  /**
+   * Returns the receipt tokens of all records in the batch, or none if no call has asked for them.
+   */
   #tokens(parts: readonly Part[], numbers: BatchNumbers | undefined, answer: Appended): string[] {
     if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
     const { crc32c } = this.#deps;
     let records = parts.flatMap((part) => part.records);
-    // A repeated call without timestamps got new ones here. The log has those of the first call.
+    // A repeated call without timestamps was given new ones by this broker. Make the tokens with
+    // those of the first call, which the log has.
     const timestampMs = answer.logAppendTimeMs < 0 ? (answer.repeatedTimestampMs ?? -1) : -1;
     if (timestampMs >= 0 && new Set(records.map((each) => each.timestampMs)).size === 1) {
       records = records.map((record) => ({ ...record, timestampMs }));

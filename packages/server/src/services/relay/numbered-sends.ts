@@ -23,14 +23,14 @@ import type { SendRequest } from './records.ts';
 /** How long this broker may lag behind another one that knows of a new producer id. */
 const ISSUED_LAG_MS = 2_000;
 
-/** The numbers set by the client. */
+/** The producer id, epoch, sequence and partition that a client has set for a send. */
 export interface CallNumbers extends BatchNumbers {
   readonly partition: number;
 }
 
 /**
- * Undefined: the call is not numbered. Throws an ApiError if some of the numbers are missing or
- * invalid.
+ * Returns the producer id, epoch, sequence and partition of a send, or undefined if the client has
+ * set none. Throws an ApiError if some are missing or invalid.
  */
 export function numbersOf(request: SendRequest, acks: number): CallNumbers | undefined {
   // Clients that set every field send -1 for "none".
@@ -79,7 +79,8 @@ function checkRecords({ records }: SendRequest, partition: number): void {
   }
   const stamped = records.filter(({ timestampMs }) => timestampMs !== undefined).length;
   if (stamped === 0 || stamped === records.length) return;
-  // Otherwise the response to a duplicate could not return the timestamps that were assigned first.
+  // With timestamps on only some records, the response to a duplicate could not return the
+  // timestamps that were assigned first.
   throw invalid(
     `${stamped} of ${records.length} records have a timestamp_ms: in a numbered call set it for all ` +
       'records or for none',
@@ -88,7 +89,7 @@ function checkRecords({ records }: SendRequest, partition: number): void {
 
 export class NumberedSends {
   readonly #deps: LeaderWriterDeps;
-  /** The last call of each partition and producer. */
+  /** By partition and producer, the end of the last queued call. The next call waits for it. */
   readonly #turns = new Map<string, Promise<void>>();
 
   constructor(deps: LeaderWriterDeps) {
@@ -142,7 +143,7 @@ export class NumberedSends {
     return new LeaderWriter(options, this.#deps);
   }
 
-  /** False: the deadline passed first. */
+  /** Waits for `event`. Resolves to false if the deadline `endMs` passes first. */
   #inTime(event: Promise<void>, endMs: number): Promise<boolean> {
     const { clock, timers } = this.#deps;
     return new Promise((resolve) => {

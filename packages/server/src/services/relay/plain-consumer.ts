@@ -29,13 +29,19 @@ import { LogTruncated, ReadError } from './records.ts';
 import type { ConsumeRequest, NextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
-/** A fast client blocks its sink too, for a moment. Its responses are not dropped before this time. */
+/**
+ * How long a sink must be full before its waiting responses may be dropped. Even a fast client
+ * fills its sink for a moment.
+ */
 const STALLED_AFTER_MS = 100;
-/** How long room is kept for a dropped response that does not come again. */
+/** How long memory stays reserved for fetching a dropped response again, if no records arrive. */
 const ROOM_KEPT_MS = 2_000;
-/** It fits into one message. */
+/** The smallest amount that is decoded at once. It fits into one message to the client. */
 const DECODED_BYTES_MIN = 900 * 1024;
-/** With more than this waiting, the other partitions stop asking their leaders. */
+/**
+ * While a consumer has more than this in responses waiting to be decoded, its other partitions stop
+ * fetching.
+ */
 const QUEUED_BYTES_MAX = 2 * 1024 * 1024;
 /** How long a partition may be unreadable before the call ends with an error. */
 export const UNREADABLE_MAX_MS = 10_000;
@@ -64,7 +70,7 @@ export interface PlainConsumerDeps {
 
 interface Position {
   readonly partition: number;
-  /** Undefined: not looked up yet. */
+  /** The next offset to read, or undefined until the start offset has been looked up. */
   offset: number | undefined;
   /** Where to stop; undefined: do not stop. */
   endOffset: number | undefined;
@@ -79,11 +85,14 @@ interface Position {
    * tried yet.
    */
   failsSinceMs: number | undefined;
-  /** How often the next data has arrived damaged. */
+  /** How often the batch at this position was fetched again, because it had arrived damaged. */
   refetches: number;
   /** Report the damage to the leader with the next fetch. */
   mustReportDamage: boolean;
-  /** The size of the last response, until it is sent. If it was dropped, the next fetch waits for that much room. */
+  /**
+   * The size of the last fetch response, until it is sent to the client. If the response was
+   * dropped, the next fetch waits for that much memory.
+   */
   unsentBytes: number;
 }
 
@@ -95,7 +104,7 @@ export class PlainConsumer {
   readonly #topic: LiveTopic;
   readonly #positions: readonly Position[];
   readonly #reads = new Set<ReadAhead>();
-  /** The bytes of the responses that wait for their turn. */
+  /** The bytes of the fetch responses that wait to be decoded. */
   #queuedBytes = 0;
   /** How much is decoded at once. While memory is short, it starts small, and grows as the sink keeps up. */
   #decodedBytes = DECODED_BYTES_MIN;
@@ -169,7 +178,7 @@ export class PlainConsumer {
     this.#fetchMore();
   }
 
-  /** The client is gone, or the broker stops. */
+  /** Ends the consumer without calling its sink, as when the client is gone or the broker stops. */
   stop(): void {
     this.#ended = true;
     this.#stallTimer?.cancel();
@@ -177,7 +186,9 @@ export class PlainConsumer {
     this.#resumeAll();
   }
 
-  /** Sends everything that can be requested now, grouped by leader. */
+  /**
+   * Starts a fetch for each partition that is ready for one, or ends the consumer if it is done.
+   */
   #fetchMore(): void {
     if (this.#ended || this.#blocked) return;
     if (this.#isDone()) {
@@ -294,7 +305,10 @@ export class PlainConsumer {
     }
   }
 
-  /** Each partition is answered separately, as soon as it has records. */
+  /**
+   * Fetches one partition. It is answered as soon as it has records, regardless of other
+   * partitions.
+   */
   async #fetch(leader: BrokerId, position: Position): Promise<void> {
     const { clock, fetchBudget } = this.#deps;
     const read = new ReadAhead(fetchBudget, () => this.#sentCount);
@@ -341,13 +355,14 @@ export class PlainConsumer {
         read.answer = answer;
         if (this.#blocked && this.#stallTimer === undefined) this.#stall(read);
         this.#queuedBytes += bytes;
-        // One at a time, and only into a sink with room: a small response may become large.
+        // Decode one response at a time, and only if the sink has room: a small one may become
+        // large.
         this.#receiving = this.#receiving
           .then(() => {
             this.#queuedBytes -= bytes;
             return this.#receive(position, read);
           })
-          // A full sink may still hold the records.
+          // Keep the memory reserved while the sink is full, because it may still hold the records.
           .then(() =>
             this.#hasEnough() || this.#isAtEnd(position) ? undefined : this.#whileBlocked(),
           )
@@ -373,14 +388,18 @@ export class PlainConsumer {
     });
   }
 
-  /** Fills `read.messages`, and advances the position. Undefined: the response was dropped. */
+  /**
+   * Decodes a response into `read.messages`, and advances the position. Returns undefined if the
+   * response was dropped.
+   */
   async #decode(position: Position, read: ReadAhead): Promise<Decoded | undefined> {
     await this.#whileBlocked();
     const fetched = read.answer;
     if (!this.#deps.fetchBudget.decoded.isTight) this.#decodedBytes = Infinity;
     if (fetched?.kind === 'records') await read.decoded.wait(expectedBytes(fetched), Infinity);
     if (fetched === undefined || this.#ended) return undefined;
-    // Not when the fetch is sent: it may wait for hours, and the rules may change meanwhile.
+    // Authorize when the response is here, not when the fetch is sent: a fetch may wait for hours,
+    // and the ACLs may change meanwhile.
     this.#deps.access.check(this.#caller, 'fetch', 'topic', this.#topic.name);
     const name = partitionName(this.#topic.name, position.partition);
     if (fetched.kind === 'refused') throw new ApiError(fetched.code, fetched.message || name);
@@ -429,7 +448,10 @@ export class PlainConsumer {
     throw new Refetch('CORRUPT_MESSAGE', damage.error.message);
   }
 
-  /** False: the rest was dropped, and the position is back at its start. */
+  /**
+   * Sends the decoded messages to the sink. Returns false if the unsent ones were dropped; the
+   * position is then back at the first unsent record.
+   */
   async #send(position: Position, read: ReadAhead): Promise<boolean> {
     while (read.messages.length > 0 && !this.#ended) {
       const bytes = nextBytes(read);
@@ -445,7 +467,9 @@ export class PlainConsumer {
     return true;
   }
 
-  /** Returns the position after the message, unless it was the last one. */
+  /**
+   * Sends one message to the sink. Returns the position after it, or undefined if it was the last.
+   */
   #sendNext(read: ReadAhead): NextOffset | undefined {
     const message = read.messages.shift() ?? [];
     const last = message.at(-1);
@@ -541,7 +565,10 @@ export class PlainConsumer {
     return offset === endOffset || (offset > endOffset && isInLog);
   }
 
-  /** A busy partition may have advanced its position before its records are sent. */
+  /**
+   * Whether all requested records are sent. A busy partition is not done, because its position may
+   * advance before its records are sent.
+   */
   #isDone(): boolean {
     if (this.#sending > 0) return false;
     if (this.#hasEnough()) return true;
@@ -585,7 +612,7 @@ interface Damage {
   readonly error: ApiError;
 }
 
-/** Worth another fetch, although its code is not retriable. */
+/** An error after which the partition is fetched again, although its code is not retriable. */
 class Refetch extends ApiError {}
 
 const unreadable = (name: string, why: ApiError): ReadError =>
@@ -596,7 +623,7 @@ const unreadable = (name: string, why: ApiError): ReadError =>
       'record that you received, or read only the other partitions',
   );
 
-/** Anything else is an internal error: a retry would fail again. */
+/** Wraps any error but an ApiError as UNKNOWN_SERVER_ERROR, because a retry would fail again. */
 export const asApiError = (error: unknown): ApiError =>
   error instanceof ApiError
     ? error

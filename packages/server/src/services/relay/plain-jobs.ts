@@ -17,35 +17,41 @@ const BATCH_BYTES = 64 * 1024;
  * delta, 9 for the timestamp delta, 1 for the length.
  */
 const NOT_FIRST_BYTES = 12;
-/** Only measures records. */
+/** A builder that is only used to compute the sizes of records. */
 const MEASURE = new BatchBuilder();
 
 export interface JobRecord {
-  /** Its index in the call. */
+  /** The record's index in its send request. */
   readonly index: number;
   readonly key: Uint8Array | null;
   readonly value: Uint8Array | null;
   readonly headers: readonly HeaderInput[];
   readonly timestampMs: number;
-  /** Upper limit of its size in a batch. */
+  /** An upper bound for the record's size in a batch. */
   readonly bytes: number;
 }
 
-/** Shared by all jobs of a call. */
+/** The options of one send request, which all its parts (`Job`) share. */
 export interface Call {
   readonly acks: number;
   readonly endMs: number;
   /** Whether the receipts need tokens. Default: false. */
   readonly receiptTokens?: boolean;
-  /** Only for a call that has its batch to itself. */
+  /**
+   * The writers' epochs, by which the leader refuses replaced writers. Only for a call that has its
+   * batch to itself.
+   */
   readonly fence?: Fence | undefined;
-  /** Only for a numbered call; see `LeaderAppend`. */
+  /**
+   * Why the records are invalid. The leader then accepts them only as the repeat of a stored batch.
+   * Only for a call whose client has set the sequence numbers.
+   */
   readonly invalid?: string | undefined;
 }
 
 /** The leader's answer, for the records of one job. */
 export interface Written extends Appended {
-  /** One for each record, if the call asked for them. */
+  /** The receipt token of each record, if the call asked for tokens. */
   readonly tokens: readonly string[] | undefined;
 }
 
@@ -57,19 +63,25 @@ export interface Job {
   readonly bytes: number;
   /** `max.message.bytes` of the topic. */
   readonly batchBytesMax: number;
-  /** State in the queue; `withdrawn`: it was answered while it waited. */
+  /**
+   * The job's state in its queue. `withdrawn` means that its call was answered while the job
+   * waited.
+   */
   state: 'queued' | 'underWay' | 'withdrawn';
-  /** `baseOffset` is the offset of this job's first record. */
+  /** Reports that the job is written. `baseOffset` is the offset of this job's first record. */
   readonly resolve: (response: Written) => void;
   readonly reject: (error: unknown) => void;
 }
 
-/** Records that need a larger batch are refused; `topic` is for the message. */
+/**
+ * A topic's limit for the size of a batch. A record that needs more is refused, with an error that
+ * names `topic`.
+ */
 export interface BatchLimit extends SizeLimit {
   readonly topic: string;
 }
 
-/** Throws an ApiError if the record does not fit into any batch. */
+/** Validates and measures a record. Throws an ApiError if it is invalid, or fits into no batch. */
 export function jobRecord(
   record: PlainRecord,
   index: number,
@@ -81,7 +93,8 @@ export function jobRecord(
     const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
     throw new ApiError('INVALID_TIMESTAMP', message);
   }
-  // The leader would refuse the whole batch, with the records of other calls.
+  // Check the delivery time here: for a bad one, the leader would refuse the whole batch, with the
+  // records of other calls.
   for (const header of record.headers ?? []) {
     if (header.key !== DELIVER_AT_HEADER) continue;
     const why = whyBadDeliverAt(header.value ?? null, wallMs);
@@ -146,7 +159,8 @@ export function buildBatch(
   crc32c: Crc32c,
 ): Uint8Array {
   const records = jobs.flatMap((job) => job.records);
-  // Little spare room: the batch is a view, and a leader in this process keeps its whole buffer alive.
+  // Allocate little spare room: the batch is a view, and a leader in this process keeps its whole
+  // buffer alive.
   const capacity = records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
   const builder = new BatchBuilder(capacity);
   for (const { key, value, headers, timestampMs } of records) {

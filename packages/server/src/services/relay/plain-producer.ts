@@ -34,7 +34,7 @@ export const SEND_RECORDS_MAX = 10_000;
 
 export interface PlainProducerDeps extends LeaderWriterDeps {
   readonly leaders: Leaders;
-  /** See `Standing.untilCurrent`. */
+  /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
   readonly topicDefaults: TopicSettings;
@@ -70,7 +70,10 @@ export class PlainProducer {
     this.#numbered = new NumberedSends(deps);
   }
 
-  /** The records of a `sender` are checked against the schemas of the topic. If one is invalid, none is written. */
+  /**
+   * Writes the records, and returns a receipt for each. With a `sender`, they are first checked
+   * against the topic's schemas, and none is written if one is invalid.
+   */
   async send(request: SendRequest, sender?: Caller): Promise<Receipt[]> {
     const { records, receiptTokens = false } = request;
     const acks = request.acks ?? -1;
@@ -102,7 +105,7 @@ export class PlainProducer {
     };
     if (numbers !== undefined) return this.#sendNumbered(topic, call, records, numbers);
     const jobs = this.#enqueue(topic, call, records);
-    // Also answers the jobs that are still queued at the timeout.
+    // At the timeout, fail the parts of the call that are still queued.
     const timer = timers.after(timeoutMs, () => jobs.forEach((each) => each.giveUp()));
     try {
       const receipts: Receipt[] = [];
@@ -171,7 +174,10 @@ export class PlainProducer {
     return new LeaderWriter(options, { ...this.#deps, leaders });
   }
 
-  /** For the next call. */
+  /**
+   * Chooses the `Layout` for the next send. Each call moves on to the next partition for records
+   * without a key.
+   */
   layoutOf(topic: LiveTopic): Layout {
     const partitions = topic.partitions.length;
     const batchBytes = this.limitOf(topic).bytes;
@@ -183,7 +189,7 @@ export class PlainProducer {
     };
   }
 
-  /** A topic that is unknown here has the defaults. */
+  /** Returns a topic's settings, or the defaults if this broker does not know the topic. */
   settingsOf(name: string): TopicSettings {
     const { image, topicDefaults } = this.#deps;
     return topicSettings(image().topicsByName.get(name)?.config ?? new Map(), topicDefaults);
@@ -198,7 +204,10 @@ export class PlainProducer {
     return portionsOf(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
   }
 
-  /** Asks the controller if the topic or a `named` partition is unknown: another broker may just have made it. */
+  /**
+   * Finds a topic by name. If it or a `named` partition is unknown, first catches up on metadata:
+   * it may just have been created through another broker.
+   */
   async topic(
     name: string,
     named: readonly Pick<PlainRecord, 'partition'>[] = [],
@@ -243,7 +252,8 @@ export class PlainProducer {
   }
 
   #lane(topic: LiveTopic, partition: number): Lane {
-    // Receipts have the name, and a restored topic may have another.
+    // The key includes the topic's name, because receipts contain it, and a restored topic may have
+    // a new name.
     const key = `${topic.id}/${topic.name}/${partition}`;
     let lane = this.#lanes.get(key);
     if (lane === undefined) {

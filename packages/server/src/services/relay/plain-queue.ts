@@ -11,12 +11,12 @@ import { ApiError } from '@relevo/base/errors';
 import { takeJobs } from './plain-jobs.ts';
 import type { Job } from './plain-jobs.ts';
 
-/** Limits for one partition. Above them, calls are refused. */
+/** Limits for the batches and bytes that wait for one partition. Above them, sends are refused. */
 export const PARTITION_JOBS_MAX = 10_000;
 export const PARTITION_BYTES_MAX: number = 16 * 1024 * 1024;
-/** Limit for all partitions together. */
+/** Limit for the bytes of records that wait on this broker, for all partitions together. */
 export const HELD_BYTES_MAX: number = 64 * 1024 * 1024;
-/** Memory overhead of objects. */
+/** The estimated memory overhead of a queued job, and of each of its records. */
 const JOB_BYTES = 512;
 const RECORD_BYTES = 128;
 
@@ -25,7 +25,7 @@ type Weight = Pick<Job, 'records' | 'bytes'>;
 const costOf = ({ records, bytes }: Weight): number =>
   JOB_BYTES + records.length * RECORD_BYTES + bytes;
 
-/** Bytes held for all partitions. */
+/** Counts the bytes of records that are queued or in flight, for all partitions together. */
 export class Held {
   bytes = 0;
 }

@@ -5,7 +5,10 @@ import { jobRecord, runsOf } from './plain-jobs.ts';
 import type { Job, JobRecord, Written } from './plain-jobs.ts';
 import type { PlainRecord, Receipt } from './records.ts';
 
-/** All that a broker decides about a call. The same records and layout give the same batches. */
+/**
+ * All that a broker chooses when it divides a send into batches. The same records and layout always
+ * give the same batches.
+ */
 export interface Layout {
   readonly partitions: number;
   /** The partition for records without a key. */
@@ -19,7 +22,10 @@ export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & {
   readonly partition: number;
 };
 
-/** Keeps the order within each partition. `advice`: what to do about a record that is too large. */
+/**
+ * Divides records into batches, and keeps their order within each partition. `advice` goes into the
+ * error for a record that is too large.
+ */
 export function portionsOf(
   topic: string,
   records: readonly PlainRecord[],

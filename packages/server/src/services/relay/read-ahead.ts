@@ -8,13 +8,13 @@ import type { FetchBudget } from '../core/fetch-budget.ts';
 import type { Reservation } from '../core/memory-pool.ts';
 
 export class ReadAhead {
-  /** Undefined: it has not arrived yet, or was dropped. */
+  /** The leader's response. Undefined before it has arrived, and after it was dropped. */
   answer: Fetched | undefined;
   /** The decoded records that are not sent yet. */
   messages: (readonly ConsumedRecord[])[] = [];
   readonly fetched: Reservation;
   readonly decoded: Reservation;
-  /** The room for the next message, until the sink counts it. */
+  /** The memory reserved for the next message to the client, until the sink counts that message. */
   readonly response: Reservation;
 
   constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
@@ -23,7 +23,7 @@ export class ReadAhead {
     this.response = responses.reservation(rank);
   }
 
-  /** Until `resumed`, it is dropped if others need the memory. */
+  /** Lets the response be dropped if other consumers need its memory, until `resumed` is called. */
   stalled(onDropped: () => void): void {
     if (this.answer === undefined) return;
     const reclaim = (): void => {

@@ -8,29 +8,35 @@ export interface PlainRecord {
   readonly key?: Uint8Array | undefined;
   readonly value?: Uint8Array | undefined;
   readonly headers?: readonly RecordHeader[];
-  /** Default: this broker's clock. */
+  /** The record's timestamp. Default: the time on this broker's clock. */
   readonly timestampMs?: number | undefined;
-  /** Default: chosen by the key (murmur2). Without a key, partitions take turns. */
+  /**
+   * The partition to write to. By default the key chooses it (murmur2); without a key, partitions
+   * take turns.
+   */
   readonly partition?: number | undefined;
 }
 
 /** The trace context of a call. Records that have none of their own get it. */
 export interface Trace {
   readonly headers: Readonly<Record<string, string>>;
-  /** A trace never makes a call too large: it is left out instead, and this is called once. */
+  /** Called once if the trace context is left out, because it would make records too large. */
   readonly onNoRoom: () => void;
 }
 
 export interface SendRequest {
   readonly topic: string;
   readonly records: readonly PlainRecord[];
-  /** -1 (the default) or 1. */
+  /** Who must have the records: -1 for all in-sync replicas (the default), or 1 for the leader. */
   readonly acks?: number | undefined;
   /** How long to keep trying. Default, or 0: 30 s. */
   readonly timeoutMs?: number | undefined;
   /** Adds a token to each receipt. */
   readonly receiptTokens?: boolean;
-  /** Set these four to make the call repeatable: see `numbered-sends.ts`. -1 counts as absent. */
+  /**
+   * Set `producerId`, `producerEpoch`, `partition` and `sequence` together to make the call
+   * idempotent: see `numbered-sends.ts`. -1 counts as absent.
+   */
   readonly producerId?: number | undefined;
   readonly producerEpoch?: number | undefined;
   readonly partition?: number | undefined;
@@ -55,13 +61,13 @@ export interface NextOffset {
 
 export interface ConsumeRequest {
   readonly topic: string;
-  /** Default, or empty: all. */
+  /** The partitions to read. If absent or empty, all are read. */
   readonly partitions?: readonly number[];
-  /** Default: latest. */
+  /** Where to start in each partition. Default: latest. */
   readonly from?: 'earliest' | 'latest' | NextOffset | { readonly timestampMs: number };
-  /** By partition, in place of `from`. */
+  /** Start positions by partition, which override `from`. */
   readonly positions?: ReadonlyMap<number, NextOffset>;
-  /** Default: stable, which is read_committed. */
+  /** How far to read. Default: `stable`, the last stable offset, as with read_committed. */
   readonly upTo?: ReadEnd;
   /** Ends after this many records. Default, or 0: no limit. */
   readonly maxRecords?: number;
@@ -70,25 +76,36 @@ export interface ConsumeRequest {
 }
 
 export interface RecordSink {
-  /** About 1 MiB of one partition at most. False: send no more until `Consumer.drained`. */
+  /**
+   * Receives up to about 1 MiB of records from one partition. If it returns false, no more are sent
+   * until `Consumer.drained`.
+   */
   records(records: readonly ConsumedRecord[]): boolean;
-  /** All records below `next` were sent. Markers and aborted records move it too. */
+  /**
+   * Reports that all records below `next` were sent. `next` also passes markers and aborted
+   * records.
+   */
   advanced?(next: NextOffset, partition: number): void;
-  /** The sink is full, and others need the memory: it should drop the records that it holds. */
+  /**
+   * Asks a full sink to drop the records that it holds, because other consumers need the memory.
+   */
   reclaim?(): void;
-  /** The last call. Without an error: all requested records were sent. */
+  /** The last call that the sink gets. Without an error, all requested records were sent. */
   end(error?: ApiError): void;
 }
 
 export interface Consumer {
   drained(): void;
-  /** The sink is not called any more. */
+  /** Stops consuming. The sink is not called any more. */
   stop(): void;
 }
 
-/** Why a consumer cannot go on, where the code only names the cause. */
+/** An error that ends a consumer. Its code names only the cause, and `kind` says how to go on. */
 export class ReadError extends ApiError {
-  /** `unavailable`: try again. `damaged`, `tooLarge`: the message says where to continue. */
+  /**
+   * After `unavailable`, try again. For `damaged` and `tooLarge`, the message says where to
+   * continue.
+   */
   readonly kind: 'unavailable' | 'damaged' | 'tooLarge';
 
   constructor(kind: ReadError['kind'], code: ErrorCode, message: string) {
@@ -99,7 +116,7 @@ export class ReadError extends ApiError {
 
 /** Records that were sent before are no longer in the log. */
 export class LogTruncated extends ApiError {
-  /** The first record that replaced them. */
+  /** The offset of the first record that has replaced the lost records. */
   readonly offset: number;
 
   constructor(partitionName: string, offset: number) {

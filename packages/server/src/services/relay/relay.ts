@@ -29,7 +29,7 @@ export type RelayDeps = PlainProducerDeps &
 export class Relay implements Component {
   readonly name = 'relay';
   readonly #deps: RelayDeps & PlainConsumerDeps;
-  /** For services that have authorized their caller. */
+  /** Writes records without checking rights, for services that have authorized their caller. */
   readonly producer: PlainProducer;
   readonly payloadChecks: RelayDeps['payloadChecks'];
   readonly #consumers = new Set<Consumer>();
@@ -42,7 +42,10 @@ export class Relay implements Component {
     this.payloadChecks = deps.payloadChecks;
   }
 
-  /** One receipt per record, in order. Rejects with an ApiError; some records may be written then. */
+  /**
+   * Writes the records, and returns one receipt for each, in order. If it rejects with an ApiError,
+   * some records may still be written.
+   */
   async send(caller: Caller, request: SendRequest, trace?: Trace): Promise<readonly Receipt[]> {
     this.#deps.access.check(caller, 'produce', 'topic', request.topic);
     if (trace === undefined) return this.producer.send(request, caller);
@@ -54,7 +57,10 @@ export class Relay implements Component {
     );
   }
 
-  /** The sink is not called within this call. It gets all errors, and refusals too. */
+  /**
+   * Starts a consumer that passes records to `sink`, never before this call returns. All errors,
+   * including a missing right, go to `sink.end`.
+   */
   consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): Consumer {
     let reader: PlainConsumer | undefined;
     const consumer: Consumer = {
@@ -69,7 +75,7 @@ export class Relay implements Component {
     };
     const begin = async (): Promise<void> => {
       this.#deps.access.check(caller, 'fetch', 'topic', request.topic);
-      // It may just have been created through another broker.
+      // An unknown topic or partition may just have been created through another broker.
       await (this.#isKnown(request) ? undefined : this.#deps.untilCurrent());
       if (!this.#consumers.has(consumer)) return;
       reader = new PlainConsumer(this.#deps, caller, request, {

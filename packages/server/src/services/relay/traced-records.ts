@@ -8,7 +8,7 @@ import type { PlainRecord, Trace } from './records.ts';
 
 const UNLIMITED = { topic: '', bytes: Infinity, advice: '' };
 
-/** Records that would then not fit into a batch stay as they are. */
+/** Adds the trace headers to the records, except to those that would then not fit into a batch. */
 export function tracedRecords(
   records: readonly PlainRecord[],
   trace: Trace,
@@ -27,7 +27,10 @@ export function tracedRecords(
   return all;
 }
 
-/** Each portion keeps its share of `records`, however large that makes it. */
+/**
+ * Adds the trace headers to records that are already divided into batches. Each batch keeps its
+ * records, however large that makes it.
+ */
 export function tracedPortions(
   portions: readonly Portion[],
   records: readonly PlainRecord[],

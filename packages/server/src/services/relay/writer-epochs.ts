@@ -11,7 +11,10 @@ import { isMutated } from '@relevo/base/mutations';
 import type { Random } from '@relevo/base/ports';
 import type { Fence } from '../../peers/leaders.ts';
 
-/** Forgetting all writers costs each sender one more confirmation. */
+/**
+ * Limit for the memory of the writers' epochs. Above it all are forgotten, and each sender must
+ * have its writers confirmed once more.
+ */
 const BYTES_MAX = 32 * 1024 * 1024;
 const WRITER_BYTES = 80;
 
@@ -25,7 +28,10 @@ export class WriterEpochs {
     this.#random = random;
   }
 
-  /** Undefined: the batch may be appended in this leader epoch. Otherwise it returns the guard for another attempt. */
+  /**
+   * Checks and remembers the epochs of a batch's writers. Returns undefined if the batch may be
+   * appended in this leader epoch, and otherwise the guard (a fencing token) for another attempt.
+   */
   admit({ writers, guard }: Fence, leaderEpoch: number): string | undefined {
     if (isMutated('mqtt-epochs-ignored')) return undefined;
     if (this.#bytes > BYTES_MAX) this.#forget();
@@ -38,7 +44,8 @@ export class WriterEpochs {
     }
     if (guard === undefined || writers.every(([id, epoch]) => this.#epochs.get(id) === epoch))
       return undefined;
-    // The coordinators decide who was replaced. So nobody is locked out if one has lost its epochs.
+    // A writer has an old epoch. Forget all epochs, and let the coordinators decide who was
+    // replaced, so that no writer is locked out if its coordinator has lost its epochs.
     this.#forget();
     return this.#guard(leaderEpoch);
   }

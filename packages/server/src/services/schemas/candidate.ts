@@ -28,7 +28,7 @@ import type { Work } from './time-slices.ts';
 const FINDINGS_MAX = 100;
 const GUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/;
 
-/** See `NewSchema` in schemas.proto. */
+/** A schema that a client wants to register, look up or check. See `NewSchema` in schemas.proto. */
 export interface NewSchema extends Omit<StoredSchema, 'digest'> {
   readonly subject: string;
   readonly version: number;
@@ -47,7 +47,7 @@ export class Candidate {
   readonly #schema: Schema;
   #equivalent: SchemaVersion | undefined;
 
-  /** Throws INVALID_SCHEMA. */
+  /** Parses the offered schema and resolves its references. Throws INVALID_SCHEMA if that fails. */
   constructor(
     state: SchemasState,
     request: NewSchema,
@@ -83,8 +83,9 @@ export class Candidate {
   }
 
   /**
-   * Lets `registered` also find a version with another text. Java's generated Avro classes have their references inlined.
-   * A lookup adds nothing, so with `isLookUp` an order without meaning never makes it fail.
+   * Searches for an equivalent version with a different text, which `registered` then returns.
+   * Java's generated Avro classes, for instance, have their references inlined. With `isLookUp` it
+   * also ignores differences in order that have no meaning, because a lookup registers nothing.
    */
   *findEquivalent(
     parsed: ParsedSchemas,
@@ -108,7 +109,11 @@ export class Candidate {
     }
   }
 
-  /** The versions that fit the rest of the request, the best first. Serializers send no metadata or rules, and match any. */
+  /**
+   * Returns the subject's versions that pass `isWanted` and match the request's other fields: live
+   * ones first, and the latest first. A request without metadata or rules, as serializers send it,
+   * matches any.
+   */
   #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
     const offer = this.#offer;
     const versions = versionsOf(this.state, offer.subject, withDeleted).slice(
@@ -131,7 +136,10 @@ export class Candidate {
     return matches.reverse().sort((a, b) => Number(a.deleted) - Number(b.deleted));
   }
 
-  /** A new version inherits metadata and rules: losing a rule could switch off the encryption in clients. */
+  /**
+   * Returns the schema in its stored form. A new version without metadata or rules inherits them:
+   * losing a rule could switch off the encryption in clients.
+   */
   toStored({ hash }: Cryptography): StoredSchema {
     const { state } = this;
     const { subject, id, guid, type, text, references, ...own } = this.#offer;
@@ -151,7 +159,10 @@ export class Candidate {
     return { id, guid, digest, type, text, references, metadata, ruleSet };
   }
 
-  /** Compares it with `only`, or with the versions that the level of the subject asks for. */
+  /**
+   * Lists the offered schema's incompatibilities with the version `only`, or else with the versions
+   * that the subject's compatibility level asks for.
+   */
   *incompatibilities(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
     const own = this.#schema;
     const { compatibility: level } = settingsOf(this.state, this.#offer.subject);
@@ -174,7 +185,10 @@ export class Candidate {
     return found;
   }
 
-  /** A warning that holds for several versions names the latest. */
+  /**
+   * Lists warnings about reading the data of earlier versions with the offered schema. A warning
+   * that holds for several versions names the latest.
+   */
   *warnings(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
     const found = new Map<string, string>();
     for (const one of only ? [only] : versionsOf(this.state, this.#offer.subject)) {
@@ -189,7 +203,10 @@ export class Candidate {
     return [...found.values()];
   }
 
-  /** A new schema must pass checks that an imported or registered one is spared. `text` has the user's own lines, if any. */
+  /**
+   * Runs the stricter checks that a new schema must pass, but not an imported or registered one.
+   * `text` is the schema with its lines as the user wrote them; if it is empty, nothing is checked.
+   */
   checkStrictly(text: string): void {
     if (text !== '') parseWithImports(this.state, { ...this.#offer, text }, { strict: true });
   }

@@ -5,7 +5,7 @@ import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 /** This property lets one schema be several versions of a subject, each with its own id. */
 const VERSION = 'confluent:version';
 
-/** Clients differ in the order of keys, and in whether they send nulls. */
+/** Rewrites a JSON object with sorted keys and without nulls, because clients differ in both. */
 export function canonicalJson(field: string, json: string): string {
   if (json === '') return '';
   const sorted = (_: string, value: unknown): unknown =>
@@ -20,7 +20,10 @@ export function canonicalJson(field: string, json: string): string {
   }
 }
 
-/** Compares canonical texts. Terraform sends empty lists, which Java leaves out, and Java adds `disabled: false` to rules. */
+/**
+ * Whether two canonical texts of metadata or rules are equivalent. It ignores empty lists, which
+ * Terraform sends and Java leaves out, and the `disabled: false` that Java adds to rules.
+ */
 export function meansSame(offered: string, stored: string): boolean {
   if (offered === stored) return true;
   const hasVersion = offered.includes(VERSION);
@@ -34,7 +37,9 @@ export function meansSame(offered: string, stored: string): boolean {
   return essence(offered) === essence(stored);
 }
 
-/** Updates the version in the metadata. If there is none, `isRequired` adds it. */
+/**
+ * Updates `confluent:version` in a schema's metadata. If it is absent, only `isRequired` adds it.
+ */
 export function withVersion(metadata: string, version: number, isRequired: boolean): string {
   const all = JSON.parse(metadata || '{}') as { readonly properties?: object };
   const properties = { ...all.properties };

@@ -8,13 +8,19 @@ import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
 import type { ParseOptions, Schema } from '@relevo/schema/schema';
 
-/** The cache counts the texts, which are about a tenth of what is parsed from them. */
+/**
+ * Limit for the cache of parsed schemas, measured by their texts. Parsed, they take about ten times
+ * as much memory.
+ */
 const CACHED_SIZE_MAX = 16 * 2 ** 20;
 const CACHED_COUNT_MAX = 5_000;
 
 let formats: typeof Formats | undefined;
 
-/** It must resolve before anything is parsed. A simulation calls it before it starts, because an import takes real time. */
+/**
+ * Loads the parsers of the schema formats, and must resolve before anything is parsed. A simulation
+ * calls it before it starts, because an import takes real time.
+ */
 export async function loadFormats(): Promise<void> {
   formats ??= await import('@relevo/schema/formats');
 }
@@ -23,7 +29,10 @@ type Text = Pick<StoredSchema, 'type' | 'text' | 'references'>;
 
 export interface Import extends SchemaReference, StoredSchema {}
 
-/** All that a schema refers to, each after what it needs. If two references have one name, the first counts, as at Confluent. */
+/**
+ * Returns all schemas that `root` refers to, directly or not, each after its own dependencies. If
+ * two references have the same name, the first counts, as at Confluent.
+ */
 export function importsOf(state: SchemasState, root: Text): Import[] {
   const imports: Import[] = [];
   const names = new Set<string>();
@@ -50,7 +59,7 @@ interface Parsed {
   readonly size: number;
 }
 
-/** Throws INVALID_SCHEMA. */
+/** Parses a schema together with those that it refers to. Throws INVALID_SCHEMA if that fails. */
 export function parseWithImports(state: SchemasState, root: Text, options?: ParseOptions): Parsed {
   const type = SCHEMA_TYPES.find((known) => known === root.type);
   if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
@@ -67,11 +76,14 @@ export function parseWithImports(state: SchemasState, root: Text, options?: Pars
 }
 
 export class ParsedSchemas {
-  /** The keys are digests, and the least recently used comes first. */
+  /** Parsed schemas by digest. The least recently used comes first. */
   readonly #cache = new Map<string, Parsed>();
   #size = 0;
 
-  /** It may parse, so it is a step of its own for `TimeSlices`. */
+  /**
+   * Returns the parsed schema, from the cache if possible. It may have to parse, so make it a step
+   * of its own in `TimeSlices`.
+   */
   get(state: SchemasState, stored: StoredSchema): Schema {
     const parsed = this.#cache.get(stored.digest) ?? parseWithImports(state, stored);
     if (!this.#cache.delete(stored.digest)) this.#size += parsed.size;

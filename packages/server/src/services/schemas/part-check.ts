@@ -11,9 +11,14 @@ import type { RecordSource } from '@relevo/replicas/partition-io';
 import type { ParsedSchemas } from './parsed-schemas.ts';
 import type { Work } from './time-slices.ts';
 
-/** JSON without an id may fit any of this many latest versions. */
+/**
+ * A JSON payload without a schema id is tried against this many of the subject's latest versions.
+ */
 const PLAIN_VERSIONS_MAX = 20;
-/** A batch could name every schema of the registry, and must not keep them all parsed. */
+/**
+ * Limit for the parsed schemas that the check of one batch keeps. A batch could name every schema
+ * of the registry.
+ */
 const REMEMBERED_MAX = 8;
 const HEADERS = {
   key: utf8Encode(SCHEMA_ID_HEADERS.key),
@@ -23,22 +28,22 @@ const HEADERS = {
 export interface PartRule {
   readonly topic: string;
   readonly part: RecordPart;
-  /** False: invalid records are only counted. */
+  /** Whether invalid records are refused. If not, they are only counted. */
   readonly refuses: boolean;
-  /** The name of Confluent's class, without its package. */
+  /** The subject name strategy, as the name of Confluent's class without its package. */
   readonly strategy: string;
   readonly requiresId: boolean;
 }
 
 export interface Mismatch {
   readonly message: string;
-  /** A version that this broker has not heard of yet could make the record valid. */
+  /** Whether a schema version that this broker has not heard of yet could make the record valid. */
   readonly dependsOnRegistry: boolean;
 }
 
 interface Named {
   readonly schema: Schema;
-  /** The subjects in which it is not deleted. */
+  /** The subjects that have this schema in a version that is not deleted. */
   readonly subjects: ReadonlySet<string>;
 }
 
@@ -57,7 +62,10 @@ export class PartCheck {
     this.#subject = `${rule.topic}-${rule.part}`;
   }
 
-  /** A tombstone or a missing key always passes. */
+  /**
+   * Checks the record's key or value, and returns the mismatch if it is invalid. A tombstone or a
+   * missing key always passes.
+   */
   *check(record: RecordSource): Work<Mismatch | undefined> {
     const { part } = this.rule;
     const data = record[part];
@@ -114,7 +122,10 @@ export class PartCheck {
     return named;
   }
 
-  /** The mismatch is that with the latest version. */
+  /**
+   * Checks a payload without a schema id against the subject's latest JSON schemas. If none fits,
+   * returns the mismatch with the latest version.
+   */
   *#checkPlain(bytes: Uint8Array): Work<Mismatch | undefined> {
     if (this.rule.requiresId)
       return this.#mismatch('has no schema id, and the topic has schema.id.required');

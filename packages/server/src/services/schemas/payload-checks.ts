@@ -28,7 +28,7 @@ import type { Violations } from './violations.ts';
 
 const RECORD_ERRORS_MAX = 10_000;
 const MESSAGE_LENGTH_MAX = 400;
-/** After this time nobody waits for the answer. */
+/** Time limit for checking one batch of records. After it, no client still waits for the answer. */
 const CHECK_MAX_MS = 30_000;
 
 export interface PayloadChecksDeps extends Omit<SchemasDeps, 'access'>, RetryDeps {
@@ -60,15 +60,18 @@ export class PayloadChecks {
     return this.#rulesOf(topic).length > 0;
   }
 
-  /** Undefined: the batch needs no check. */
+  /** Returns the schema check for a batch to this topic, or undefined if it needs none. */
   forBatch(caller: Caller, topicId: string): RecordCheck | undefined {
-    // An invalid id finds no topic.
+    // The cast is harmless: an invalid id just finds no topic.
     const topic = this.#deps.image().topicsById.get(topicId as Uuid);
     if (caller === CLUSTER || topic === undefined || !this.isOn(topic)) return undefined;
     return (open) => this.#check(caller, topic, open, () => this.#deps.freshness.untilCurrent());
   }
 
-  /** Counts the invalid records, and returns their refusal. Clients without an SDK may not retry, so it waits for a failover. */
+  /**
+   * Checks plain records, counts the invalid ones, and returns the error if they are refused. It
+   * waits out a failover of the controller, because clients without an SDK may not retry.
+   */
   async refusalOf(
     caller: Caller,
     topic: LiveTopic,
@@ -104,13 +107,16 @@ export class PayloadChecks {
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (rules.some(({ refuses }) => refuses)) return () => error;
-      // A topic that only counts never fails a write.
+      // If the topic only counts invalid records, a check that fails must not fail the write.
       violations.missed(topic, error);
       return undefined;
     }
   }
 
-  /** Undefined: there is no verdict before the metadata is known to be current. */
+  /**
+   * Checks all records against their schemas. Returns undefined if newer metadata could make an
+   * invalid record valid, unless `isCurrent` says that the metadata is up to date.
+   */
   *#scan(
     rules: readonly PartRule[],
     records: RecordSource,
@@ -147,7 +153,10 @@ export class PayloadChecks {
   }
 }
 
-/** A rule that refuses comes before one that counts, because a record has only one mismatch. */
+/**
+ * Returns how the topic's keys and values are validated. A rule that refuses comes before one that
+ * only counts, because the check of a record ends at its first mismatch.
+ */
 export function rulesOf({ name: topic, config }: LiveTopic): PartRule[] {
   const settings = topicSettings(config);
   const rules = (['key', 'value'] as const).flatMap((part) => {

@@ -24,7 +24,7 @@ import type { Candidate, NewSchema } from './candidate.ts';
 import { checkSubject, versioned } from './schemas.ts';
 import type { Schemas, SchemasDeps, VersionedSchema } from './schemas.ts';
 
-/** For how long a change begins again, when others keep coming between. */
+/** How long a change of the registry is retried while concurrent changes keep making it stale. */
 const CONTENTION_MAX_MS = 10_000;
 
 export interface SchemaChangesDeps extends SchemasDeps, RetryDeps, Pick<Ports, 'cryptography'> {
@@ -34,12 +34,14 @@ export interface SchemaChangesDeps extends SchemasDeps, RetryDeps, Pick<Ports, '
 
 export interface Deletion {
   readonly subject: string;
-  /** 0: all. */
+  /** The version to delete, or 0 for all versions of the subject. */
   readonly version: number;
   readonly permanent: boolean;
 }
 
-/** An absent setting stays, and an empty one is inherited again. */
+/**
+ * A change of a subject's settings. An absent setting stays, and an empty one is inherited again.
+ */
 export type SettingsChange = { readonly [Name in SubjectSettingName]?: string | undefined } & {
   readonly subject: string;
   readonly force?: boolean;
@@ -52,7 +54,10 @@ export class SchemaChanges {
     this.#deps = deps;
   }
 
-  /** Producers call it at each start. So a schema that the subject has needs only the right to read, and is not audited. */
+  /**
+   * Registers a schema, or returns its existing version. Producers call this at each start, so a
+   * schema that the subject already has needs only the right to read, and is not audited.
+   */
   async registerSchema(caller: Caller, request: NewSchema): Promise<VersionedSchema> {
     const { access, schemas } = this.#deps;
     const { subject } = request;
@@ -102,7 +107,8 @@ export class SchemaChanges {
       access.check(caller, 'alterSettings', 'subject', subject);
     }
     const values = checkedSettings(request);
-    // An import chooses ids, which all subjects share.
+    // IMPORT mode needs the right on the cluster too: an import chooses ids, which all subjects
+    // share.
     if (subject === ALL_SUBJECTS || values.get('mode') === 'IMPORT')
       access.check(caller, 'alterSettings', 'cluster');
     const changing = this.#untilDecided(async () => {
@@ -148,7 +154,7 @@ export class SchemaChanges {
     return answer && { ...schema, ...answer, subject, deleted: false };
   }
 
-  /** Undefined: the registry has changed meanwhile. */
+  /** Sends a change to the controller. Returns undefined if the registry has changed meanwhile. */
   async #propose(caller: Caller, change: SchemaChange): Promise<SchemaChangeAnswer | undefined> {
     const { image, controller } = this.#deps;
     if (planSchemaChange(image(), change).response.isStale) return undefined;
@@ -175,7 +181,10 @@ export class SchemaChanges {
   }
 }
 
-/** The numbers of the versions. A permanent deletion must follow a soft one. */
+/**
+ * Returns the numbers of the versions that the request deletes. Throws if a permanent deletion does
+ * not follow a soft one.
+ */
 function deletedBy(state: SchemasState, request: Deletion): number[] {
   const { subject, version, permanent } = request;
   const isWhole = version === 0;

@@ -54,7 +54,10 @@ export interface SchemaQuery {
   readonly deleted?: boolean;
   readonly serialized?: boolean;
   readonly resolved?: boolean;
-  /** If this subject has the id, the answer names its version. Clients choose their migration rules by it. */
+  /**
+   * If this subject has the requested schema id, the response names the version in this subject.
+   * Clients choose their migration rules by that version.
+   */
   readonly preferredSubject?: string;
 }
 
@@ -96,13 +99,15 @@ export class Schemas {
     return existingVersions(state, subject, withDeleted).map((one) => versioned(state, one));
   }
 
-  /** It leaves out the imports, and so needs no right on their subjects. */
+  /**
+   * Returns a schema without the texts of its references, and so needs no right on their subjects.
+   */
   async getText(caller: Caller, query: SchemaQuery): Promise<VersionedSchema> {
     const [state, found] = await this.#find(caller, query);
     return { ...found, text: await this.#textOf(state, found, query) };
   }
 
-  /** The same schema, in the form that the query asks for. */
+  /** Returns `found` with its text in the form that the query asks for, resolved or serialized. */
   async formatted(found: VersionedSchema, query: SchemaQuery): Promise<VersionedSchema> {
     return { ...found, text: await this.#textOf(this.#deps.image(), found, query) };
   }
@@ -117,7 +122,10 @@ export class Schemas {
     return { ...found, imports, text: await this.#textOf(state, found, query) };
   }
 
-  /** For decoding and encoding in the broker. That work belongs into `TimeSlices`. */
+  /**
+   * Returns a parsed schema, for decoding and encoding in the broker. Run that work in
+   * `TimeSlices`.
+   */
   async parsed(
     caller: Caller,
     name: SchemaId,
@@ -179,7 +187,8 @@ export class Schemas {
     const only = version === 0 || isFirst ? undefined : existingVersion(state, request);
     const isNew = candidate.registered() === undefined;
     if (isNew) await slices.step(() => candidate.checkStrictly(request.text));
-    // A registration would return the old version without a comparison.
+    // A registered schema counts as compatible, unless a version is named: registering it again
+    // would return the old version without a comparison.
     const incompatibilities =
       isNew || only ? await slices.run(candidate.incompatibilities(parsed, only)) : [];
     return {
@@ -189,7 +198,10 @@ export class Schemas {
     };
   }
 
-  /** Everybody may see the defaults, as those of any subject show them. */
+  /**
+   * Returns a subject's settings, or the defaults. The defaults need no right, because the settings
+   * of any subject show them.
+   */
   async getSubjectSettings(
     caller: Caller,
     { subject }: { readonly subject: string },
@@ -200,7 +212,10 @@ export class Schemas {
     );
   }
 
-  /** A request that has only metadata or rules means the latest schema of its subject. */
+  /**
+   * Authorizes and parses a schema that a client offers. A request that has only metadata or rules
+   * means the latest schema of its subject.
+   */
   async candidate(caller: Caller, given: NewSchema, search: Search = {}): Promise<Candidate> {
     const { access, slices, parsed } = this.#deps;
     const state = await this.#readable(caller, given.subject);

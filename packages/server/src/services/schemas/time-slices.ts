@@ -1,6 +1,7 @@
 /**
- * Runs work with schemas in slices, so that other nodes never miss this one. All such work of a broker shares one slice per
- * turn of the event loop: many slow requests at once then stall it no longer than a single step does.
+ * Runs work with schemas in slices, so that this node keeps answering other nodes in time. All such
+ * work of a broker shares one slice per turn of the event loop: many slow requests at once then
+ * stall it no longer than a single step does.
  *
  * A step cannot be interrupted, and the costliest take hundreds of milliseconds. A call to another node needs many turns,
  * and would time out if each of them had such a step. So a pause follows each long slice.
@@ -10,15 +11,21 @@ import type { Ports } from '@relevo/base/ports';
 const SLICE_MS = 8;
 /** A slice that has taken this long is followed by a pause of half its time. */
 const LONG_SLICE_MS = 50;
-/** A slice also seems long if the whole process was suspended during it. */
+/**
+ * Limit for the pause after a long time slice. A slice also seems long if the whole process was
+ * suspended during it.
+ */
 const PAUSE_MAX_MS = 250;
 
-/** It yields after each step. */
+/** Work that `TimeSlices` can interrupt: a generator that yields after each step. */
 export type Work<Result> = Generator<void, Result, void>;
 
 export class TimeSlices {
   readonly #deps: Pick<Ports, 'clock' | 'timers'>;
-  /** Each does one step, and says whether it was the last. The limits on open requests bound their number. */
+  /**
+   * The unfinished jobs. Each call of a job does one step, and returns whether that was the last.
+   * The limits on open requests bound the number of jobs.
+   */
   readonly #jobs = new Set<() => boolean>();
   #pauseEndMs = -Infinity;
 
@@ -42,7 +49,7 @@ export class TimeSlices {
     });
   }
 
-  /** For work that has a single step. */
+  /** Runs `work` as a single, uninterrupted step of a time slice. */
   step<Result>(work: () => Result): Promise<Result> {
     return this.run({ next: () => ({ done: true, value: work() }) });
   }

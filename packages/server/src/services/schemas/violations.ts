@@ -11,7 +11,10 @@ import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import type { SchemasDeps } from './schemas.ts';
 
-/** Above this, the producer that has been quiet for the longest time is forgotten. */
+/**
+ * Limit for the remembered producers of invalid records. Above it, the one that has been quiet for
+ * the longest time is forgotten.
+ */
 const PRODUCERS_MAX = 10_000;
 const CLIENT_ID_LENGTH_MAX = 200;
 
@@ -30,7 +33,7 @@ export interface ViolationList {
 
 export class Violations {
   readonly #deps: ViolationsDeps;
-  /** The keys begin with the topic id. */
+  /** The counts of invalid records, by topic id followed by `producerKey`. */
   readonly #producers = new Map<string, Violation>();
   readonly #total: Counter;
 
@@ -100,7 +103,7 @@ export class Violations {
 const producerKey = ({ user, clientId, host, protocol }: Violation): string =>
   JSON.stringify([user, clientId, host, protocol]);
 
-/** The entry moves to the end. */
+/** Adds a later violation to the sum under `key`, and moves that entry to the end of the map. */
 function addTo(sums: Map<string, Violation>, key: string, later: Violation): void {
   const records = later.records + (sums.get(key)?.records ?? 0);
   sums.delete(key);

@@ -18,7 +18,7 @@ import type { Caller } from '../core/caller.ts';
 
 export interface Verdict {
   readonly allowed: boolean;
-  /** Undefined: no rule decides. */
+  /** The ACL that has decided, or undefined if none has. */
   readonly rule: Acl | undefined;
 }
 
@@ -71,7 +71,10 @@ export class AclAuthorizer implements Authorizer {
     return { allowed, rule: allowing };
   }
 
-  /** Whoever may change a subject, or use the records of its topic, needs its schemas. */
+  /**
+   * Decides whether another right implies reading a subject. Whoever may change the subject, or use
+   * the records of its topic, needs its schemas.
+   */
   #impliedRead(caller: Subject, subject: string): Verdict {
     const topic = /^(.+)-(?:key|value)$/.exec(subject)?.[1];
     const rights = (['write', 'delete', 'alterConfigs'] as const).map((action): Right => ({
@@ -97,7 +100,8 @@ export class AclAuthorizer implements Authorizer {
       .flatMap((principal) => this.#index.byPrincipal.get(principal) ?? [])
       .filter((rule) => rule.type === type && applies(rule, action, caller));
     const denials = rules.filter(({ deny }) => deny);
-    // A prefix is only denied as a whole if a longer name is.
+    // Look for a grant that no denial cancels. A prefix is denied as a whole only if a longer name
+    // is denied too, hence the added character.
     return rules.some(
       ({ deny, name, prefixed }) =>
         !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
@@ -108,7 +112,10 @@ export class AclAuthorizer implements Authorizer {
     return this.#verdictOnMessages(caller, action, messages).allowed;
   }
 
-  /** For questions of operators, which may have placeholders and know no client id. */
+  /**
+   * Decides on an MQTT filter when an operator asks about rights. Such a filter may have
+   * placeholders, and no client id is known.
+   */
   #verdictOnFilter(caller: Subject, action: Action, name: string): Verdict {
     const clientId = CLIENT_ID_PLACEHOLDER;
     const filter = filterFor(
@@ -146,7 +153,8 @@ export class AclAuthorizer implements Authorizer {
       allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
       [];
     if (rule !== undefined) return { allowed: true, rule };
-    // A topic without rules may be open to everybody, but not its names that have some.
+    // A topic without ACLs may be open to everybody, but not those of its MQTT names that have
+    // ACLs.
     return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
   }
 
@@ -172,7 +180,10 @@ export class AclAuthorizer implements Authorizer {
 
 const NO_RULE: Verdict = { allowed: false, rule: undefined };
 
-/** Wills and retained messages of all topics are in MQTT's internal topics. */
+/**
+ * Whether only an ACL with the topic's own name allows the action. That holds for the audit log,
+ * and for reading MQTT's internal topics, which have the wills and retained messages of all topics.
+ */
 const needsOwnRule = (action: Action, topic: string): boolean =>
   topic.startsWith(AUDIT_TOPIC) || (action === 'read' && topic.startsWith('__relevo_mqtt_'));
 
@@ -184,16 +195,21 @@ const applies = (rule: Acl, action: Action, { host }: Subject): boolean =>
 
 type ByPrincipal = Map<string, Acl[]>;
 
-/** The time of a look-up does not grow with the number of rules, except for MQTT rules with wildcards or placeholders. */
+/**
+ * An index of the ACLs. The time of a look-up does not grow with the number of rules, except for
+ * MQTT rules with wildcards or placeholders.
+ */
 class RuleIndex {
   readonly source: Rules;
   readonly byPrincipal: ByPrincipal = new Map();
-  /** By user, as principals. */
+  /** The roles of each user, as principals of the form `Role:NAME`. */
   readonly roles = new Map<string, string[]>();
   readonly #patterns = new Map<string, ByPrincipal>();
   readonly #prefixLengths = new Set<number>();
   readonly #mqttWildcards: ByPrincipal = new Map();
-  /** The names of those rules, with `+` for placeholders. */
+  /**
+   * The filters of the MQTT rules with wildcards or placeholders, with `+` for each placeholder.
+   */
   readonly #mqttFilters = new Set<string>();
 
   constructor(source: Rules) {
@@ -216,7 +232,10 @@ class RuleIndex {
     }
   }
 
-  /** At least those MQTT rules of the principals that match a name of the filter. */
+  /**
+   * Returns the principals' MQTT rules that match some name of the filter, and possibly further
+   * ones.
+   */
   mqttRules(principals: readonly string[], filter: string): Acl[] {
     const sources = isMqttName(filter)
       ? [this.#mqttWildcards, this.#patterns.get(patternKey('mqttTopic', filter, false))]
@@ -229,7 +248,10 @@ class RuleIndex {
     return rules;
   }
 
-  /** Whether a rule of anybody is for this very filter, or `names` it with a wildcard. */
+  /**
+   * Whether any principal has an MQTT rule for exactly this filter, or a wildcard rule that matches
+   * it by the test `names`.
+   */
   hasMqttRule(filter: string, names: typeof namesAll): boolean {
     for (const rule of this.#mqttFilters) if (names(rule, filter)) return true;
     return this.#patterns.has(patternKey('mqttTopic', filter, false));

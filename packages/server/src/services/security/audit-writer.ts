@@ -1,7 +1,7 @@
 /**
- * Appends the events of this node to the audit topic, in order and at least once. Clients never wait for
- * that. While the topic takes no writes, events wait in memory. Changes are in the node's log too, because
- * a crash loses what waits.
+ * Appends the audit events of this node to the audit topic, in order and at least once. Clients
+ * never wait for that. While the topic accepts no writes, events wait in memory. A crash loses
+ * those, so events about changes also go to the node's logger.
  */
 import { Buffer } from 'node:buffer';
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
@@ -24,7 +24,9 @@ const RETRY_MS = 250;
 const APPEND_TIMEOUT_MS = 5000;
 /** How long a stopping node waits for its last events. */
 const STOP_WAIT_MS = 500;
-/** Set here, so that the cluster's defaults for topics cannot shorten the log. */
+/**
+ * The audit topic's retention. It is explicit, so that the cluster's defaults cannot shorten it.
+ */
 const TOPIC_SETTINGS = new Map([
   ['retention.ms', String(365 * 24 * 3_600_000)],
   ['retention.bytes', '-1'],
@@ -33,9 +35,9 @@ const TOPIC_SETTINGS = new Map([
 export interface AuditWriterDeps
   extends InternalTopicsDeps, Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics' | 'crc32c'> {
   readonly brokerCalls: BrokerCalls;
-  /** Undefined: this node is not a broker. */
+  /** The partitions of this broker, or undefined if this node is not a broker. */
   readonly partitions: PartitionIo | undefined;
-  /** Called when there is room again. */
+  /** Called with the number of dropped audit events, once the queue has room again. */
   readonly onDropped: (count: number) => void;
 }
 
@@ -80,7 +82,7 @@ export class AuditWriter {
     this.#writing ??= this.#drain();
   }
 
-  /** Logs the events that could not be stored. */
+  /** Waits briefly for the queued events to be stored, and writes the rest to the node's logger. */
   async stop(): Promise<void> {
     const { timers, logger } = this.#deps;
     if (this.#writing !== undefined) {
@@ -114,7 +116,7 @@ export class AuditWriter {
     this.#writing = undefined;
   }
 
-  /** Returns the number of events that it has stored. */
+  /** Appends one batch of waiting events to the audit topic, and returns their number. */
   async #sendBatch(): Promise<number> {
     const { image, clock, crc32c } = this.#deps;
     checkSecurityLevel(image());

@@ -13,7 +13,11 @@ import type { Caller } from '../core/caller.ts';
 type Repeating = 'login' | 'loginFailed' | 'denied' | 'wouldDeny';
 type Facts = Omit<AuditEvent, 'id' | 'timeMs' | 'node' | 'count'>;
 
-/** Each call over gRPC is a login. `acl suggest` needs every right that was used. */
+/**
+ * For each kind of event, the window in which repeats are merged, and the limit for a user's
+ * distinct events in it. Two kinds get more: each gRPC call is a `login`, and `acl suggest` needs a
+ * `wouldDeny` for every right that was used.
+ */
 const LIMITS: Readonly<Record<Repeating, { readonly windowMs: number; readonly perUser: number }>> =
   {
     login: { windowMs: 600_000, perUser: 1000 },
@@ -21,10 +25,10 @@ const LIMITS: Readonly<Record<Repeating, { readonly windowMs: number; readonly p
     denied: { windowMs: 10_000, perUser: 50 },
     wouldDeny: { windowMs: 600_000, perUser: 20_000 },
   };
-/** Different events in one window, of all users. */
+/** Limit for the distinct audit events in one time window, of all users together. */
 const DISTINCT_MAX = 50_000;
 const TEXT_MAX = 1024;
-/** Details above this many characters of JSON are kept as the start of that text. */
+/** Limit for the details of an audited change, in characters of JSON. Longer ones are cut off. */
 const DETAILS_MAX = 200_000;
 
 interface Window {
@@ -56,7 +60,8 @@ export class Audit {
     };
     let facts: Facts = { kind, ...factsOf(caller), ...more, ...right };
     const { user } = facts;
-    // A missing right is the same for all instances of a service.
+    // Merge `wouldDeny` events by user and right alone: all instances of a service lack the same
+    // right.
     let key = JSON.stringify(kind === 'wouldDeny' ? [user, facts.right] : facts);
     const timeMs = this.#deps.clock.wallMs();
     if (!repeats.has(key)) {
@@ -72,7 +77,10 @@ export class Audit {
     repeats.set(key, { facts, count: (repeats.get(key)?.count ?? 0) + 1, timeMs });
   }
 
-  /** Records the change when `outcome` has settled. A refused one has the names of its settings only: a value may be a secret. */
+  /**
+   * Records a change when `outcome` has settled. For a refused change, only the names of its
+   * settings are recorded, because a value may be a secret.
+   */
   change(caller: Caller, operation: string, details: object, outcome: Promise<unknown>): void {
     const wasOn = this.#deps.isOn();
     const settled = (error: string | undefined): void => {
@@ -107,7 +115,7 @@ export class Audit {
     });
   }
 
-  /** Ends all windows. */
+  /** Writes the counts of repeated events now, and ends their time windows. */
   flush(): void {
     for (const [kind, window] of this.#windows) this.#end(kind, window);
   }

@@ -27,7 +27,7 @@ import { Quotas } from './quotas.ts';
 import { SecurityAdmin } from './security-admin.ts';
 import { Sessions } from './sessions.ts';
 
-/** What doors use. */
+/** The security services that the protocol handlers (doors) use. */
 export interface SecurityServices {
   readonly logins: Logins;
   readonly passwords: Passwords;
@@ -47,13 +47,19 @@ export interface SecurityDeps
 export interface Security extends SecurityServices {
   readonly access: Access;
   readonly admitMonitor: (origin: Origin, authorization: string | undefined) => Promise<void>;
-  /** Must start before the listeners, and see an image before the services do. */
+  /**
+   * Ends the sessions that lose their login or a right. It must start before the listeners, and see
+   * each cluster image before the services do.
+   */
   readonly revocations: Component;
-  /** Must stop while other brokers can still be called. */
+  /**
+   * Writes the last audit events when it stops, so it must stop while other brokers can still be
+   * called.
+   */
   readonly auditLog: Component;
 }
 
-/** `given`: decides in place of the rules and of `acl.mode`. */
+/** Creates a node's security services. A `given` authorizer replaces the ACLs and `acl.mode`. */
 export function createSecurity(
   config: NodeConfig,
   deps: SecurityDeps,
@@ -153,7 +159,10 @@ export function createSecurity(
   };
 }
 
-/** An HTTP listener without logins is open to all who reach it. */
+/**
+ * Makes the access check for a node's metrics and warnings. An HTTP listener without logins is open
+ * to all who reach it.
+ */
 const monitorGate =
   (
     config: NodeConfig,

@@ -21,14 +21,17 @@ import type { Login, Sessions } from './sessions.ts';
 
 /** The largest message of a client that has not logged in. */
 export const LOGIN_BYTES_MAX: number = 64 * 1024;
-/** The time that it has for its login. */
+/** The time that a new client has to complete its login. */
 export const LOGIN_TIMEOUT_MS = 30_000;
-/** An attempt waits for this many failures of others. */
+/**
+ * Limit for how many failed logins of the same user and address an attempt waits out. Then it is
+ * refused.
+ */
 const WAITS_MAX = 50;
 const TICKET_PREFIX = 'relevo.';
 const TICKET_MS = 12 * 3_600_000;
 
-/** A client that is not known yet. */
+/** A client that is not authenticated yet. */
 export interface Applicant {
   readonly caller: Caller;
   readonly security: ListenerSecurity;
@@ -53,7 +56,9 @@ export class Logins {
   readonly #deps: LoginsDeps;
   readonly #nameOf: NameOfSubject | undefined;
   readonly #failures: Counter;
-  /** By address and user. */
+  /**
+   * The running delays after failed logins, by address and user. Further attempts wait for them.
+   */
   readonly #penalties = new Map<string, Promise<void>>();
 
   constructor(config: SecurityConfig, deps: LoginsDeps) {
@@ -66,7 +71,7 @@ export class Logins {
     );
   }
 
-  /** Those that this client may use. */
+  /** Returns the SASL mechanisms that this client may use. */
   mechanisms(applicant: Applicant): readonly Mechanism[] {
     if (applicant.security.login !== 'sasl') return [];
     return mechanismsOf(this.#config).filter(
@@ -74,7 +79,10 @@ export class Logins {
     );
   }
 
-  /** For a client that sends neither password nor token: it has a certificate, or is anonymous. Throws the refusal. */
+  /**
+   * Logs in a client that sends neither password nor token, by its certificate or as anonymous.
+   * Throws an ApiError if the listener does not accept that.
+   */
   implicit(applicant: Applicant): Login {
     const { security, tls: { subject, rejection } = {} } = applicant;
     if (security.login === 'certificate' && (subject ?? rejection) !== undefined) {
@@ -95,7 +103,10 @@ export class Logins {
     throw this.refused(applicant, 'none', loginRefusal(`this listener needs ${needed}`));
   }
 
-  /** For the header `authorization` of HTTP and gRPC. A listener without SASL ignores it: it may be meant for a proxy. */
+  /**
+   * Logs in a client by the `authorization` header of HTTP or gRPC. A listener without SASL ignores
+   * the header, which may be meant for a proxy.
+   */
   withHeader(applicant: Applicant, header: string | undefined): Login | Promise<Login> {
     if (header === undefined || applicant.security.login !== 'sasl')
       return this.implicit(applicant);
@@ -139,7 +150,10 @@ export class Logins {
     );
   }
 
-  /** A decoy for an unknown user. Throws LOGIN_UNAVAILABLE if this node cannot tell. */
+  /**
+   * Returns the user's credential, or for an unknown user a decoy that matches no password. Throws
+   * LOGIN_UNAVAILABLE if this node's metadata may be out of date.
+   */
   credentialOf(user: string, mechanism?: ScramMechanism): Credential {
     const { passwords, sessions } = this.#deps;
     const { staleness } = sessions;
@@ -147,7 +161,10 @@ export class Logins {
     return passwords.find(user, mechanism) ?? passwords.decoy(user, mechanism ?? 'SCRAM-SHA-256');
   }
 
-  /** `isRight`: whether the client knows the password of this credential. */
+  /**
+   * Completes a password login, or refuses it after a delay. `isRight` tells whether the client
+   * knows the password of this credential.
+   */
   async withProof(
     applicant: Applicant,
     mechanism: Mechanism,
@@ -168,7 +185,8 @@ export class Logins {
     const startMs = clock.monotonicMs();
     const exists = passwords.isCurrent(credential);
     const verdict = exists && isRight();
-    // An `await` would let the other waiting attempts pass before the penalty is set.
+    // Await only a real promise: an `await` would let other waiting attempts pass before the delay
+    // for this failure is set.
     if (verdict instanceof Promise ? await verdict : verdict) {
       return this.#accepted(applicant, mechanism, {
         principal: { kind: 'user', name: user, isAdmin: passwords.isAdmin(user) },
@@ -178,7 +196,7 @@ export class Logins {
     const penalty = this.#delay(startMs).then(() => void this.#penalties.delete(key));
     this.#penalties.set(key, penalty);
     await penalty;
-    // An unknown name may be a password in the wrong field.
+    // Audit the name only if the user exists: an unknown name may be a password in the wrong field.
     throw this.refused(
       applicant,
       mechanism,
@@ -216,7 +234,10 @@ export class Logins {
     return login;
   }
 
-  /** Every broker can check it. The cluster's secret keeps a copy of the metadata from being enough to make one. */
+  /**
+   * Makes a signed login token that every broker can check. The signing key includes the cluster
+   * secret, so a copy of the metadata is not enough to forge a token.
+   */
   #ticketOf({ user, serverKey }: Credential, expiresMs: number): string {
     const { cryptography, clusterSecrets } = this.#deps;
     const claim = `${TICKET_PREFIX}${Buffer.from(user).toString('base64url')}.${expiresMs}`;
@@ -287,7 +308,10 @@ export class Logins {
     return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
   }
 
-  /** It counts from the start of the check, whose time would tell whether the user exists. */
+  /**
+   * Waits before a failed login is answered. The delay counts from the start of the check, whose
+   * duration would otherwise tell whether the user exists.
+   */
   #delay(startMs: number): Promise<void> {
     const { clock, timers } = this.#deps;
     const leftMs =
@@ -296,7 +320,7 @@ export class Logins {
   }
 }
 
-/** A claim of this name, or else a path with dots. */
+/** Returns the token's claim of this name. If there is none, reads the name as a path with dots. */
 const claimAt = (claims: TokenClaims, path: string): unknown =>
   claims[path] ??
   path

@@ -18,7 +18,7 @@ import { credentialKey } from '@relevo/controller/parts/security';
 import type { Credential, SecurityState } from '@relevo/controller/parts/security';
 
 export const ADMIN = 'admin';
-/** Hashes that wait for their turn: from one address, and from all. */
+/** Limits for the password checks that wait to be hashed: from one address, and from all. */
 const WAITING_PER_HOST_MAX = 64;
 const WAITING_MAX = 1024;
 
@@ -35,7 +35,7 @@ export class Passwords {
   readonly #deps: PasswordsDeps;
   readonly #ofAdmin = new Map<ScramMechanism, Credential>();
   readonly #digests = new WeakMap<Credential, Uint8Array>();
-  /** By the digest of credential and password. */
+  /** The password checks that are queued or running, by the digest of credential and password. */
   readonly #waiting = new Map<
     string,
     { readonly host: string; readonly isRight: Promise<boolean> }
@@ -63,12 +63,14 @@ export class Passwords {
     }
   }
 
-  /** Whether the password of this user is in the node's file. */
+  /** Whether this is the admin user, whose password comes from `sasl.admin.password.file`. */
   isAdmin(user: string): boolean {
     return user === ADMIN && this.#deps.adminPassword !== undefined;
   }
 
-  /** Without a mechanism: for any. */
+  /**
+   * Returns the user's SCRAM credential for the mechanism, or for any mechanism if none is given.
+   */
   find(user: string, mechanism?: ScramMechanism): Credential | undefined {
     if (mechanism === undefined)
       return this.find(user, 'SCRAM-SHA-256') ?? this.find(user, 'SCRAM-SHA-512');
@@ -80,7 +82,10 @@ export class Passwords {
     return this.find(user, mechanism)?.storedKey === storedKey;
   }
 
-  /** Matches no password. Its salt is always the same, so that an unknown user looks like a known one. */
+  /**
+   * Returns a made-up credential that matches no password. Its salt is always the same for a name,
+   * so that an unknown user looks like a known one.
+   */
   decoy(user: string, mechanism: ScramMechanism): Credential {
     const { cryptography, clusterSecrets } = this.#deps;
     const salt = cryptography.hmac(
@@ -106,7 +111,9 @@ export class Passwords {
     return { storedKey: base64(storedKey), serverKey: base64(serverKey) };
   }
 
-  /** Throws LOGIN_UNAVAILABLE if too many hashes wait. */
+  /**
+   * Whether the password matches the credential. Throws LOGIN_UNAVAILABLE if too many checks wait.
+   */
   matches(credential: Credential, password: string, host: string): boolean | Promise<boolean> {
     const { cryptography } = this.#deps;
     const digest = cryptography.hmac('sha256', this.#key, credential.storedKey + password);

@@ -10,15 +10,21 @@ import type { Quota, QuotaName, SecurityState } from '@relevo/controller/parts/s
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
-/** An idle client saves up this much time. Topics are created in bursts: Kafka allows 11 s. */
+/**
+ * An idle client saves up its quota for this long, and may use that in a burst. Topics are created
+ * in larger bursts, so controller mutations get 11 s, as in Kafka.
+ */
 const BURST_MS = 1000;
 const MUTATION_BURST_MS = 11_000;
 const DELAY_MAX_MS = 300_000;
 /** A new connection that would have to wait longer is refused, as in Kafka. */
 const CONNECTION_DELAY_MAX_MS = 1000;
-/** Above this, the account that was used longest ago is forgotten. */
+/**
+ * Limit for the clients whose use of a quota is tracked. Above it, the least recently active is
+ * forgotten.
+ */
 const ACCOUNTS_MAX = 100_000;
-/** Longer client ids share an account. */
+/** Client ids that agree in this many leading characters share one default quota. */
 const CLIENT_ID_MAX = 256;
 
 export interface QuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
@@ -38,18 +44,21 @@ export class Quotas {
     );
   }
 
-  /** Per second; undefined: there is no limit. */
+  /** Returns the caller's quota per second, or undefined if there is no limit. */
   rateOf(caller: Caller, name: QuotaName): number | undefined {
     const quota = this.#find(caller, name);
     return quota && Number(quota.rate);
   }
 
-  /** Counts `amount`, and returns how long the caller must wait now. */
+  /**
+   * Counts `amount` against the caller's quota, and returns how many ms the caller must wait now.
+   */
   charge(caller: Caller, name: QuotaName, amount: number): number {
     const quota = this.#find(caller, name);
     if (quota === undefined) return 0;
     const { user, clientId, ip, rate } = quota;
-    // Each user, client id or address has a default quota for itself. A new rate is a new account.
+    // A default quota is counted separately for each user, client id or address. A changed rate
+    // starts a new count.
     const key =
       rate +
       quotaKey({
@@ -84,7 +93,10 @@ export class Quotas {
     return this.charge(caller, 'connection_creation_rate', 1);
   }
 
-  /** Kafka's order: the user counts before the client id, and a name before a default. */
+  /**
+   * Finds the quota that applies, in Kafka's order: the user counts before the client id, and a
+   * name before a default.
+   */
   #find(caller: Caller, name: QuotaName): Quota | undefined {
     const { quotas } = this.#deps.image();
     if (quotas.size === 0) return undefined;
@@ -107,7 +119,7 @@ export function payloadBytes(message: unknown): number {
   return bytes;
 }
 
-/** A fetch that asks for at most one second of a quota, so that the wait after it is short. */
+/** Lowers a fetch's `maxBytes` to one second of the quota, so that the wait after it is short. */
 export function limitedFetch(request: unknown, bytesPerSecond: number): unknown {
   if (typeof request !== 'object' || request === null || !('maxBytes' in request)) return request;
   const isWithin = Number(request.maxBytes) > 0 && Number(request.maxBytes) <= bytesPerSecond;

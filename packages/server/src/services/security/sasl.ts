@@ -21,7 +21,10 @@ import type { Applicant, Logins } from './logins.ts';
 import { base64, fromBase64 } from './passwords.ts';
 import type { Login } from './sessions.ts';
 
-/** Takes one message of the client, once. Throws or rejects with an ApiError. */
+/**
+ * One step of a SASL exchange, to be called once with the client's next message. On failure it
+ * throws or rejects with an ApiError.
+ */
 export type SaslStep = (message: string) => SaslAnswer | Promise<SaslAnswer>;
 export type SaslAnswer = { readonly reply: string; readonly hasRepeatedNonce?: boolean } & (
   { readonly next: SaslStep } | { readonly login: Login }
@@ -35,7 +38,7 @@ const SCRAM_FIRST = /^([ny],(?:a=([^,]*))?,)(n=([^,]+),r=([^,]+)(?:,.*)?)$/s;
 const SCRAM_FINAL = /^(c=([^,]*),r=([^,]*)(?:,.*)?),p=([^,]+)$/s;
 const NOT_ITSELF = 'a client cannot act as another user: leave the authorization id empty';
 
-/** Throws if the client may not use the mechanism. */
+/** Returns the first step of a SASL exchange. Throws if the client may not use the mechanism. */
 export function beginSasl(deps: SaslDeps, applicant: Applicant, asked: string): SaslStep {
   const { logins } = deps;
   if (applicant.security.login !== 'sasl') {
@@ -88,7 +91,7 @@ const bearer =
       return { reply: '', login };
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
-      // Some clients stop here, and show only this document.
+      // Put the reason into the reply: some clients skip the next step, and show only this JSON.
       return {
         reply: JSON.stringify({ status: 'invalid_token', reason: error.message }),
         next: () => Promise.reject(error),
@@ -111,7 +114,8 @@ const scram =
     const next: SaslStep = async (final) => {
       const [, signed, binding, echoed, proof = ''] = SCRAM_FINAL.exec(final) ?? [];
       if (binding !== base64(Buffer.from(header))) throw refused();
-      // The Kafka door lists this as the workaround `repeated_nonce`.
+      // Some clients repeat their own nonce before the combined one. The Kafka door lists this as
+      // the workaround `repeated_nonce`.
       const hasRepeatedNonce = echoed === theirs + nonce;
       if (echoed !== nonce && !hasRepeatedNonce)
         throw refused('the nonce is from another login: a SCRAM exchange cannot be replayed');

@@ -25,12 +25,12 @@ import { checkManaged, parsed, passwordRecord, removalOf } from './security-reco
 
 export type Part = keyof SecurityState;
 
-/** As in Kafka. */
+/** Limit for the changes of users, ACLs and quotas in one request, as in Kafka. */
 export const CHANGES_MAX = 10_000;
 const CHANGES_PER_EVENT = 50;
 
 export interface RightsQuestion {
-  /** Empty: the caller. */
+  /** The user whose rights are checked, or empty for the caller. */
   readonly user: string;
   readonly roles: readonly string[];
   readonly host: string;
@@ -59,7 +59,10 @@ export class SecurityAdmin {
     return this.#deps.access.mode;
   }
 
-  /** Doors must not pass on the keys of credentials. */
+  /**
+   * Returns one part of the current security metadata. Credentials include their keys, which must
+   * not be passed on to clients.
+   */
   async describe<Asked extends Part>(caller: Caller, part: Asked): Promise<SecurityState[Asked]> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, part === 'quotas' ? 'describeQuotas' : 'describeRights', 'cluster');
@@ -68,8 +71,9 @@ export class SecurityAdmin {
   }
 
   /**
-   * Commits the records that `decide` makes from the current state, all or none. They must be of these parts.
-   * `changeId`: the same in all attempts of a client; empty: it has none.
+   * Commits the records that `decide` makes from the current state, all or none. They must belong
+   * to `parts`, for which the caller is authorized. `changeId` is the same in all of a client's
+   * attempts, or empty if the client has no such id.
    */
   async alter(
     caller: Caller,
@@ -90,10 +94,12 @@ export class SecurityAdmin {
       records.filter(({ kind }) => kind !== 'userDeletion').length,
       CHANGES_MAX,
     );
-    // A revocation that finds nothing must still fence a grant that is on its way.
+    // Whether the change takes a claim (an optimistic lock). A revocation that finds nothing still
+    // takes one, to fence a grant that is on its way.
     const claims =
       records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
-    // An earlier attempt may have left nothing to do, but not have reached all brokers yet.
+    // With a change id, ask the controller even if nothing is left to do: an earlier attempt may
+    // not have reached all brokers yet.
     if (!claims && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
     const outcome = (claims ? controller.for(caller) : controller).alterSecurity(
@@ -112,7 +118,9 @@ export class SecurityAdmin {
     await outcome;
   }
 
-  /** For clients that send the password itself, and not its hashes. */
+  /**
+   * Sets a user's password for all SCRAM mechanisms, for clients that send it without hashing it.
+   */
   async setPassword(caller: Caller, user: string, password: string): Promise<void> {
     const { access, cryptography, passwords, random } = this.#deps;
     access.check(caller, 'alterRights', 'cluster');
@@ -138,7 +146,10 @@ export class SecurityAdmin {
     await this.alter(caller, ['credentials'], () => records);
   }
 
-  /** A later user of the same name inherits nothing. Denials stay, because a certificate or token may have the name too. */
+  /**
+   * Returns the records that delete the users, so that a later user of the same name inherits
+   * nothing. ACLs that deny stay, because a certificate or token may have the name too.
+   */
   deletionOf(
     users: readonly string[],
     { credentials, roleMembers, acls, quotas }: SecurityState,
@@ -156,7 +167,10 @@ export class SecurityAdmin {
     return [...removals, ...deletions.filter((one) => validateRecord(one) === undefined)];
   }
 
-  /** Sorted by queue. */
+  /**
+   * Tells for each queue with a dead-letter topic whether the user in whose name it writes there
+   * has that right. The list is sorted by queue.
+   */
   async deadLetterRights(caller: Caller): Promise<DeadLetterRight[]> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, 'describeRights', 'cluster');
@@ -170,7 +184,10 @@ export class SecurityAdmin {
     });
   }
 
-  /** Looks only at rules, so it tells nothing about topics or groups. */
+  /**
+   * Tells whether a user has the given rights. It looks only at ACLs, so it does not reveal which
+   * topics or groups exist.
+   */
   async check(
     caller: Caller,
     { user, roles, host, rights }: RightsQuestion,

@@ -1,4 +1,7 @@
-/** Checks what a client wants to change, and makes the metadata record for it. All of these throw an ApiError. */
+/**
+ * Validates changes of users, ACLs and quotas, and makes their metadata records. Invalid input
+ * throws an ApiError.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { validateMqttRule } from '@relevo/base/mqtt-rules';
@@ -102,7 +105,10 @@ export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: stri
   return record;
 }
 
-/** Kafka's protocol accepts rules that can never match a caller. Relevo's own does not. */
+/**
+ * Throws for an ACL that can never match a caller. Kafka's protocol accepts such ACLs, but Relevo's
+ * own does not.
+ */
 export function checkCanMatch({ principal, host }: PlainFields<Acl>): void {
   if (!/^(User|Role):./.test(principal) || principal === 'Role:*')
     throw invalid('the principal must be User:NAME, Role:NAME or User:*');
@@ -113,7 +119,7 @@ export function checkCanMatch({ principal, host }: PlainFields<Acl>): void {
 export const memberRecord = ({ role, user }: RoleMember, removed: boolean): SecurityRecord =>
   valid({ kind: 'roleMember', role, user, removed });
 
-/** `rate` undefined: removes the quota. */
+/** Makes the metadata record that sets a quota, or removes it if `rate` is undefined. */
 export function quotaRecord(
   { user, clientId, ip }: QuotaEntity,
   name: string,

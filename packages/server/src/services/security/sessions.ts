@@ -17,19 +17,27 @@ import type { Access } from '../core/access.ts';
 import type { Passwords } from './passwords.ts';
 
 const SWEEP_MS = 250;
-/** A node asks for a new proof when this part of the limit has passed. */
+/**
+ * A node checks again that its metadata is current after this fraction of
+ * `security.stale.metadata.max.ms`.
+ */
 const RENEWAL_PART = 0.1;
 
-/** A principal, and what its proof depends on. */
+/**
+ * An authenticated principal, with the credential and the expiry time that its login depends on.
+ */
 export interface Login {
   readonly principal: Principal;
   readonly credential?: Credential;
-  /** Since 1970. */
+  /** When the login expires, in ms since 1970. */
   readonly expiresMs?: number;
 }
 
 export interface Session {
-  /** For the callers of this session. `Access` knows the session by this object. */
+  /**
+   * The principal for all requests of this session. `Access` recognizes the session by the identity
+   * of this object.
+   */
   readonly principal: Principal;
   /** Continues with a new login of the same user. */
   renew(login: Login): void;
@@ -48,7 +56,10 @@ export class Sessions {
   readonly #deps: SessionsDeps;
   readonly #open = new Set<{ login: Login; readonly end: (reason: ApiError) => void }>();
   #timer: TimerHandle | undefined;
-  /** This node has all changes from before this time. Undefined: no sweep has run, so rules are not in use yet. */
+  /**
+   * This node has all metadata changes from before this time. It is undefined until the first
+   * `sweep`, when logins or ACLs come into use.
+   */
   #currentMs: number | undefined;
   #isAsking = false;
 
@@ -57,7 +68,10 @@ export class Sessions {
     this.#deps = deps;
   }
 
-  /** Throws if the login no longer holds. `end` is called at most once, and not after `close`. */
+  /**
+   * Opens a session, and calls `end` when it loses its login or a right: at most once, and not
+   * after `close`. Throws if the login is already invalid.
+   */
   open(login: Login, end: (reason: ApiError) => void): Session {
     this.check(login);
     const { access } = this.#deps;
@@ -88,7 +102,9 @@ export class Sessions {
     if (refusal !== undefined) throw refusal;
   }
 
-  /** Why users and rules may be out of date here; undefined: they can be used. */
+  /**
+   * The error for logins while this node's users and ACLs may be out of date, or else undefined.
+   */
   get staleness(): ApiError | undefined {
     const { freshness, clock } = this.#deps;
     const isRecent = clock.monotonicMs() - (this.#currentMs ?? Infinity) < this.#staleMs;
@@ -102,7 +118,8 @@ export class Sessions {
   sweep(): void {
     const { clock, timers } = this.#deps;
     const nowMs = clock.monotonicMs();
-    // A broker is informed only when it has applied its own registration. Other nodes need a proof first.
+    // A broker's metadata starts as current, because `isInformed` is true only once it has applied
+    // its own registration. Other nodes must ask the controller first.
     this.#currentMs ??= this.#deps.isBroker ? nowMs : -Infinity;
     if (!this.#isAsking && nowMs - this.#currentMs >= RENEWAL_PART * this.#staleMs)
       void this.#renew(nowMs);

@@ -68,7 +68,8 @@ export function createStateless(
 
 function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<KeyCalls> {
   const replicationSetting = 'transaction.state.log.replication.factor';
-  // An unfinished request relies on the logs to remember its producer.
+  // Keys must not outlive producer ids: an unfinished request relies on the logs to remember its
+  // producer.
   const retentionMs = Math.min(
     config['http.idempotency.retention.ms'],
     config['producer.id.expiration.ms'],
@@ -80,7 +81,7 @@ function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinato
     partitions: 3,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['transaction.state.log.segment.bytes'],
-    // A key whose tombstone is missed only expires again.
+    // Tombstones can go early: an idempotency key whose tombstone is missed only expires again.
     topicConfig: { 'delete.retention.ms': '600000' },
     names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
     newShard: () => new KeyShard({ retentionMs, bytesMax: config['http.idempotency.max.bytes'] }),

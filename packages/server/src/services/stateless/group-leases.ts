@@ -26,7 +26,10 @@ type Offsets = ReadonlyMap<number, Committed & { readonly metadata: string }>;
 
 export class GroupLeases {
   readonly #deps: GroupLeasesDeps;
-  /** By committed offset, so a reset ends them. Without a timer, its commit is under way. */
+  /**
+   * The leases on partitions. The key includes the committed offset, so a reset of offsets ends a
+   * lease. A lease without a timer is being committed.
+   */
   readonly #leases = new Map<
     string,
     { readonly id: string; readonly timer: TimerHandle | undefined }
@@ -44,12 +47,16 @@ export class GroupLeases {
     }));
   }
 
-  /** Returns the spans that are granted. With `leaseMs` 0, it gives them back. */
+  /**
+   * Leases the offset ranges in `taken`, and returns those that are granted. With `leaseMs` 0, it
+   * gives them back.
+   */
   async acquire(taken: Taken, leaseMs: number): Promise<readonly Span[]> {
     const free = this.#hold(taken, leaseMs);
     let granted: readonly Span[] = [];
     try {
-      // Only now can no commit get in between.
+      // Read the committed offsets only once the leases are held, so that no commit gets in
+      // between.
       const offsets = await this.#committed(taken);
       granted = free.filter((span) => isCurrent(span, offsets));
       return granted;
@@ -58,13 +65,16 @@ export class GroupLeases {
     }
   }
 
-  /** All or nothing. False: another caller has some of the records, or the group has moved on. */
+  /**
+   * Commits the offsets after the taken records, all or none. Returns false if another caller has
+   * leased some of the records, or the group's offsets have changed.
+   */
   async commit(taken: Taken): Promise<boolean> {
     const { id, group, topic, topicId, spans } = taken;
     const free = this.#hold(taken);
     try {
       const committed = await this.#committed(taken);
-      // A repeat finds its work done.
+      // A repeated commit succeeds: it finds its own id in the metadata of the committed offsets.
       if (
         spans.length === 0 ||
         spans.some(({ partition }) => committed.get(partition)?.metadata === id)
@@ -97,7 +107,7 @@ export class GroupLeases {
     for (const { timer } of this.#leases.values()) timer?.cancel();
   }
 
-  /** Returns the spans that nobody else has. */
+  /** Leases the offset ranges in `taken` that no other caller holds, and returns them. */
   #hold(taken: Taken, leaseMs?: number): Span[] {
     return taken.spans.filter((span) => {
       const key = keyOf(taken, span);

@@ -23,9 +23,12 @@ import { OpenTakes } from './open-takes.ts';
 import type { OpenTake, OpenTakesDeps } from './open-takes.ts';
 import type { Page, PageRequest, Pages } from './pages.ts';
 
-/** A waiting take looks for partitions that have become free this often. */
+/** How often a request that waits for records looks for partitions whose lease has ended. */
 const LOOK_MS = 250;
-/** A take that does not wait tries this often if others are faster. */
+/**
+ * How many attempts a request makes even without a wait time, if other callers lease the records
+ * first.
+ */
 const ROUNDS_MIN = 10;
 
 export interface GroupTake
@@ -62,14 +65,17 @@ export class GroupTakes {
       leases.acquire(taken, taken.leaseMs),
     );
     this.#commit = atCoordinator(deps, LEASES_COMMIT, (taken) => leases.commit(taken));
-    // If the call fails, the lease expires.
+    // A `leaseMs` of 0 gives the lease back. If that call fails, the lease just expires.
     this.#open = new OpenTakes(
       deps,
       (taken) => void Promise.allSettled([this.#acquire({ ...taken, leaseMs: 0 })]),
     );
   }
 
-  /** Undefined: no free partition has records. */
+  /**
+   * Reads the group's next records and leases them to the caller. Returns undefined if no unleased
+   * partition has records.
+   */
   async take(caller: Caller, request: GroupTake): Promise<TakenRecords | undefined> {
     const { clock, pages } = this.#deps;
     const endMs = clock.monotonicMs() + request.waitMs;
@@ -140,7 +146,7 @@ export class GroupTakes {
     };
     const granted = new Set(taken.spans.map(({ partition }) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
-    // Markers and aborted records need no caller.
+    // If the ranges have only transaction markers and aborted records, commit past them at once.
     if (records.length === 0) await this.#commit(taken);
     else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
     else return { records, taken };

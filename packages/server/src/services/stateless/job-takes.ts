@@ -36,9 +36,12 @@ import { PAGE_BYTES } from './pages.ts';
 import type { PageRequest } from './pages.ts';
 import type { DecodedRecord, RecordCodec } from './record-codec.ts';
 
-/** A broker leaves a queue this long after its last take. */
+/** A broker leaves a queue's share group this long after the last request for its jobs. */
 const IDLE_MS = 5_000;
-/** A longer wait consists of several, so that it follows new leaders and partitions. */
+/**
+ * Limit for a single wait for jobs. A longer wait is split, so that it notices new leaders and
+ * partitions.
+ */
 const WAIT_MS = 2_000;
 const RETRY_MS = 50;
 
@@ -74,7 +77,7 @@ export class JobTakes {
   readonly #deps: JobTakesDeps;
   readonly #open: OpenTakes<OpenTake & ShareMember>;
   readonly #untilMetadata: BrokerCall<number, void>;
-  /** By topic and queue. */
+  /** This broker's memberships in share groups, by topic and queue. */
   readonly #memberships = new Map<string, Membership>();
 
   constructor(deps: JobTakesDeps) {
@@ -115,7 +118,8 @@ export class JobTakes {
       const refusal = outcome.partitions.find((part) => part.kind === 'refused');
       const error = refusal && new ApiError(refusal.code, refusal.message);
       const leftMs = endMs - clock.monotonicMs();
-      // Even a take that does not wait outlasts a failover.
+      // Retry for up to `WAIT_MS` past the deadline, so that even a request without a wait time
+      // outlasts a failover.
       if (error !== undefined && (!error.retriable || leftMs < -WAIT_MS)) throw error;
       if (error !== undefined) await sleep(timers, RETRY_MS);
       else if (leftMs <= 0) break;
@@ -123,7 +127,10 @@ export class JobTakes {
     return [];
   }
 
-  /** Resolves when the change is replicated. After REQUEST_TIMED_OUT the outcome is unknown. */
+  /**
+   * Acknowledges one job, and resolves when that is replicated. After REQUEST_TIMED_OUT the outcome
+   * is unknown.
+   */
   async acknowledge(
     caller: Caller,
     group: string,
@@ -188,7 +195,7 @@ export class JobTakes {
         codecs,
       );
       bytesMax -= bytes;
-      // If this fails, their locks expire.
+      // Hand back the jobs that are left out of the response. If that fails, their locks expire.
       if (rest.length > 0)
         sharesOfLeaders.acknowledge(
           { ...holder, at: part.at, acknowledgements: rest },
@@ -207,7 +214,10 @@ export class JobTakes {
     return jobs;
   }
 
-  /** Jobs that are not returned go back to the queue without using an attempt. */
+  /**
+   * Decodes the jobs' records to JSON by their schemas. Jobs that are not returned go back to the
+   * queue without using a delivery attempt.
+   */
   async #withJson(
     holder: ShareMember & { readonly caller: Caller },
     jobs: readonly TakenJob[],
@@ -233,7 +243,7 @@ export class JobTakes {
             ({ offset }) =>
               ({ type: 'giveBack', firstOffset: offset, lastOffset: offset }) as const,
           );
-        // If this fails, their locks expire.
+        // Errors are ignored: if the jobs cannot be given back, their locks expire.
         sharesOfLeaders.acknowledge(
           { ...holder, at: { topicId, partition }, acknowledgements },
           () => undefined,
@@ -265,7 +275,10 @@ export class JobTakes {
     membership.timer = this.#deps.timers.after(IDLE_MS, () => this.#leave(key));
   }
 
-  /** A leader that does not know the settings of a new queue would skip the jobs that are waiting. */
+  /**
+   * Waits until all live brokers have the metadata up to `index`. A leader that does not know the
+   * settings of a new queue would skip the jobs that are waiting.
+   */
   async #spread(index: number): Promise<void> {
     const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
     await Promise.all(live.map(({ id }) => this.#untilMetadata(id, index)));

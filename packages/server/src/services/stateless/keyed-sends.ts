@@ -1,10 +1,10 @@
 /**
  * Sends with an idempotency key. The key's coordinator stores a plan before anything is written:
  *
- *     claim the key with a plan ──> write numbered batches ──> store their offsets ──> receipts
+ *     store the plan under the key ──> write numbered batches ──> store their offsets ──> receipts
  *
  * The plan fixes all that a broker would choose, and a producer id and epoch that no other request has. So
- * any broker can finish a claimed request, also several at once: the logs drop repeated batches. A producer
+ * any broker can finish a planned request, also several at once: the logs drop repeated batches. A producer
  * id goes on to its next epoch only when the offsets are stored. After a failure it is never used again, so
  * that the logs remember its batches.
  */
@@ -40,14 +40,21 @@ import { base64 } from '../security/passwords.ts';
 import type { SchemaIds } from './record-codec.ts';
 
 const DIGEST_BYTES = 18;
-/** These shares of a batch are tried for the records, until the rest holds their trace context. */
+/**
+ * The fractions of a batch that records may fill. They are tried in turn, until the rest of each
+ * batch has room for the trace headers.
+ */
 const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 
 export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'receiptTokens'> {
   readonly key: string;
-  /** What the records were made from. It must be the same in a repeat. */
+  /**
+   * The request's bytes that the records were made from. A repeat with this key must have the same.
+   */
   readonly source: readonly Uint8Array[];
-  /** It may differ in a repeat. The first one counts. */
+  /**
+   * The trace context. It may differ in a repeat of the request; that of the first attempt counts.
+   */
   readonly trace?: Trace | undefined;
   /** Gives the records that are written in place of `records`. A repeat passes the schemas of the first attempt. */
   readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
@@ -57,17 +64,26 @@ export interface Encoded extends Pick<SendRequest, 'records'> {
   readonly schemaIds?: SchemaIds | undefined;
 }
 
-/** The key belongs to a request with other records. */
+/** Thrown when an idempotency key was already used for a request with other records. */
 export class KeyReused extends ApiError {}
 
-/** Stored as JSON in `__relevo_idempotency`. */
+/**
+ * All that decides the batches of a send with an idempotency key, so that any broker can repeat
+ * them. It is stored as JSON in `__relevo_idempotency`.
+ */
 interface Plan extends Layout, NewProducer {
   readonly digest: string;
-  /** A newer schema would give other bytes, and so other batches and partitions. */
+  /**
+   * The schemas that the first attempt encoded with. A newer schema would give other bytes, and so
+   * other batches and partitions.
+   */
   readonly schemaIds?: SchemaIds | undefined;
-  /** It is added after the records are divided, so a broker that ignores it numbers the batches alike. */
+  /**
+   * The trace headers. They are added after the records are divided into batches, so a broker that
+   * ignores this field assigns the same sequence numbers.
+   */
   readonly trace?: Trace['headers'];
-  /** For each batch, once all are written. */
+  /** The leader's answer for each batch. It is set once all batches are written. */
   readonly written?: readonly (readonly [
     baseOffset: number,
     leaderEpoch: number,
@@ -90,20 +106,24 @@ export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'crypt
 
 export class KeyedSends {
   readonly #deps: KeyedSendsDeps;
-  /** Each with an unused epoch. */
+  /** Producer ids that are free for the next request, each with an unused epoch. */
   readonly #idle: NewProducer[] = [];
 
   constructor(deps: KeyedSendsDeps) {
     this.#deps = deps;
   }
 
-  /** After any error, the same request can be repeated. Each user has its own keys in each topic. */
+  /**
+   * Writes the records at most once per idempotency key, so the request can be repeated after any
+   * error. Each user has its own keys in each topic.
+   */
   async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
     const { access, image, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
     const user = userOf(caller.principal);
-    // The keys of a deleted user must not swallow the records of a new one with its name.
+    // Include the user's epoch, so that the idempotency keys of a deleted user do not suppress the
+    // records of a new user with the same name.
     const epoch = userEpoch(image(), user);
     const owner = epoch === 0 ? user : [user, epoch];
     const key = this.#digest(utf8Encode(JSON.stringify([owner, topic.id, request.key])));
@@ -114,7 +134,8 @@ export class KeyedSends {
       ? await request.encode((await this.#storedPlan(key, digest))?.schemaIds)
       : request;
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
-    // A request that has claimed its key was valid then, and must be finished.
+    // A request whose plan is already stored was valid then, and must be finished even if its
+    // records no longer fit the schemas.
     if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
     const own = this.#idle.pop() ?? (await withRetries(this.#deps, () => producerIds.take()));
     const wanted = withTrace(
@@ -122,13 +143,14 @@ export class KeyedSends {
       { ...request, records },
       { digest, schemaIds, ...own, ...relay.producer.layoutOf(topic) },
     );
-    // Invalid records must not use the key up.
+    // Build the batches before the plan is stored, so that invalid records do not use up the key.
     let batches = batchesOf(topic, records, wanted);
     let plan = await this.#swap(key, wanted);
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
     if (!isOwn) this.#recycle(own);
     checkDigest(plan, digest);
-    // Another attempt has claimed the key meanwhile. The next round reads its plan.
+    // Another attempt has stored a plan with other schemas meanwhile. Start again, with those
+    // schemas.
     if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
       return this.send(caller, request);
     if (!isOwn && !isMutated('http-keys-forgotten')) batches = batchesOf(topic, records, plan);
@@ -138,7 +160,7 @@ export class KeyedSends {
   }
 
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
-    // An older coordinator does not know the call. No plan can have schemas yet.
+    // Below this feature level, a coordinator may not know the call `get`, and no plan has schemas.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
     const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
     if (stored === '') return undefined;
@@ -164,7 +186,8 @@ export class KeyedSends {
       );
       return await this.#swap(key, { ...plan, written }, plan);
     } catch (error) {
-      // Another attempt may have finished, and its producer id have gone on.
+      // The write can fail because another attempt has finished, and the producer id has moved on
+      // to its next epoch. The stored plan then has the offsets.
       const latest = await this.#swap(key, plan);
       if (latest.written === undefined) throw error;
       return latest;
@@ -201,7 +224,7 @@ export class KeyedSends {
       value: JSON.stringify(plan),
       ...(expected && { expected: JSON.stringify(expected) }),
     };
-    // Only this class writes the values.
+    // The cast is safe, because only this class writes the stored values.
     return JSON.parse(
       await withRetries(this.#deps, () => this.#deps.keys.call(key, 'swap', swap)),
     ) as Plan;

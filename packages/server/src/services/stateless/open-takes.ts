@@ -1,6 +1,7 @@
 /**
- * The takes that this broker has answered, and whose leases or locks may still hold. No connection ends when their
- * caller loses a right or is deleted, so they are given back from here. Otherwise they could block a group for hours.
+ * Tracks the records and jobs that this broker has handed out ("takes"), while their leases or
+ * locks may still hold. No connection ends when their caller loses a right or is deleted, so they
+ * are given back from here. Otherwise they could block a group for hours.
  */
 import type { Clock } from '@relevo/base/ports';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
@@ -9,7 +10,10 @@ import type { Known } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
-/** Older ones are left to expire. */
+/**
+ * Limit for the tracked requests that hold leases or locks. Above it, the oldest are left to
+ * expire.
+ */
 const TAKES_MAX = 20_000;
 
 export interface OpenTake extends InGroup {
@@ -30,10 +34,10 @@ export interface OpenTakesDeps extends Known {
 export class OpenTakes<Take extends OpenTake> {
   readonly #deps: OpenTakesDeps;
   readonly #giveBack: (take: Take) => void;
-  /** By id, oldest first. */
+  /** The answered requests that may still hold leases or locks, by id, oldest first. */
   readonly #entries = new Map<string, Entry<Take>>();
 
-  /** `giveBack` must be harmless for a take that is finished. */
+  /** `giveBack` releases the leases or locks of a take. It must be harmless if they have ended. */
   constructor(deps: OpenTakesDeps, giveBack: (take: Take) => void) {
     this.#deps = deps;
     this.#giveBack = giveBack;

@@ -26,11 +26,14 @@ export const PAGE_BYTES: number = 4 * 1024 * 1024;
 export type Start =
   | 'earliest'
   | 'latest'
-  /** Below 0: counted back from the end. An offset outside a log stands for its nearer end. */
+  /**
+   * A negative offset counts back from the log's end. An offset outside the log means its nearer
+   * end.
+   */
   | { readonly offset: number }
   | { readonly timestampMs: number };
 
-/** By partition, in the order of their turns. */
+/** Where to continue in each partition. Partitions are read in the order of the map. */
 export type Positions = ReadonlyMap<number, NextOffset>;
 
 export interface PageRequest {
@@ -39,9 +42,12 @@ export interface PageRequest {
   readonly upTo: ReadEnd;
   readonly limit: number;
   readonly waitMs: number;
-  /** Ends the wait. */
+  /** Ends the wait for records early. */
   readonly signal: AbortSignal;
-  /** Counts the page, in place of the one before. The caller releases it. */
+  /**
+   * The memory reservation for the page, which replaces that for the previous page. The caller
+   * releases it.
+   */
   readonly reservation: Reservation;
   /** Also decode the records by their schemas. */
   readonly decode?: boolean;
@@ -69,7 +75,10 @@ export class Pages {
     this.#deps = deps;
   }
 
-  /** The topic, if the caller may read it. `id`: the one that it had when the caller last read these `partitions`. */
+  /**
+   * Returns the topic if the caller may read it. `id` and `partitions` come from the caller's last
+   * position; it throws if the topic now has a different id.
+   */
   async open(
     caller: Caller,
     name: string,
@@ -86,7 +95,9 @@ export class Pages {
     throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
   }
 
-  /** From `start` to the present end. `partitions` default: all. */
+  /**
+   * Returns the offsets from `start` to the present end, for each of `partitions` (default: all).
+   */
   async ranges(
     topic: LiveTopic,
     start: Start,
@@ -130,7 +141,8 @@ export class Pages {
         const known = topic.partitions[partition];
         if (known?.leader === NO_BROKER)
           throw new ApiError('LEADER_NOT_AVAILABLE', `it has no leader: ${whyNoLeader(known)}`);
-        // This comes first, or records that arrive in between would look like an open transaction.
+        // Read the high watermark before the last stable offset. Otherwise records that arrive in
+        // between would look like an open transaction.
         const highWatermark = await this.#deps.offsets.find(topic.name, partition, LATEST);
         const ranges = await this.ranges(topic, start, [partition], upTo);
         for (const { from, end } of ranges)
@@ -147,7 +159,10 @@ export class Pages {
     return { ranges: (await Promise.all(wanted.map(rangesOf))).flat(), skipped };
   }
 
-  /** A partition without a leader is an error only if the others have nothing. */
+  /**
+   * Reads one page of records. A partition without a leader is an error only if no other partition
+   * has records.
+   */
   async read(caller: Caller, request: PageRequest): Promise<Page> {
     const { topic, positions, limit, upTo, waitMs } = request;
     request.reservation.release();
@@ -163,7 +178,8 @@ export class Pages {
     );
     const backlogs = (at: Positions): (readonly [number, number])[] =>
       ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
-    // Only as many partitions as fill the page. The leader judges a position beyond the end.
+    // Read only as many partitions as fill the page. A position beyond the end is included, so that
+    // the leader decides whether it is valid.
     const chosen: number[] = [];
     let expected = 0;
     for (const [partition, backlog] of backlogs(positions)) {
@@ -185,7 +201,10 @@ export class Pages {
     return request.decode ? this.#decode(caller, request, stored) : stored;
   }
 
-  /** The page may shrink, so the partitions are decoded in the order of their turns. */
+  /**
+   * Decodes a page's records by their schemas. That may shorten the page, so the partitions are
+   * decoded in the order of the request's positions.
+   */
   async #decode(caller: Caller, request: PageRequest, page: Page): Promise<Page> {
     const turns = new Map([...request.positions.keys()].map((partition, at) => [partition, at]));
     const turnOf = ({ partition }: ConsumedRecord): number => turns.get(partition) ?? 0;
@@ -204,7 +223,7 @@ export class Pages {
     return { records, positions, atEnd: false };
   }
 
-  /** Without `stopAtEnd`, it waits for the first records. */
+  /** Consumes the records for one page. Without `stopAtEnd`, it waits for the first records. */
   #collect(
     caller: Caller,
     { topic, positions: from, limit, upTo, waitMs, signal, reservation }: PageRequest,
@@ -226,13 +245,13 @@ export class Pages {
         consumer.stop();
         timer?.cancel();
         signal.removeEventListener('abort', stop);
-        // The next page meets the error again.
+        // If there are records, return them and drop the error: the next page meets it again.
         if (error !== undefined && records.length === 0) reject(error);
         else resolve({ records: records.sort((a, b) => a.partition - b.partition), positions });
       };
       const stop = (): void => end();
       const take = (some: readonly ConsumedRecord[]): boolean => {
-        // Records are views, which keep their whole batch alive.
+        // Copy the records if memory is short: they are views, which keep their whole batch alive.
         const isCopied = pool.isTight;
         const buffer = (some[0]?.value ?? some[0]?.key)?.buffer;
         if (!isCopied && buffer !== undefined && !shared.has(buffer)) {
@@ -264,7 +283,7 @@ export class Pages {
   }
 }
 
-/** The offsets that `start` asks for in vain, if reading begins at `from`. */
+/** Returns the offsets that `start` asks for but that are deleted, if reading begins at `from`. */
 export const deletedBefore = (start: Start, partition: number, from: number): Skipped[] =>
   typeof start === 'object' && 'offset' in start && start.offset >= 0
     ? skip('deleted', partition, start.offset, from)

@@ -44,7 +44,7 @@ export class Purges {
     });
   }
 
-  /** Resolves to the deleted offsets. `partitions` default: all. */
+  /** Deletes all records of `partitions` (default: all), and returns the deleted offset ranges. */
   async empty(
     caller: Caller,
     name: string,
@@ -57,7 +57,8 @@ export class Purges {
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
     const topic = await relay.producer.topic(name, []);
-    // With fixed ends, a retry spares what was written since. If a leader is missing now, nothing is deleted.
+    // Look up all end offsets first, so that a retry spares what was written since. If a leader is
+    // missing now, nothing is deleted.
     const ranges = await pages.ranges(topic, 'earliest', partitions, 'committed');
     const outcomes = await Promise.allSettled(
       ranges.map(({ partition, end: before }) =>

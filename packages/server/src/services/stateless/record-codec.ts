@@ -22,17 +22,20 @@ import type { Schemas } from '../schemas/schemas.ts';
 import type { TimeSlices, Work } from '../schemas/time-slices.ts';
 
 const PARTS = ['key', 'value'] as const;
-/** The locks of jobs run while they are decoded. */
+/** Time limit for decoding one page of records. The locks of queue jobs keep running meanwhile. */
 const PAGE_MS = 500;
 const PAGE_JSON_BYTES = 4 * 1024 * 1024;
-/** Records can name every schema of the registry, which must not all stay parsed. */
+/**
+ * Limit for the parsed schemas that one page keeps for its keys, and for its values. Its records
+ * could name every schema of the registry.
+ */
 const WRITERS_MAX = 32;
 const ENCODED_BYTES_MAX = 32 * 1024 * 1024;
 
 type ByPart<Value> = { [Part in RecordPart]?: Value | undefined };
 type Writer = Awaited<ReturnType<Schemas['parsed']>>;
 
-/** It has either `json` and `schema`, or `error`. */
+/** A key or value, decoded by its schema. It has either `json` and `schema`, or `error`. */
 export interface DecodedPart {
   readonly json?: string;
   readonly schema?: Pick<Writer, 'id' | 'subject' | 'version'> & {
@@ -43,22 +46,25 @@ export interface DecodedPart {
 }
 
 export interface DecodedRecord extends ConsumedRecord {
-  /** Parts that name no schema are missing. */
+  /** The decoded key and value. Each is absent if it names no schema. */
   readonly decoded?: ByPart<DecodedPart>;
 }
 
 export interface Decoding {
   readonly topic: string;
-  /** Default: false, which leaves the records as they are. */
+  /** Whether to decode the records by their schemas. By default they are left as they are. */
   readonly decode?: boolean;
-  /** The JSON is added to it. */
+  /** The memory reservation to which the size of the decoded JSON is added. */
   readonly reservation?: Reservation;
-  /** It limits the work, and does not count the waits for schemas. */
+  /** Time limit for the work of decoding. Waits for schemas do not count. */
   readonly budgetMs?: number;
 }
 
 export interface UnencodedRecord extends PlainRecord {
-  /** How each part was given. Default: as JSON. Bytes are not encoded. */
+  /**
+   * The form in which the key and the value were given, by default JSON. Bytes are written as they
+   * are.
+   */
   readonly forms?: ByPart<'string' | 'bytes'> | undefined;
 }
 
@@ -73,9 +79,14 @@ interface Encoding {
 
 interface PageState {
   readonly records: DecodedRecord[];
-  /** A text says why the caller cannot have that schema. */
+  /**
+   * The writer schemas that were looked up, by id. A string says why the caller cannot have one.
+   */
   readonly writers: Record<RecordPart, Map<SchemaId, Writer | string>>;
-  /** The metadata is known to be newer than the records. Binary data can look like many ids, which then cost no calls. */
+  /**
+   * Whether the metadata is known to be newer than the records. Unknown schema ids then need no
+   * call to the controller, which matters because binary data can look like many ids.
+   */
   isCurrent: boolean;
   bytes: number;
   workMs: number;
@@ -97,8 +108,9 @@ export class RecordCodec {
   }
 
   /**
-   * Decodes the first records, at least one, until their JSON fills a page or the time is over. The caller must not pass over
-   * the others. If the registry cannot tell whether a schema exists, this rejects with a retriable error.
+   * Decodes the first records, at least one, until their JSON fills a page or the time is over. The
+   * caller must not skip the records that are not returned. If the registry cannot tell whether a
+   * schema exists, this rejects with a retriable error.
    */
   async decode(
     caller: Caller,
@@ -132,7 +144,10 @@ export class RecordCodec {
     }
   }
 
-  /** Encodes the parts that `ids` has a schema for. Rejects with INVALID_RECORD if one does not fit. */
+  /**
+   * Encodes the keys and values that `options.ids` has a schema for. Rejects with INVALID_RECORD if
+   * one does not fit its schema.
+   */
   async encode(
     caller: Caller,
     records: readonly UnencodedRecord[],
@@ -150,7 +165,10 @@ export class RecordCodec {
     return encoded;
   }
 
-  /** Returns the schema that the next record needs. Undefined: the page is complete. */
+  /**
+   * Decodes records into the page. Returns the schema that must be loaded for the next record, or
+   * undefined if the page is complete.
+   */
   *#fill(
     page: PageState,
     records: readonly ConsumedRecord[],
@@ -212,14 +230,17 @@ export class RecordCodec {
           `nothing was written: the encoded records have more than ${ENCODED_BYTES_MAX} bytes: send fewer at a time`,
         );
       this.#count(reservation, payload.bytes.length, bytes);
-      // Readers would prefer such a header to the id in the data.
+      // Remove any schema id header, which readers would prefer to the id in the encoded data.
       const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
       records[at] = { ...record, headers, [part]: framed(writer.id, payload) };
       yield;
     }
   }
 
-  /** Several subjects can have one schema. People expect to see that of their topic. */
+  /**
+   * Returns the parsed schema with this id. Several subjects can have it, so the result names
+   * `subject` if possible: people expect to see the subject of their topic.
+   */
   async #writer(caller: Caller, id: SchemaId, subject: string): Promise<Writer> {
     const writer = await this.#deps.schemas.parsed(caller, id);
     return {
@@ -228,7 +249,10 @@ export class RecordCodec {
     };
   }
 
-  /** A request always gets its share of the pool, and more only if there is room. */
+  /**
+   * Reserves memory for converted records, or throws THROTTLED. A request always gets its share of
+   * the pool, and more only if there is room.
+   */
   #count(reservation: Reservation, addedBytes: number, totalBytes: number): void {
     if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
       reservation.set(reservation.bytes + addedBytes);
@@ -274,7 +298,10 @@ function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined
   }
 }
 
-/** A string that the schema does not take is read as JSON text, which is how keys and `values=text` are shown. */
+/**
+ * Encodes JSON or a string with the schema. A string that the schema does not accept is read as
+ * JSON text, which is how keys and `values=text` are shown.
+ */
 function fromJson(
   schema: Schema,
   data: Uint8Array,

@@ -11,7 +11,9 @@ const DETAILS = {
     'these were written long after the end time was reached; a search also finds late records there',
 };
 
-/** Empty if there is no such offset. */
+/**
+ * Describes the skipped offsets from `from` up to `to`. Returns no entry if that range is empty.
+ */
 export const skip = (
   reason: keyof typeof DETAILS,
   partition: number,
@@ -19,7 +21,10 @@ export const skip = (
   to: number,
 ): Skipped[] => (from < to ? [{ partition, from, to, reason, detail: DETAILS[reason] }] : []);
 
-/** Throws the error again if it is a bug. */
+/**
+ * Describes a partition that was skipped because of an ApiError. Any other error is a bug, and is
+ * thrown again.
+ */
 export function unavailable(partition: number, error: unknown): Skipped {
   if (!(error instanceof ApiError)) throw error;
   return { partition, reason: 'unavailable', detail: error.message };
