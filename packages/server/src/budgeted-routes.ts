@@ -7,7 +7,10 @@ import { memberPath } from './security/member-routes.ts';
 import type { MemoryPool } from './services/core/memory-pool.ts';
 import { BYTE_QUOTAS } from './doors/grpc/throttled-stream.ts';
 
-/** Other brokers relay the records of these streams. They serve many clients, so they are never reset. */
+/**
+ * The methods whose streams carry records for another broker to relay. Such a stream serves many
+ * clients, so it is never reset to free memory.
+ */
 const RELAYING: ReadonlySet<string> = new Set(
   [
     CoordinatorsService.calls.path,

@@ -1,4 +1,7 @@
-/** What a broker offers to clients on top of its partitions: services, coordinators, and the doors to them. */
+/**
+ * Builds what a broker offers to clients on top of its partitions: services, coordinators, and the
+ * doors (protocol front ends) that call them.
+ */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -62,7 +65,10 @@ import { Routing } from './services/core/routing.ts';
 import { createShares } from './shares/create-shares.ts';
 import { createTransactions } from './transactions/create-transactions.ts';
 
-/** `transport` authenticates as a member of the cluster. */
+/**
+ * The parts of a node that its client services are built from. `transport` authenticates as a
+ * member of the cluster.
+ */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
@@ -86,7 +92,9 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly topicDefaults: TopicSettings;
 }
 
-/** What any service may use. Everything else is given to it by name. */
+/**
+ * The dependencies that every service gets. All other dependencies are passed to a service by name.
+ */
 type Environment = Ports & Pick<ClientServicesDeps, 'codecs' | 'image'>;
 
 /** What every builder of a service or a door is given. */

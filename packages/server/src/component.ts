@@ -12,20 +12,30 @@ export type HttpHandler = (
 /** One part of a node. `node.ts` lists them in order. */
 export interface Component {
   readonly name: string;
-  /** Served on every listener that is open to the callers of the route. */
+  /**
+   * Returns the component's RPC routes. Each is served on every listener that is open to its
+   * callers.
+   */
   readonly routes?: () => readonly Route[];
-  /** Serves the paths of `listener.http` other than metrics and health. `files`: those of the console, by path. */
+  /**
+   * Creates the handler for the paths of `listener.http` other than metrics and health. `files` has
+   * the web console's static files, by path.
+   */
   readonly http?: (files: ReadonlyMap<string, Uint8Array>) => Promise<HttpHandler>;
   /**
-   * Called in list order; the next component starts when this has resolved. Rejects if the node
-   * cannot run.
+   * Starts the component, and rejects if the node cannot run. Components start one after another,
+   * in the order of the list in `node.ts`.
    */
   readonly start?: () => Promise<void> | void;
-  /** Called in list order with every change of the cluster image. Must not throw. */
+  /**
+   * Called with every change of the cluster image, in the order in which the components start. Must
+   * not throw.
+   */
   readonly imageChanged?: (delta: MetadataDelta, image: ClusterImage) => void;
   /**
-   * Called in reverse order, also after a failed start. `isAbrupt`: the node has failed, so do not
-   * spend time on handing over leadership.
+   * Stops the component. Components stop in the reverse of their start order, also after a failed
+   * start. `isAbrupt` means that the node has failed, so no time should be spent on handing over
+   * leadership.
    */
   readonly stop?: (isAbrupt: boolean) => Promise<void> | void;
 }

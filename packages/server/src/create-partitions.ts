@@ -43,7 +43,8 @@ export function createPartitions(
       brokerEpoch: () => lifecycle.brokerEpoch,
       lease: freshness.leaseOf(lifecycle),
       synced: (tookMs) => diskHealthCheck.synced(tookMs),
-      // The files of other brokers are not known here, and are taken to be like this one's.
+      // The configuration files of other brokers are not known here, so their throttles are
+      // computed as if they had this broker's file.
       throttleOf: (id, side) =>
         settingsAt(settings.configured, deps.image(), id).config[
           `${side}.replication.throttled.rate`
@@ -53,7 +54,8 @@ export function createPartitions(
       brokerId: brokerId(config['node.id']),
       clusterId: config['cluster.id'],
       topicDefaults,
-      // A leader that stalls causes the lag itself, so followers get the extra time that sessions get.
+      // A leader that stalls causes its followers' lag itself, so the lag limit grows by as much as
+      // the session timeout does under overload.
       get replicaLagMs() {
         const sessionMs = config['broker.session.timeout.ms'];
         return config['replica.lag.time.max.ms'] + stretched(deps, sessionMs) - sessionMs;
@@ -92,7 +94,10 @@ export const partitionsComponent = (partitions: PartitionManager): Component => 
   stop: () => partitions.close(),
 });
 
-/** A report that takes longer is given up, and the next one starts over. */
+/**
+ * Timeouts for sending load reports and archive pointers to the controller. A report that takes
+ * longer is given up, and the next one starts over.
+ */
 const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
 
 export function loadReportsComponent(

@@ -19,7 +19,7 @@ export interface ListenersDeps extends GuardDeps {
   readonly logger: Logger;
   readonly fetchBudget: FetchBudget;
   readonly directory: LogDirectory;
-  /** Undefined: the cluster has no secret. */
+  /** Authenticates other nodes with the cluster secret. Undefined if the cluster has no secret. */
   readonly members: Members | undefined;
   readonly components: () => readonly Component[];
 }

@@ -1,4 +1,7 @@
-/** What the configuration of a node asks of its machine: secrets from files, the archive's store, ports with TLS, and HTTP. */
+/**
+ * Sets up what a node's configuration needs from the real machine: secrets from files, the object
+ * store, network options with TLS, and the HTTP server.
+ */
 import { createHash } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { hostname } from 'node:os';
@@ -29,7 +32,10 @@ import type { NodeDeps } from './node-deps.ts';
 import type { Node } from './node-types.ts';
 import { SecretError, checkSecretMode, secretsIn, secretsOf } from './security/cluster-secret.ts';
 
-/** Throws a SecretError. */
+/**
+ * Reads the cluster secrets, the admin password and the archive's secrets from their files. Throws
+ * a SecretError if a file cannot be used.
+ */
 export function readSecrets(
   config: NodeConfig,
   warn: (warning: string) => void,
@@ -42,7 +48,11 @@ export function readSecrets(
   };
 }
 
-/** The secrets do not depend on how the file was saved: a restore may have only a copy from a password manager. */
+/**
+ * Creates the cipher for restore points from `archive.secret.file`, if that is set. The file's
+ * encoding and line ends do not matter, because a restore may have only a copy from a password
+ * manager.
+ */
 function readCipher(config: NodeConfig): NodeDeps['archiveCipher'] {
   const file = config['archive.secret.file'];
   const bytes = readSecret(config, 'archive.secret.file');
@@ -77,19 +87,22 @@ function readSecret(
   } catch (error) {
     throw new SecretError(`${key} cannot be read: ${messageOf(error)}`);
   }
-  // Windows has access lists instead, and reports every writable file as 0666.
+  // Windows has access lists instead of file modes, and reports every writable file as 0666.
   if (process.platform !== 'win32')
     checkSecretMode(mode, file, key === 'cluster.secret.file' ? undefined : 'a password');
   return bytes;
 }
 
-/** Amazon's variables, which count if the setting is empty. */
+/** The AWS environment variables that each S3 setting falls back to if it is empty. */
 const S3_VARIABLES = {
   'archive.s3.endpoint': ['AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'],
   'archive.s3.region': ['AWS_REGION', 'AWS_DEFAULT_REGION'],
 } as const;
 
-/** Makes no request. Throws a ConfigError. `signal` ends all calls of the store. */
+/**
+ * Creates the client for the object store in `archive.store`, if that is set, without making a
+ * request. Throws a ConfigError for wrong settings. `signal` aborts all calls to the object store.
+ */
 export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore | undefined {
   const location = config['archive.store'];
   if (location === '') return undefined;
@@ -98,7 +111,9 @@ export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore
   return new S3Store(location, { endpoint, region: region || 'us-east-1', signal });
 }
 
-/** The settings of a bucket, completed from Amazon's variables. */
+/**
+ * Returns the S3 endpoint and region from the settings, or else from the AWS environment variables.
+ */
 export const s3Settings = (config: NodeConfig): Pick<NodeConfig, keyof typeof S3_VARIABLES> => ({
   'archive.s3.endpoint': s3Setting(config, 'archive.s3.endpoint'),
   'archive.s3.region': s3Setting(config, 'archive.s3.region'),
@@ -113,9 +128,12 @@ function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
   return String(parsed.value);
 }
 
-/** Writes, reads, lists and deletes an object. Rejects with the first StoreError. */
+/**
+ * Tests the object store by writing, reading, listing and deleting an object. Rejects with the
+ * first StoreError.
+ */
 export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
-  // A node always uses the same key, so it removes the object that a crash has left.
+  // A node always probes with the same key, so it also removes a probe object that a crash left.
   const node = [config['cluster.id'], config['node.id'], hostname(), resolve(config['log.dir'])];
   const content = createHash('sha256').update(node.join()).digest();
   const key = `probes/${content.toString('hex', 0, 8)}`;
@@ -190,14 +208,14 @@ function tlsHosts(config: NodeConfig): string[] {
   const ofClients = CLIENT_PROTOCOLS.flatMap(({ registeredAddresses }) =>
     registeredAddresses(config),
   )
-    // A registered name begins with its protocol, as in `kafka:inside`.
+    // Remove the protocol prefix of the registered listener name, as in `kafka:inside`.
     .map(({ address, listener }) => ({ address, listener: listener.replace(/^\w+:/, '') }));
   return [...config['advertised.grpc'], ...asVoter, ...ofClients]
     .filter(({ listener }) => securityOf(config, listener).hasTls)
     .flatMap(({ address }) => parseHostPort(address)?.host ?? []);
 }
 
-/** Call it when the node has started. */
+/** Starts the HTTP server on `listener.http`, unless that is `none`. The node must have started. */
 export function serveHttp(
   config: NodeConfig,
   ports: Pick<ProcessPorts, 'metrics' | 'listenPorts'>,

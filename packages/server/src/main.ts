@@ -19,7 +19,10 @@ import { createNode } from './node.ts';
 import type { Node, StartOptions } from './node-types.ts';
 import { StartError } from './start-error.ts';
 
-/** `configuration` is EX_CONFIG of sysexits: do not restart without changing something. */
+/**
+ * The exit codes of the process. `configuration` is EX_CONFIG of sysexits: a restart without a
+ * change will not help.
+ */
 const EXIT = { ok: 0, failed: 1, configuration: 78 } as const;
 
 /** The process exits by force if the shutdown takes longer than this. */
@@ -124,7 +127,10 @@ const clientLimitsOf = (config: NodeConfig): ClientLimits => ({
   callsPerConnection: config['max.calls.per.connection'],
 });
 
-/** Returns false if the shutdown fails, as it does on a failing disk. That must not hide its cause. */
+/**
+ * Stops the node, and returns false if the shutdown fails, as it does on a failing disk. That error
+ * is only logged, so that it does not hide why the node was stopped.
+ */
 async function stopNode(node: Node, ports: ProcessPorts): Promise<boolean> {
   try {
     await node.stop();
@@ -159,7 +165,10 @@ function stopSignal(ports: ProcessPorts): Promise<string> {
   });
 }
 
-/** A bug: the data on disk is safe, but the state in memory cannot be trusted. */
+/**
+ * Ends the process after an uncaught error. That is a bug: the data on disk is safe, but the state
+ * in memory cannot be trusted.
+ */
 function crash(error: unknown, ports: ProcessPorts): never {
   ports.logger.error('crashed', { error });
   ports.logger.flush();

@@ -3,25 +3,31 @@ import type { CertificateExpiry, Ports, TokenVerifier } from '@relevo/base/ports
 import type { RegistryGet } from '@relevo/base/registry-get';
 import type { CompressionCodecs } from '@relevo/record/compression';
 
-/** The ports, the cluster secrets, and the codecs for checking and reading batches. */
+/**
+ * What a node gets from outside: the ports (clock, disk, network and so on), the cluster secrets,
+ * and the codecs for checking and reading batches.
+ */
 export interface NodeDeps extends Ports {
   /**
-   * One or two secrets shared by the nodes of the cluster; the first is used for our own proofs.
-   * Empty: the cluster has none.
+   * One or two secrets shared by the nodes of the cluster; this node authenticates itself with the
+   * first. Empty if the cluster has no secret.
    */
   readonly clusterSecrets: readonly Uint8Array[];
-  /** From `sasl.admin.password.file`. */
+  /** The password of the user `admin`, from `sasl.admin.password.file`. */
   readonly adminPassword?: string | undefined;
-  /** Undefined: OAUTHBEARER is not configured. */
+  /** Verifies the tokens of OAUTHBEARER logins. Undefined if that mechanism is not configured. */
   readonly tokens?: TokenVerifier | undefined;
   readonly certificates?: () => readonly CertificateExpiry[];
-  /** Why the TLS files on disk are not the ones in use; undefined: they are. */
+  /** Returns why the changed TLS files on disk were not loaded, or undefined if they are in use. */
   readonly tlsRefusal?: () => string | undefined;
-  /** From `archive.store`. */
+  /** The object store for tiered storage and restore points, from `archive.store`. */
   readonly objectStore?: ObjectStore | undefined;
-  /** From `archive.secret.file`. */
+  /**
+   * Encrypts and decrypts the metadata of restore points, with the secrets in
+   * `archive.secret.file`.
+   */
   readonly archiveCipher?: Cipher | undefined;
-  /** Mirrors read other schema registries with it. */
+  /** The function with which mirrors read the schema registries of other clusters. */
   readonly registryGet?: RegistryGet | undefined;
   readonly codecs: CompressionCodecs;
 }

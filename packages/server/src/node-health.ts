@@ -14,9 +14,11 @@ export class NodeHealth {
   constructor(parts: {
     readonly freshness: MetadataFreshness;
     readonly directory: LogDirectory;
-    /** Undefined: the node is not a broker. */
+    /** The broker's replicas. Undefined if the node is not a broker. */
     readonly partitions: PartitionManager | undefined;
-    /** Undefined: the cluster has no secret. */
+    /**
+     * Authenticates other nodes with the cluster secret. Undefined if the cluster has no secret.
+     */
     readonly members: Members | undefined;
   }) {
     this.#freshness = parts.freshness;
@@ -38,7 +40,8 @@ export class NodeHealth {
     }
     if (excluded === 'disk') return undefined;
     const { space } = this.#directory;
-    // Not unhealthy: reads still work, and a restart would not free any space.
+    // A full disk makes the node unready but not unhealthy: reads still work, and a restart would
+    // not free any space.
     return space.isShort ? `appends are refused: ${space.shortage}` : undefined;
   }
 

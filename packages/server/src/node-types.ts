@@ -20,7 +20,10 @@ import type { StartError } from './start-error.ts';
 
 /** A node of the cluster: a controller, a broker, or both. */
 export interface Node {
-  /** The ports do not follow these by themselves: see `main.ts`. */
+  /**
+   * The node's current settings. The logger and the connection limits do not follow changes by
+   * themselves: `main.ts` passes changes on to them.
+   */
   readonly settings: NodeSettings;
   /**
    * Resolves when the node listens; see `unready` for when it serves. Rejects with a StartError.
@@ -31,11 +34,17 @@ export interface Node {
    * failed.
    */
   stop(): Promise<void>;
-  /** Why it should get no traffic now; undefined: it is ready. With `disk`, a lack of space does not count. */
+  /**
+   * Returns why the node should get no traffic now, or undefined if it is ready. If `excluded` is
+   * `disk`, a lack of disk space is ignored.
+   */
   unready(excluded?: 'disk'): string | undefined;
-  /** Why it should be restarted; undefined: it is healthy. */
+  /** Returns why the node should be restarted, or undefined if it is healthy. */
   unhealthy(): string | undefined;
-  /** Undefined: this node is not a controller, or has not started. */
+  /**
+   * Returns this node's view of the controller quorum. Undefined if the node is not a controller,
+   * or has not started.
+   */
   quorum(): QuorumView | undefined;
   /**
    * Problems that need an operator although the node serves, one line each: TLS files and logs
@@ -44,13 +53,16 @@ export interface Node {
   warnings(): readonly string[];
   /** Rejects with an ApiError unless this caller of `listener.http` may see metrics and warnings. */
   admitMonitor(origin: Origin, authorization: string | undefined): Promise<void>;
-  /** Undefined: it serves no HTTP API. */
+  /**
+   * Returns the function that creates the handler of the HTTP API, or undefined if the node does
+   * not serve that API.
+   */
   httpDoor(): Component['http'];
-  /** Called once, when the node has failed and must be stopped. */
+  /** Adds a listener that is called once, when the node has failed and must be stopped. */
   onFatal(listener: (reason: StartError) => void): void;
 }
 
-/** What the components of a broker have access to. */
+/** The parts of a broker that the extra components of `StartOptions.components` can use. */
 export interface BrokerParts {
   readonly partitions: PartitionIo;
   readonly controller: ControllerAdminClient;
@@ -67,10 +79,12 @@ export interface BrokerParts {
 
 /** Options of a single start, which are not settings. */
 export interface StartOptions {
-  /** Decides what clients may do. Default: the rules in the metadata, as `acl.mode` says. */
+  /**
+   * Decides what clients may do. By default the ACLs in the metadata decide, as `acl.mode` says.
+   */
   readonly authorizer?: Authorizer;
   /**
-   * An operator has decided that this voter continues without the others; see
+   * Makes this voter continue without the other voters, on an operator's decision. See
    * `RaftDriverOptions.forceNewCluster`.
    */
   readonly forceNewCluster?: boolean;
@@ -80,7 +94,10 @@ export interface StartOptions {
   readonly components?: (parts: BrokerParts) => readonly Component[];
   /** Called with each image that the node applies, before its components see it; for tests. */
   readonly onImage?: (image: ClusterImage) => void;
-  /** What another version of Relevo supports; for tests. Default: what this one supports. */
+  /**
+   * The feature levels that the node supports, so that a test can imitate another version of
+   * Relevo. Default: the levels of this version.
+   */
   readonly features?: SupportedFeatures;
   /** Overrides of the built-in defaults; for tests. */
   readonly defaults?: Pick<ClusterDefaults, 'firstElectionsPerEntry'>;

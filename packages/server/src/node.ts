@@ -137,8 +137,8 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     clientServices(config, { ...node, ...cluster, partitions, lifecycle }, options);
   const listeners = new Listeners(config, { ...node, members, components: () => components });
 
-  // Started first to last, stopped last to first. Image changes reach the partitions before any
-  // client sees them.
+  // Components start first to last, and stop last to first. In this order, changes of the cluster
+  // image reach the partitions before any client sees them.
   const components: readonly Component[] = [
     {
       name: 'data directory',

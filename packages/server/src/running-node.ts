@@ -1,4 +1,4 @@
-/** Starts and stops the components that `node.ts` lists, and answers for their health. */
+/** Starts and stops the components that `node.ts` lists, and reports the node's health. */
 import { defined } from '@relevo/base/assert';
 import type { Origin } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
@@ -15,7 +15,7 @@ import type { Node } from './node-types.ts';
 import { startError } from './start-error.ts';
 import type { StartError } from './start-error.ts';
 
-/** A node whose data directory is open. */
+/** The parts of a node, which are built once its data directory is open. */
 export interface Assembled {
   readonly components: readonly Component[];
   readonly health: NodeHealth;

@@ -2,7 +2,10 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import { LogError } from '@relevo/log/files/log-error';
 
-/** `configuration`: a retry without a change cannot help. `decommissioned`: it ends as it was told to. */
+/**
+ * Why a node ends. After `configuration`, a restart without a change cannot help. `decommissioned`
+ * is no failure: the node was told to leave the cluster.
+ */
 type Kind = 'configuration' | 'failed' | 'decommissioned';
 
 /** Why a node cannot start or go on. */

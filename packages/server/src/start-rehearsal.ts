@@ -33,8 +33,9 @@ export interface RehearsalDeps {
 const REHEARSAL_ID: Uuid = uuid('rehearsalrehearsalrehA');
 
 /**
- * The `path` of a finding is the directory of a log, or else a file of the data directory or `root`
- * itself. `isWanted` says which directories of partitions to open.
+ * Simulates a node's start on the data directory `root` without changing it, and returns what it
+ * finds wrong. The `path` of a finding is the directory of a log, a file of the data directory, or
+ * `root` itself. `isWanted` selects the partition directories to open.
  */
 export async function rehearseStart(
   root: string,
@@ -73,7 +74,8 @@ class Rehearsal {
     const nodeId = readMetaProperties(this.#deps.disk, root)?.nodeId ?? brokerId(0);
     const owner = { root, brokerId: nodeId, newDirectoryId: () => REHEARSAL_ID };
     const directory = LogDirectory.open(owner, this.#deps);
-    // What recovery says about a single log, `verifyLog` says in more detail.
+    // From here on, logged warnings do not become findings: `verifyLog` reports the problems of a
+    // single log in more detail than recovery does.
     this.#isReportingLines = false;
     const image = await this.attempt(`${root}/${QUORUM_DIRECTORY}`, () =>
       this.#openQuorum(directory, nodeId),
@@ -93,7 +95,10 @@ class Rehearsal {
     }
   }
 
-  /** Undefined if it fails. */
+  /**
+   * Returns the result of `run`. If it throws a log or disk error, records that as damage at `path`
+   * and returns undefined.
+   */
   async attempt<Result>(path: string, run: () => Promise<Result>): Promise<Result | undefined> {
     try {
       return await run();
@@ -104,7 +109,10 @@ class Rehearsal {
     }
   }
 
-  /** Undefined if the node is not a voter. */
+  /**
+   * Opens the node's Raft log, and returns the cluster image stored in it. Undefined if the node is
+   * not a voter.
+   */
   async #openQuorum(directory: LogDirectory, nodeId: BrokerId): Promise<ClusterImage | undefined> {
     const { root, clusterId, directoryId } = directory;
     const voter = new VoterDirectory(

@@ -1,4 +1,7 @@
-/** The service `ArchiveController`. See packages/archive/README.md. */
+/**
+ * The active controller's RPC service for tiered storage, restore points and restores. See
+ * packages/archive/README.md.
+ */
 import { Catalog } from '@relevo/archive/catalog';
 import type { PointSummary } from '@relevo/archive/catalog';
 import type { PartitionKey } from '@relevo/archive/keys';
@@ -117,7 +120,11 @@ export class ArchiveController implements Component {
     });
   }
 
-  /** Later points would share the damaged objects. A new version of its pointer makes a leader forget its tail too. */
+  /**
+   * Makes the leaders upload these partitions again, because later restore points would otherwise
+   * share their damaged objects. The new version of a partition's archive pointer also makes its
+   * leader forget the uploaded tail (the newest records).
+   */
   async #uploadAgain(partitions: readonly PartitionKey[], generation: string): Promise<void> {
     const image = this.#deps.image();
     const proposals = partitions.map(({ topicId: id, partition }) => {
@@ -131,7 +138,9 @@ export class ArchiveController implements Component {
     await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
   }
 
-  /** The purged topics that had this name, and the points that hold them. */
+  /**
+   * Returns the ids of the purged topics that had this name, and the restore points that hold them.
+   */
   async #purged(name: string): Promise<{ ids: string[]; points: PointSummary[] }> {
     const ids = new Set<string>();
     const points: PointSummary[] = [];
@@ -143,13 +152,16 @@ export class ArchiveController implements Component {
     return { ids: [...ids], points };
   }
 
-  /** Topics that are marked already are erased again, because the first attempt may have failed. */
+  /**
+   * Erases the purged topics of this name from the object store. Topics that are already marked as
+   * erased are erased again, because the first attempt may have failed.
+   */
   async #erase(
     name: string,
     generation: string,
   ): Promise<{ points: PointSummary[]; warnings: string[] }> {
     const { catalog, image } = this.#deps;
-    // A point that is being made may still hold the topic.
+    // Wait for any restore point that is being made, because it may still hold the topic.
     const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
     for (const topicId of ids) await catalog.markErased(generation, topicId);
     const { keepsErased, problem } = await this.#keeper.collect(ids);

@@ -1,4 +1,7 @@
-/** The active controller's regular work in the store: it makes restore points, lets them expire, and collects garbage. */
+/**
+ * The active controller's regular work in the object store: it makes restore points, lets them
+ * expire, and collects garbage.
+ */
 import type { Head } from '@relevo/archive/catalog';
 import { collectGarbage } from '@relevo/archive/collection';
 import type { Collected } from '@relevo/archive/collection';
@@ -20,12 +23,14 @@ import { makePoint } from './make-point.ts';
 
 const TICK_MS = 100;
 const RETRY = { initialMs: 200, maxMs: 30_000 };
-/** A requested point waits this long for leaders that change. */
+/**
+ * How long a restore point that a user has requested is retried, for example while leaders change.
+ */
 const REQUEST_MS = 15_000;
 const REQUEST_RETRY_MS = 250;
 
 interface Task {
-  /** Completes "could not". */
+  /** What the task does, worded to follow "could not" in an error message. */
   readonly what: string;
   readonly isDue: () => boolean;
   readonly run: () => Promise<unknown>;
@@ -34,15 +39,25 @@ interface Task {
 }
 
 export class ArchiveKeeper {
-  /** Points, restores and the beginnings of rounds take turns, because a new round makes the others fail. */
+  /**
+   * The lock for making a restore point, restoring, and beginning a round of garbage collection. A
+   * new round would make a restore point or restore that is in progress fail.
+   */
   readonly turns: Semaphore = new Semaphore(1);
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
   readonly #tasks: readonly Task[];
   readonly #failures: Counter;
-  /** The last point that this node has published. A former controller may have failed before it did. */
+  /**
+   * The id of the last restore point that this node has published in the object store. It starts
+   * empty, because a former controller may have failed between committing a point and publishing
+   * it.
+   */
   #published = '';
-  /** Since when this node has expected points, in wall time. */
+  /**
+   * The wall time since which this node should make regular restore points; undefined while it
+   * should not.
+   */
   #expectedMs: number | undefined;
   #isSwept = true;
   #keptFor: string | undefined;
@@ -112,7 +127,7 @@ export class ArchiveKeeper {
     this.#timer?.cancel();
   }
 
-  /** Gives the cluster its folder in the store, unless it has one. */
+  /** Gives the cluster its folder in the object store, unless it has one. */
   async open(): Promise<ArchiveChange> {
     const { image } = this.#deps;
     return image().archive ?? this.turns.run(async () => image().archive ?? this.#newGeneration());
@@ -167,7 +182,8 @@ export class ArchiveKeeper {
     this.#timer = timers.after(TICK_MS, this.#tick);
     const isOn =
       controller.isActive() && levelOf(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
-    // A cluster that waits for its restore must not put empty points beside the real ones.
+    // A cluster without topics may be waiting to be restored, and must not put empty restore points
+    // beside the real ones.
     const isExpected =
       isOn && this.#intervalMs > 0 && (image().points.size > 0 || hasTopics(image()));
     this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
@@ -201,7 +217,10 @@ export class ArchiveKeeper {
     return this.#deps.settings.current['backup.interval.ms'];
   }
 
-  /** A time in the future is from a wrong clock, and must not stop the work. */
+  /**
+   * Returns how far `wallMs` is from now, in either direction. A time in the future comes from a
+   * wrong clock, and must not hold up the periodic tasks.
+   */
   #ageMs(wallMs: number): number {
     return Math.abs(this.#deps.clock.wallMs() - wallMs);
   }
@@ -254,7 +273,10 @@ export class ArchiveKeeper {
     return record;
   }
 
-  /** Fails unless this node is the active controller, and has the store of its cluster. */
+  /**
+   * Returns the cluster's archive metadata. Rejects unless this node is the active controller, and
+   * its object store is the one that the cluster is registered in.
+   */
   async #checked(): Promise<ArchiveChange> {
     const { controller, catalog, image } = this.#deps;
     await controller.confirmed();
@@ -286,13 +308,17 @@ export class ArchiveKeeper {
     try {
       await catalog.publish(await catalog.headAt(last.head));
     } catch (error) {
-      // A damaged point must not prevent the next one.
+      // A damaged restore point must not prevent the next one from being made.
       if (!isLost(error)) throw error;
     }
     this.#published = last.id;
   }
 
-  /** A point is withdrawn before it leaves the metadata, so each published point has its objects. */
+  /**
+   * Publishes the last restore point, and removes expired ones. A point is withdrawn from the
+   * object store's list before it leaves the metadata, so each published point still has its
+   * objects.
+   */
   async #updateList(): Promise<void> {
     const { catalog, controller } = this.#deps;
     if (this.#unpublished === undefined && this.#expired().length === 0) return;
@@ -308,7 +334,10 @@ export class ArchiveKeeper {
     }
   }
 
-  /** A round that has failed is repeated under its number, or slow uploads could never be committed. */
+  /**
+   * Begins a round of garbage collection. A round that has failed is repeated under the same
+   * number, because slow uploads could never be committed if each retry began a new round.
+   */
   async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
     const { controller, clock, image } = this.#deps;
     const scope = await this.#checked();
@@ -320,8 +349,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Points in this cluster's folder that its metadata lacks. They come from a copy of its disks that runs as a second
-   * cluster, or from before the disks were set back. They are kept until they expire.
+   * Returns the restore points in this cluster's folder that its metadata lacks. They come from a
+   * copy of its disks that runs as a second cluster, or from before the disks were set back. They
+   * are kept until they expire.
    */
   async #strays(generation: string): Promise<Head[]> {
     const { objects, catalog, controller, image, settings } = this.#deps;

@@ -26,7 +26,10 @@ import type { ArchiveDeps } from './archive-deps.ts';
 
 const PREPARE_MS = 30_000;
 const HOLD_MS = 1000;
-/** The first point of a large cluster takes longer. Its ranges stay, so the next attempt goes on from there. */
+/**
+ * How long the brokers may take to upload a restore point. The first point of a large cluster takes
+ * longer, but the uploaded ranges stay, so the next attempt continues from there.
+ */
 const UPLOAD_MS = 600_000;
 
 interface Cut {
@@ -35,7 +38,10 @@ interface Cut {
   readonly uploads: readonly UploadedPoint[];
 }
 
-/** The caller publishes the head. */
+/**
+ * Makes a restore point, and commits it to the metadata. Returns its head (the root of its
+ * objects), which the caller must publish in the object store.
+ */
 export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promise<Head> {
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
@@ -101,14 +107,16 @@ async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
     const timeMs = clock.wallMs();
     await askAll(methods.holdWatermarks, HOLD_MS);
     const image = current();
-    // Each broker has marked what it leads in an image between these two.
+    // Each broker has noted the partitions that it leads in some image between `before` and
+    // `image`, so both must have the same leaders.
     if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
-    // The point would hold records of a topic that it does not name, and an erasure would miss them.
+    // The restore point would hold records of a deleted topic that it does not name, and erasing
+    // the topic would miss them.
     if (image.topicsById.size < before.topicsById.size)
       throw unavailable('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
-    // A broker that misses this ends its hold by itself.
+    // A broker that misses the cancellation releases its high watermarks by itself.
     askAll(methods.cancelPoint, HOLD_MS).catch(() => undefined);
     throw error;
   }

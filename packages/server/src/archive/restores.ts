@@ -64,7 +64,7 @@ export async function restoreCluster(
   const { catalog, random, logger } = deps;
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
-  // The caller may have missed the first answer.
+  // A repeated request succeeds, because the caller may have missed the first answer.
   const isRepeat =
     scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
   if (!isRepeat) checkEmpty(image);
@@ -96,7 +96,8 @@ export async function restoreCluster(
       warnings.push(`topic "${topic.name}" was erased, and does not come back`);
       return [];
     }
-    // This cluster has an audit log of its own, or may begin one at any moment.
+    // The audit topic is restored under another name, because this cluster has its own, or may
+    // create it at any moment.
     const name = topic.name === AUDIT_TOPIC ? `${AUDIT_TOPIC}_${point.generation}` : topic.name;
     return restore.add(topic, { topicId: topic.id, name });
   });
@@ -151,7 +152,10 @@ export async function restoreTopic(
   throw notFound(`topic "${request.topic}" is not in ${where}`);
 }
 
-/** Collects the seeds of the new partitions in one object. */
+/**
+ * A restore that is being prepared. It collects the seeds of the new partitions (what their first
+ * leaders fill their logs with) in one object for the object store.
+ */
 class Restore {
   readonly #deps: ArchiveDeps;
   readonly #scope: ArchiveChange;
@@ -216,7 +220,10 @@ class Restore {
     };
   }
 
-  /** With `source`, for the whole cluster. */
+  /**
+   * Uploads the partitions' seeds, and has the controller create the added topics. With `source`,
+   * the image at the restore point, the metadata of the whole cluster is restored too.
+   */
   async commit(source?: ClusterImage): Promise<void> {
     const { objects, controller, random } = this.#deps;
     const command: RestoreFromPoint = {
@@ -238,7 +245,9 @@ class Restore {
 const usersOf = ({ credentials }: ClusterImage): Set<string> =>
   new Set([...credentials.values()].map(({ user }) => user));
 
-/** Users who have another password here than at the point. */
+/**
+ * Returns the users whose password in this cluster is not the one in `source`, the restore point.
+ */
 const ownUsersOf = (image: ClusterImage, source: ClusterImage): Set<string> =>
   new Set(
     [...image.credentials].flatMap(([key, { user, salt }]) =>
@@ -263,7 +272,10 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
   return warnings;
 }
 
-/** `inherited` has the cluster's settings at the point, if they come back too. */
+/**
+ * Returns warnings if the live brokers span too few racks for `min.insync.racks`. `inherited` has
+ * the cluster-wide settings at the restore point, if those are restored too.
+ */
 function rackWarnings(
   deps: ArchiveDeps,
   topics: Iterable<LiveTopic>,

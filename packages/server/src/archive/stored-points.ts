@@ -20,7 +20,10 @@ export const LATEST = 'latest';
 export const notFound = (what: string): ApiError =>
   new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
 
-/** A point of any cluster. `latest` is among those of the other clusters. */
+/**
+ * Finds a restore point of any cluster by its id. The id `latest` means the newest point that
+ * another cluster has made.
+ */
 export async function findPoint(
   { catalog, image, objects }: ArchiveDeps,
   id: string,
@@ -31,7 +34,7 @@ export async function findPoint(
     throw notFound(`${objects.location} has no restore point "${printable(id.slice(0, 100))}"`);
   }
   const { heads, problems } = await catalog.list();
-  // That one may be the latest.
+  // A restore point that cannot be read may be the latest one.
   if (problems.length > 0) throw unavailable(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
   const last = others.at(-1);
@@ -44,7 +47,7 @@ export async function findPoint(
   throw new ApiError('INVALID_REQUEST', message);
 }
 
-/** The points of this cluster that hold a topic of this name, the latest first. */
+/** Yields this cluster's restore points that hold a topic of this name, the latest first. */
 export async function* pointsWith(
   { catalog, image, objects }: ArchiveDeps,
   name: string,
@@ -60,7 +63,7 @@ export async function* pointsWith(
       const head = await catalog.headAt(point.head);
       return { head, ...(await objects.decode(head.topics, PointTopicsCodec)) };
     });
-  // A damaged point matters only if the caller gets to it.
+  // A failed read of a restore point is thrown only if the caller iterates that far.
   await Promise.allSettled(reads);
   for (const read of reads) {
     const { head, names } = await read;
@@ -89,7 +92,10 @@ export async function imageAt(
   }
 }
 
-/** The producers whose commit was decided, but whose markers may be missing. `states`: the partitions of `__transaction_state`. */
+/**
+ * Returns the ids of the producers whose commit was decided, but whose markers may be missing.
+ * `states` are the backups of the partitions of `__transaction_state`.
+ */
 export async function committingProducers(
   { objects, codecs }: ArchiveDeps,
   states: readonly PartitionBackup[],

@@ -7,7 +7,10 @@ const DAY_MS = 24 * HOUR_MS;
 const SAFE_MAX = Number.MAX_SAFE_INTEGER;
 
 const BUCKET = /^s3:\/\/[a-z\d][\w.-]+(\/+(?!\.\.?(\/|$))[\w.-]+)*\/*$/i;
-/** A mistyped bucket must not become a local directory. A single letter before the colon is a drive. */
+/**
+ * Matches text that looks like a URL, so that a mistyped bucket does not become a local directory.
+ * A single letter before the colon is a Windows drive, and does not match.
+ */
 const LIKE_URL = /^\W?(?!file:\/\/)([a-z][a-z\d+.-]+:|s3\W?\/\/)/i;
 
 export const isBucket = (store: string): boolean => BUCKET.test(store);

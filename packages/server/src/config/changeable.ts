@@ -2,12 +2,16 @@
 import type { NodeConfig } from './node-config.ts';
 
 /**
- * `broker`: can be set for one node or for the cluster. `cluster`: only for the cluster, because the controller decides
- * with it, or because all nodes must agree.
+ * The level at which a dynamic setting can be set. `broker`: for one node or for the cluster.
+ * `cluster`: only for the cluster, because the controller uses the setting, or because all nodes
+ * must agree.
  */
 export type Scope = 'broker' | 'cluster';
 
-/** Code that uses one of these must get it from `NodeSettings`, not from the configuration of the start. */
+/**
+ * The settings that can change without a restart. Code must read them from `NodeSettings`, not from
+ * the configuration that the node started with.
+ */
 export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, Scope>([
   ['log.level', 'broker'],
   ['acl.mode', 'cluster'],
@@ -29,7 +33,8 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['log.retention.bytes', 'broker'],
   ['log.message.timestamp.type', 'broker'],
 
-  // Limits. A group's coordinator moves between brokers, and must not change its rules then.
+  // Limits. Those of groups are cluster-wide, so that they stay the same when a group's coordinator
+  // moves to another broker.
   ['max.connections', 'broker'],
   ['max.calls', 'broker'],
   ['max.calls.per.connection', 'broker'],

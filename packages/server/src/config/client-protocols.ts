@@ -10,7 +10,7 @@ import { mqttFields, mqttMistakes } from './mqtt-config.ts';
 import type { MqttConfig } from './mqtt-config.ts';
 import type { Fields } from './setting-types.ts';
 
-/** The settings of all protocols; join them with `&`. */
+/** The settings of all client protocols besides gRPC. Add those of a new protocol with `&`. */
 export type ProtocolsConfig = KafkaConfig & MqttConfig;
 
 export const protocolFields: Fields<ProtocolsConfig> = { ...kafkaFields, ...mqttFields };
@@ -28,24 +28,32 @@ export const MQTT: ClientProtocol = {
   listenerKey: 'listener.mqtt',
   isOptIn: true,
   mistakes: mqttMistakes,
-  // Any broker serves any client, so none is sent elsewhere.
+  // Any broker serves any MQTT client, so no client needs the address of another broker.
   registeredAddresses: () => [],
 };
 
 export const CLIENT_PROTOCOLS: readonly ClientProtocol[] = [KAFKA, MQTT];
 
 export interface ClientProtocol {
-  /** As shown to users. */
+  /** The protocol's name, as shown to users. */
   readonly name: string;
   /** The setting with the addresses to listen on. It must accept `none`. */
   readonly listenerKey: Extract<keyof ProtocolsConfig, `listener.${string}`>;
-  /** `listener.any` serves it only if its own listener is set. */
+  /**
+   * If true, `listener.any` serves the protocol only if the protocol's own listener setting is set.
+   */
   readonly isOptIn?: boolean;
-  /** Its port in `relevo start`, relative to the gRPC port: up to 8. HTTP has 1. Missing: it is off by default. */
+  /**
+   * The protocol's port in `relevo start`, as an offset of at most 8 from the gRPC port; HTTP has
+   * 1. Without an offset, the protocol is off by default.
+   */
   readonly localPortOffset?: number;
-  /** Contradictions between its settings, one message each. */
+  /** Returns the contradictions between the protocol's settings, one message each. */
   readonly mistakes: (config: ProtocolsConfig) => readonly string[];
-  /** The addresses for clients. Their names need a prefix such as `kafka:`, to be unique. */
+  /**
+   * Returns the addresses that the broker registers for clients of the protocol. Their listener
+   * names need a prefix such as `kafka:`, to be unique.
+   */
   readonly registeredAddresses: (
     config: ProtocolsConfig & GrpcAddresses,
   ) => readonly ListenerAddress[];

@@ -14,12 +14,12 @@ import {
 import { dataDirectory, secretFile, storeLocation, type PathContext } from './paths.ts';
 import { SECURITY_FILES } from './security-config.ts';
 
-/** A `---` that only comments and blank lines follow. */
+/** Matches a YAML document separator (`---`) that only comments and blank lines follow. */
 const EMPTY_LAST_DOCUMENT = /\n--- *(?:\n *(?:#.*)?)*$/;
 
 /**
- * Throws a ConfigError that lists all mistakes. Without a file only the other sources are used. `warn` gets what works,
- * but should be corrected.
+ * Reads a node's configuration from `file`, if given, and the other sources. Throws a ConfigError
+ * that lists all mistakes. `warn` is called for settings that work, but should be corrected.
  */
 export function readConfig(
   file: string | undefined,
@@ -47,7 +47,7 @@ export function readConfig(
 function settingsIn(file: string): unknown {
   let text: string;
   try {
-    // Comments may be in any encoding.
+    // Decode leniently, because comments in the file may be in any encoding.
     text = savedText(readFileSync(file), { lenient: true }).replaceAll(/\r\n?/g, '\n');
   } catch (error) {
     throw new ConfigError(`cannot read the configuration file: ${messageOf(error)}`);
@@ -62,7 +62,8 @@ function settingsIn(file: string): unknown {
     const document = parseDocument(text.replace(EMPTY_LAST_DOCUMENT, ''));
     if (document.errors[0] !== undefined) throw document.errors[0];
     visit(document, {
-      // To YAML 60.000 is 60. The setting must see what was written.
+      // YAML reads 60.000 as 60. Keep such a number as text, so that the setting's parser sees what
+      // was written.
       Scalar(_, node) {
         if (typeof node.value === 'number' && /\.\d{3}$/.test(node.source ?? ''))
           node.value = node.source;
@@ -76,14 +77,17 @@ function settingsIn(file: string): unknown {
   }
 }
 
-/** The parser's messages quote the file, so a file with a password gets only the place. */
+/**
+ * Describes a YAML syntax error. The parser's messages quote the file, so for a file with a
+ * password only the line number is given.
+ */
 function mistakeIn(text: string, error: unknown): string {
   if (!/password["']? *[:=]/.test(text)) return messageOf(error);
   const line = error instanceof YAMLError ? error.linePos?.[0].line : undefined;
   return `${line === undefined ? '' : `see line ${line}; `}a password may need single quotes`;
 }
 
-/** The usual causes, which the parser's messages do not name. */
+/** Returns advice on the usual causes of YAML errors, which the parser's messages do not name. */
 function hintFor(text: string, error: unknown): string {
   if (text.includes('\u00A0'))
     return '\nIt has no-break spaces (U+00A0): replace them with spaces.';

@@ -7,7 +7,10 @@ import type { NodeConfig } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
 import type { NodeSettings } from './node-settings.ts';
 
-/** Defaults that follow the settings of the node, also in `topic`. */
+/**
+ * Returns cluster defaults that are updated in place when the node's settings change, including the
+ * nested object `topic`.
+ */
 export function followDefaults(
   settings: NodeSettings,
   overrides: Partial<ClusterDefaults> = {},
@@ -17,7 +20,8 @@ export function followDefaults(
     ...overrides,
     at,
   });
-  // The controller decides on an image that is ahead of the committed one.
+  // Defaults are also computed for a given image, and cached here, because the controller decides
+  // on an image that is ahead of the committed one.
   const byStored = new WeakMap<object, ClusterDefaults>();
   const at = (image: BrokerSettingsState): ClusterDefaults => {
     const defaults =

@@ -8,7 +8,7 @@ import type { ShareGroupConfig } from './share-group-config.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 
-/** Its default depends on another setting. */
+/** The group setting whose default depends on another setting. */
 type Derived = 'offsets.topic.replication.factor';
 type Fields = {
   readonly [Name in Exclude<keyof GroupConfig, Derived>]: z.ZodType<GroupConfig[Name]>;
@@ -103,7 +103,7 @@ export interface GroupConfig extends ShareGroupConfig {
 
 type Checked = Omit<GroupConfig, Derived>;
 
-/** Settings that contradict each other. */
+/** Returns the contradictions between the group settings, one message each. */
 export function groupMistakes(settings: Checked): string[] {
   const found: string[] = [];
   const graceMs = settings['group.consumer.disconnect.grace.ms'];

@@ -7,7 +7,7 @@ import type { GrpcAddresses } from './listener-addresses.ts';
 import { GIB, KIB, MIB, boolean, integer, list, milliseconds, text } from './setting-types.ts';
 import type { Fields } from './setting-types.ts';
 
-/** The name under which a broker registers the address of its API. */
+/** The listener name under which a broker registers the address of its HTTP API. */
 export const API_LISTENER = 'http:api';
 
 const ORIGIN_ERROR = 'must be origins such as https://relevo.example.com, separated by commas';

@@ -48,7 +48,8 @@ export interface KafkaConfig {
 }
 
 /**
- * Brokers register their Kafka addresses among those of their listeners, under names that no gRPC listener can have.
+ * Returns the name under which a broker registers a Kafka listener. Kafka and gRPC addresses are
+ * registered in one list, so it is a name that no gRPC listener can have.
  */
 export const kafkaListenerName = (listener: string): string => `kafka:${listener}`;
 
@@ -69,13 +70,16 @@ export const usesDialedHost =
     return config['listener.grpc'].some(({ address }) => address === told?.address);
   };
 
-/** The gRPC listener for clients of the same network. */
+/**
+ * Returns the gRPC listener for the same network as `listener`: the one of that name, or else the
+ * first.
+ */
 const sameNetwork = (
   grpc: readonly ListenerAddress[],
   listener: string,
 ): ListenerAddress | undefined => grpc.find((one) => one.listener === listener) ?? grpc[0];
 
-/** What this broker registers. */
+/** Returns the advertised address of each Kafka listener, for the broker's registration. */
 export function registeredKafkaAddresses(
   config: KafkaConfig & GrpcAddresses,
 ): readonly ListenerAddress[] {
@@ -89,7 +93,10 @@ export function registeredKafkaAddresses(
   });
 }
 
-/** A wildcard address is replaced by the host at which clients reach the gRPC listener of that name. */
+/**
+ * Returns the address to advertise for a listener that is bound to `address`. A wildcard host is
+ * replaced by the host at which clients reach the gRPC listener of the same name.
+ */
 export function autoAddress(
   grpc: readonly ListenerAddress[],
   listener: string,

@@ -7,7 +7,10 @@ type Properties = ReadonlyMap<string, string>;
 
 const PROPERTY = /^([\w.-]+)\s*=\s*(.*)$/;
 
-/** Kafka's name, the name here, and the unit that Kafka's name implies. Of two for one setting, the first counts. */
+/**
+ * Kafka's settings that have another name here: Kafka's name, Relevo's name, and the unit that
+ * Kafka's name implies. If a file has two of them for one setting, the first in this list wins.
+ */
 const RENAMED: readonly (readonly [from: string, to: string, unit?: string])[] = [
   ['broker.id', 'node.id'],
   ['log.dirs', 'log.dir'],
@@ -15,7 +18,7 @@ const RENAMED: readonly (readonly [from: string, to: string, unit?: string])[] =
   ['log.retention.hours', 'log.retention.ms', 'h'],
   ['log.roll.hours', 'log.roll.ms', 'h'],
 ];
-/** `addresses` translates these. */
+/** Kafka's listener settings, which are not copied but translated by the function `addresses`. */
 const LISTENER_KEYS = [
   'listeners',
   'advertised.listeners',
@@ -23,7 +26,10 @@ const LISTENER_KEYS = [
   'inter.broker.listener.name',
 ];
 
-/** Undefined: the text is not a properties file. */
+/**
+ * Converts Kafka's server.properties to Relevo's YAML. Returns undefined if the text is not a
+ * properties file.
+ */
 export function kafkaPropertiesAsYaml(text: string): string | undefined {
   const properties = propertiesIn(text);
   if (properties === undefined) return undefined;
@@ -37,7 +43,7 @@ export function kafkaPropertiesAsYaml(text: string): string | undefined {
       unknown.push(`# ${key}: set archive.store instead`);
     } else if (SECRET_SETTINGS.has(key)) unknown.push(`# ${key}: ${HIDDEN}; copy it yourself`);
     else if (CONFIG_KEYS.includes(key)) settings.set(key, value);
-    // Without their values, which may be passwords.
+    // Unknown settings are listed without their values, which may be passwords.
     else unknown.push(`# Relevo has no ${key}`);
   }
   for (const [from, to, unit = ''] of RENAMED) {
@@ -65,7 +71,10 @@ function propertiesIn(text: string): Properties | undefined {
   return new Map(matches.map((match) => [match?.[1] ?? '', match?.[2] ?? '']));
 }
 
-/** The controller's listener becomes the one for gRPC, and the others stay Kafka's. */
+/**
+ * Translates Kafka's listeners to Relevo's settings. The controller's listener becomes the gRPC
+ * listener, and the other listeners keep the Kafka protocol.
+ */
 function addresses(properties: Properties): (readonly [string, string])[] {
   const items = (key: string): string[] => properties.get(key)?.match(/[^,\s]+/g) ?? [];
   const controllers = ['CONTROLLER', ...items('controller.listener.names')];

@@ -4,14 +4,17 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
 import { list } from './setting-types.ts';
 
-/** The name of a listener without a name. */
+/** The name that a listener gets if its setting gives it none. */
 export const DEFAULT_LISTENER = 'default';
 const NAMED = /^(?:([A-Za-z0-9_-]{1,64}):\/\/)?(.+)$/;
 
 const ADDRESSES_ERROR =
   'must be host:port, for example 127.0.0.1:9093, or a list of name://host:port';
 
-/** `host:port`, or several `name://host:port`, separated by commas or as a list. */
+/**
+ * The schema of a listener setting: `host:port`, or several `name://host:port`, separated by commas
+ * or as a list.
+ */
 export const namedAddresses: z.ZodType<ListenerAddress[]> = list(
   z.string().refine((address) => parseHostPort(NAMED.exec(address)?.[2] ?? '') !== undefined, {
     error: ADDRESSES_ERROR,
@@ -24,7 +27,9 @@ export const namedAddresses: z.ZodType<ListenerAddress[]> = list(
   }),
 );
 
-/** Clients cannot connect to it. */
+/**
+ * Whether the host is 0.0.0.0 or [::], which a node can listen on, but clients cannot connect to.
+ */
 export const isWildcard = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
 
 /** The gRPC settings from which other protocols derive their advertised addresses. */

@@ -2,7 +2,10 @@
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { DEFAULT_LISTENER, isWildcard } from './listener-addresses.ts';
 
-/** As given by the user. `NodeConfig` explains them. */
+/**
+ * The settings that concern gRPC listeners, before defaults are derived from other settings.
+ * `NodeConfig` documents each.
+ */
 interface ListenerSettings {
   readonly 'node.id': number;
   readonly 'process.roles': readonly string[];
@@ -18,7 +21,10 @@ export const interBrokerListener = (settings: ListenerSettings): string =>
   settings['listener.grpc'][0]?.listener ??
   DEFAULT_LISTENER;
 
-/** The listeners that other nodes connect to: as a broker, and as a voter. */
+/**
+ * Returns the names of the listeners at which other nodes reach this one, as a broker and as a
+ * voter.
+ */
 export function clusterListeners(settings: ListenerSettings): readonly string[] {
   const inter = interBrokerListener(settings);
   const voter = voterListener(settings);

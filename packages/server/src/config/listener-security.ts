@@ -1,7 +1,8 @@
 /**
- * What protects each listener. As in Kafka, that is its entry in `listener.security.protocol.map`, or else its
- * name. While nothing of security is configured, a name is only a name: a listener that is called
- * `SASL_SSL` starts all the same, so its owner must be told.
+ * Finds the security protocol of each listener. As in Kafka, that is its entry in
+ * `listener.security.protocol.map`, or else its name. While no security setting is configured,
+ * names are ignored: a listener called `SASL_SSL` starts as plaintext, so the operator must be
+ * warned.
  */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
@@ -18,7 +19,7 @@ export interface ListenerSecurity {
   readonly isLoginOptional: boolean;
 }
 
-/** `NodeConfig` explains them. */
+/** The settings that the security of listeners depends on. `NodeConfig` documents each. */
 interface Settings extends SecurityConfig, ProtocolsConfig, GrpcAddresses {
   readonly 'listener.any': string;
   readonly 'cluster.listener.names': readonly string[];
@@ -44,7 +45,10 @@ export function securityOf(config: SecurityConfig, listener: string): ListenerSe
 export const httpListenerName = (config: Settings): string =>
   config['listener.any'] === 'none' ? HTTP_LISTENER : DEFAULT_LISTENER;
 
-/** The listeners of gRPC and of the other protocols for clients, each with its setting. */
+/**
+ * Returns the listeners of gRPC and of the other client protocols. `key` names the setting that
+ * declares each.
+ */
 export const clientListeners = (
   config: Settings,
 ): (ListenerAddress & ListenerSecurity & { readonly key: string })[] =>
@@ -64,7 +68,10 @@ export const insecureListeners = (config: Settings): string[] =>
 export const hasLogins = (config: Settings): boolean =>
   clientListeners(config).some(({ login }) => login !== 'none');
 
-/** The API must not be a way around the logins of other listeners, although `/metrics` on its port may be open. */
+/**
+ * Returns the security of the HTTP API. It needs a login if any client listener does, so that it is
+ * no way around their logins, although `/metrics` on its port may be open.
+ */
 export function apiSecurity(config: Settings): ListenerSecurity {
   const own = securityOf(config, httpListenerName(config));
   if (own.login !== 'none' || !hasLogins(config)) return own;
@@ -82,7 +89,10 @@ export function mechanismsOf(config: SecurityConfig): readonly Mechanism[] {
   return config['sasl.enabled.mechanisms'] ?? [...SCRAM_MECHANISMS, 'PLAIN', ...tokens];
 }
 
-/** Undefined: it needs an entry in the map. */
+/**
+ * Returns the listener's security protocol, such as SASL_SSL. Undefined if the listener needs an
+ * entry in `listener.security.protocol.map`, and has none.
+ */
 function protocolOf(config: SecurityConfig, listener: string): string | undefined {
   const map = config['listener.security.protocol.map'].map((entry) =>
     entry.toUpperCase().split(/ *: */),
@@ -99,7 +109,10 @@ function protocolOf(config: SecurityConfig, listener: string): string | undefine
   return map.find(([mapped]) => mapped === name)?.[1] ?? PROTOCOL.exec(name)?.[0];
 }
 
-/** Combinations that cannot work, or that would protect less than they seem to. One message each. */
+/**
+ * Returns a message for each combination of security settings that cannot work, or that would
+ * protect less than it seems to.
+ */
 export function securityMistakes(config: Settings): string[] {
   const unmapped = new Set(
     clientListeners(config)

@@ -2,7 +2,10 @@
 
 export const ZONES_MAX = 9;
 
-/** Brokers take the zones a, b, c and so on in turn, so that the first three, which vote, are spread. */
+/**
+ * Returns a broker's zone. Brokers get the zones a, b, c and so on in turn, so that the first
+ * three, which are the voters, are spread.
+ */
 const localZoneOf = (id: number, zones: number): string =>
   String.fromCharCode('a'.charCodeAt(0) + ((id - 1) % zones));
 

@@ -8,7 +8,10 @@ import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
 import type { Fields } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
-/** A session stores the packet ids of all its unacknowledged deliveries at once. */
+/**
+ * Limit for the unacknowledged deliveries of an MQTT session, which stores all their packet ids at
+ * once.
+ */
 export const IN_FLIGHT_MAX = 1_000;
 
 export const mqttFields: Fields<MqttConfig> = {
@@ -52,11 +55,17 @@ export interface MqttConfig {
 export interface MqttRule {
   readonly filter: string;
   readonly topic: string;
-  /** The levels of a name that choose its partition, counted from 1. Undefined: all. */
+  /**
+   * The levels of an MQTT topic name that choose its partition, counted from 1. Undefined means all
+   * levels.
+   */
   readonly levels: readonly number[] | undefined;
 }
 
-/** In order, and without a rule for the rest. */
+/**
+ * Parses the rules of `mqtt.topics`, in their order. The default rule for messages that match no
+ * filter is not included.
+ */
 export const mqttRules = (config: Pick<MqttConfig, 'mqtt.topics'>): readonly MqttRule[] =>
   config['mqtt.topics'].map((rule) => {
     const [, filter = rule, topic = '', levels] = /^(.*)=([^=:]*)(?::([^=]*))?$/s.exec(rule) ?? [];

@@ -51,7 +51,10 @@ import { archiveFields } from './archive-config.ts';
 import type { ArchiveConfig } from './archive-config.ts';
 import type { TransactionConfig } from './transaction-config.ts';
 
-/** Lists one mistake per line, each with the key and what to set it to. */
+/**
+ * The configuration cannot be used. The message lists one mistake per line, each with the key and
+ * what to set it to.
+ */
 export class ConfigError extends Error {
   override readonly name = 'ConfigError';
 }
@@ -97,7 +100,7 @@ const servers = list(
 const KAFKA_RACK_SELECTOR = 'org.apache.kafka.common.replica.RackAwareReplicaSelector';
 const METADATA_VERSION_MAX = levelOf(highestLevels(SUPPORTED_FEATURES), METADATA_VERSION);
 
-/** All keys, with their ranges and defaults. */
+/** The schemas of all node settings, with their ranges and defaults. */
 const fields = {
   'cluster.id': text().regex(
     /^[A-Za-z0-9_-]{1,64}$/,
@@ -192,7 +195,10 @@ export interface Voter {
   readonly address: string;
 }
 
-/** The settings under the keys of the file. Durations in ms, sizes in bytes. */
+/**
+ * A node's settings, under their keys in the configuration file. Durations are in ms, sizes in
+ * bytes.
+ */
 export interface NodeConfig
   extends
     GroupConfig,
@@ -438,7 +444,7 @@ type Settings = Omit<NodeConfig, Derived> & {
   readonly [Key in Derived]?: NodeConfig[Key] | undefined;
 };
 
-/** What to set the required keys to. */
+/** The settings without a default, each with the advice to show if it is missing. */
 const REQUIRED: Readonly<Record<string, string>> = {
   'cluster.id': 'the name of the cluster, the same on every node, for example my-cluster',
   'node.id': 'a number that is unique in the cluster, for example 1',
@@ -460,7 +466,7 @@ const OTHER_VARIABLES = new Set([
   'RELEVO_IMAGE',
   'RELEVO_PROFILE',
   'RELEVO_REWRITE',
-  // The login of the command line, which also runs in a broker's container.
+  // The login variables of the command-line tool, which also runs in a broker's container.
   ...[
     'TLS',
     'CA',
@@ -479,7 +485,7 @@ export interface ConfigSources {
   /** The parsed YAML. */
   readonly file?: unknown;
   readonly environment?: Readonly<Record<string, string | undefined>>;
-  /** Keys as in the file. */
+  /** Settings from the command line, with the same keys as in the configuration file. */
   readonly flags?: Readonly<Record<string, string>>;
   /** Names the file in errors. */
   readonly fileName?: string;
@@ -548,7 +554,10 @@ function withDerived(settings: Settings): NodeConfig {
   };
 }
 
-/** The value that `given` stands for, or what it must be instead. */
+/**
+ * Parses the text `given` as a value of the setting `key`. If it is invalid, returns a message that
+ * says what is valid.
+ */
 export function parseSetting(
   key: keyof NodeConfig,
   given: string,
@@ -565,7 +574,10 @@ export function parseSetting(
   };
 }
 
-/** Returns the defaults that follow from `cluster.round.trip.ms`. The caller reports a wrong value. */
+/**
+ * Returns the defaults of the timeouts that grow with `cluster.round.trip.ms`. An invalid round
+ * trip counts as 0 here; the caller reports it.
+ */
 function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<NodeConfig> {
   const roundTripMs = shape['cluster.round.trip.ms'].safeParse(given['cluster.round.trip.ms']).data;
   const extraMs = overDistance({ roundTripMs: roundTripMs ?? 0 }, 0);
@@ -574,14 +586,18 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
   });
   return {
     ...longer('controller.quorum.election.timeout.ms', extraMs),
-    // A broker gives each controller a third of a session to answer.
+    // The session grows three times as much, because a broker gives each controller a third of a
+    // session to answer.
     ...longer('broker.session.timeout.ms', 3 * extraMs),
     ...longer('replica.lag.time.max.ms', 3 * extraMs),
     ...longer('controlled.shutdown.timeout.ms', 3 * extraMs),
   };
 }
 
-/** What `listener.any` sets. A wrong value is reported once, as such. */
+/**
+ * Returns the listener settings that `listener.any` overrides. If its value is invalid it overrides
+ * none, so that the mistake is reported only once.
+ */
 function sharedAddress(
   given: Readonly<Record<string, unknown>>,
 ): Readonly<Record<string, unknown>> {
@@ -593,7 +609,10 @@ function sharedAddress(
   return Object.fromEntries(['listener.grpc', 'listener.http', ...others].map((key) => [key, any]));
 }
 
-/** Unset variables in a compose file or a template end up as empty values. */
+/**
+ * Whether a setting's value is blank. Unset variables in a compose file or a template end up that
+ * way.
+ */
 const isEmpty = (value: unknown): boolean =>
   value === null || (typeof value === 'string' && value.trim() === '');
 
@@ -601,7 +620,10 @@ const SOURCES_HINT =
   '\nSettings come from --config FILE (or the file that RELEVO_CONFIG names), from RELEVO_… variables ' +
   '(RELEVO_CLUSTER_ID for cluster.id) and from --set KEY=VALUE; later ones override earlier ones.';
 
-/** Without duplicates, in the order of the keys. */
+/**
+ * Returns a message for each invalid or missing setting, without duplicates, in the order of the
+ * keys.
+ */
 function wrongValues(
   issues: readonly { readonly path: readonly PropertyKey[]; readonly message: string }[],
   given: Readonly<Record<string, unknown>>,

@@ -15,7 +15,7 @@ import type { NodeConfig } from './node-config.ts';
 type Listener = (config: NodeConfig, before: NodeConfig) => void;
 
 export class NodeSettings {
-  /** What the node was started with. */
+  /** The configuration that the node was started with, without dynamic changes. */
   readonly configured: NodeConfig;
   readonly #logger: Logger;
   readonly #listeners: Listener[] = [];
@@ -29,29 +29,38 @@ export class NodeSettings {
     this.#logger = deps.logger;
   }
 
-  /** The values that count now. A change replaces the object, so do not keep it. */
+  /** The settings in effect now. A change replaces the object, so do not keep it. */
   get current(): NodeConfig {
     return this.#current;
   }
 
-  /** For whom the value that counts was set; undefined: it is the one from the start. */
+  /**
+   * Returns whether the setting's current value was set dynamically for this broker or for the
+   * cluster. Undefined if it is the value that the node started with.
+   */
   sourceOf(name: string): Scope | undefined {
     return this.#stored.get(name)?.[0]?.source;
   }
 
-  /** Calls `listener` after each change, before any component sees the image that has it. It must not throw. */
+  /**
+   * Calls `listener` after each change of the settings, before any component sees the cluster image
+   * with that change. The listener must not throw.
+   */
   onChange(listener: Listener): void {
     this.#listeners.push(listener);
   }
 
-  /** Like `onChange`, for one setting. */
+  /** Calls `listener` with the new value after each change of one setting. See `onChange`. */
   watch<Key extends keyof NodeConfig>(key: Key, listener: (value: NodeConfig[Key]) => void): void {
     this.onChange((config, before) => {
       if (before[key] !== config[key]) listener(config[key]);
     });
   }
 
-  /** Options whose fields always have the current values, for a class that reads them at each use. A copy does not follow. */
+  /**
+   * Returns an options object that is updated in place whenever the settings change, for a class
+   * that reads its options at each use. A copy of the object is not updated.
+   */
   view<Options extends object>(optionsOf: (config: NodeConfig) => Options): Options {
     const options = optionsOf(this.#current);
     this.onChange((config) => Object.assign(options, optionsOf(config)));
@@ -89,9 +98,12 @@ export interface StoredValue {
 
 export interface ResolvedSettings {
   readonly config: NodeConfig;
-  /** The stored values that are in use, and those that they override, the strongest first. By name. */
+  /**
+   * The values in the cluster's metadata, by setting name: first the one in use, then those that it
+   * overrides.
+   */
   readonly stored: ReadonlyMap<string, readonly StoredValue[]>;
-  /** Why a stored value is not used, by name. */
+  /** The reasons why values in the cluster's metadata are ignored, by setting name. */
   readonly ignored: ReadonlyMap<string, string>;
 }
 
@@ -122,7 +134,8 @@ export function settingsAt(
       }
     }
   }
-  // Each pass but the last drops a value. The message of a rule names its settings.
+  // Drop stored values that contradict other settings, until a pass drops none. They are found by
+  // the setting names in the message of each contradiction.
   for (;;) {
     const config: NodeConfig = { ...configured, ...Object.fromEntries(values) };
     const count = values.size;

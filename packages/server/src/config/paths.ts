@@ -49,7 +49,10 @@ export function secretFile(name: string, path: string, context: PathContext): st
   return located(expandedPath(name, path, context.environment), context);
 }
 
-/** A bucket stays as it is, and a directory becomes a plain path. */
+/**
+ * Resolves the value of `archive.store`. A bucket URL stays as it is, and a directory or file URL
+ * becomes a plain path.
+ */
 export function storeLocation(store: string, context: PathContext): string {
   if (store === '' || isBucket(store)) return store;
   if (!/^file:/i.test(store))
@@ -61,7 +64,10 @@ export function storeLocation(store: string, context: PathContext): string {
   }
 }
 
-/** The full path of a store that is a directory. */
+/**
+ * Returns the full path of an object store that is a directory. Throws a ConfigError if it is
+ * inside `log.dir`.
+ */
 export function archiveDirectory(config: NodeConfig): string {
   const { 'archive.store': store, 'log.dir': data } = config;
   if (!join(realPath(store), sep).startsWith(join(realPath(data), sep))) return resolve(store);
@@ -70,7 +76,7 @@ export function archiveDirectory(config: NodeConfig): string {
   );
 }
 
-/** Follows the links in that part of the path which exists. */
+/** Resolves the symbolic links in a path whose last parts may not exist yet. */
 function realPath(path: string): string {
   if (existsSync(path)) return realpathSync(path);
   return dirname(path) === path ? path : join(realPath(dirname(path)), basename(path));
@@ -96,7 +102,10 @@ function expandedPath(name: string, path: string, environment: PathContext['envi
     .replace(/^~/, home);
 }
 
-/** Kafka's log.dirs is a list. A comma is part of a name only if that directory exists. */
+/**
+ * Throws if `log.dir` looks like a list, as Kafka's `log.dirs` is. A comma counts as part of a
+ * directory's name only if that directory exists.
+ */
 function refuseList(path: string, literal: string): void {
   if (!path.includes(',') || existsSync(literal.replace(/(,[^,/\\]*)[^,]*$/, '$1'))) return;
   throw new ConfigError(

@@ -5,12 +5,15 @@
  *     rule    "DEFAULT" | "RULE:" pattern "/" replacement "/" [ "L" | "U" ]
  */
 
-/** Undefined: no rule matches. */
+/** Maps the subject of a certificate to a user name, or to undefined if no rule matches. */
 export type NameOfSubject = (subject: string) => string | undefined;
 
 const RULE = /\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)\/((?:\\.|[^\\/])*)\/([LU]?))\s*(?:,|$)/gy;
 
-/** Undefined: the text is malformed. */
+/**
+ * Parses `ssl.principal.mapping.rules` into a mapping function. Returns undefined if the text is
+ * malformed.
+ */
 export function principalRules(text: string): NameOfSubject | undefined {
   const matches = [...text.matchAll(RULE)];
   if (matches.map(([whole]) => whole).join('') !== text) return undefined;

@@ -25,7 +25,10 @@ const SUITE_ERROR = 'must be names of cipher suites, separated by commas';
 const RANGE_ERROR = 'must be IP addresses or ranges, for example 192.0.2.7,198.51.100.0/24';
 const range = z.union([z.ipv4(), z.ipv6(), z.cidrv4(), z.cidrv6()], { error: RANGE_ERROR });
 
-/** The subjects of certificates have commas. */
+/**
+ * The schema of a list of names. Semicolons separate them, because the subjects of certificates
+ * contain commas.
+ */
 const withSemicolons = z
   .union([z.string(), z.array(z.string())], { error: 'must be names, separated by semicolons' })
   .transform((given) => (Array.isArray(given) ? given.join(';') : given));
@@ -50,7 +53,7 @@ export const securityFields: Fields<SecurityConfig> = {
     VERSION_ERROR,
   ).default([]),
   'ssl.cipher.suites': list(z.string().min(1, SUITE_ERROR), SUITE_ERROR)
-    // OpenSSL and librdkafka separate them by colons.
+    // OpenSSL and librdkafka separate cipher suites by colons, so accept that too.
     .transform((names) => names.flatMap((name) => name.split(':')))
     .default([]),
   'ssl.client.auth': oneOf('none', 'requested', 'required').default('none'),

@@ -13,7 +13,7 @@ const IS_URL = /^(?:tcp|udp|sctp):\/\//;
 export const isServiceLink = (name: string, value: string): boolean =>
   HOST_OR_PORT.test(name) || PART.test(name) || (URL_OF_PORT.test(name) && IS_URL.test(value));
 
-/** The names of these variables, sorted. */
+/** Returns the sorted names of the `RELEVO_` variables that Kubernetes has set for services. */
 export const serviceLinksIn = (
   environment: Readonly<Record<string, string | undefined>>,
 ): readonly string[] =>

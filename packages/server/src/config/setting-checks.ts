@@ -1,4 +1,7 @@
-/** What a change of the settings of running nodes must pass before it is committed. Refusals are ApiErrors. */
+/**
+ * The checks that a change of dynamic broker settings must pass before it is committed. They throw
+ * ApiErrors.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { nearest } from '@relevo/base/nearest';
@@ -15,11 +18,17 @@ import { CONFIG_KEYS, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 import { settingsAt } from './node-settings.ts';
 
-/** Says what is wrong with a value that a file may have, but that would put a running cluster out of service. */
+/**
+ * Checks for a value that a configuration file may have, but that would put a running cluster out
+ * of service. Returns what is wrong, or false.
+ */
 type Rule = (value: number, image: ClusterImage) => string | false;
 type Rules = Readonly<Partial<Record<keyof NodeConfig, Rule>>>;
 
-/** A stored value outlasts a restart. */
+/**
+ * Refuses a limit so low that it would lock all clients out. A restart would not help, because the
+ * value is stored in the metadata.
+ */
 const lockout: Rule = (value) =>
   value < 10 && 'must be at least 10, or no client could change it again';
 const retention: Rule = (value) =>
@@ -37,7 +46,10 @@ const RULES: Rules = {
     `must be at most ${brokers.size}, the number of brokers, or topics could not be created`,
 };
 
-/** Kafka accepts these values, so its protocol does too. */
+/**
+ * Further checks of dynamic settings. They do not apply to changes over the Kafka protocol, because
+ * Kafka accepts these values.
+ */
 const OWN_RULES: Rules = {
   'max.connections': lockout,
   'message.max.bytes': (value) =>
@@ -45,7 +57,9 @@ const OWN_RULES: Rules = {
   'log.retention.bytes': retention,
 };
 
-/** Kafka's largest number. It means "no limit", like the largest one here. */
+/**
+ * Java's Long.MAX_VALUE, which means "no limit" in Kafka's settings, as MAX_SAFE_INTEGER does here.
+ */
 export const KAFKA_NO_LIMIT = '9223372036854775807';
 
 export type SettingsChange = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
@@ -59,7 +73,7 @@ export function checkedChange(
     if (set.has(name)) {
       throw new ApiError('INVALID_REQUEST', `${name} cannot be both set and unset in one request`);
     }
-    // Whatever another version has stored can be removed.
+    // A stored setting can always be removed, even one that only another version knows.
     if (image.brokerSettings.get(brokerId)?.has(name) !== true) changeableKey(name, brokerId);
   }
   const values = [...set].map(
@@ -68,20 +82,27 @@ export function checkedChange(
   return { brokerId, set: new Map(values), unset };
 }
 
-/** What a change must also pass if it does not come through Kafka's protocol. */
+/**
+ * Applies the stricter checks for a change of settings that does not come through the Kafka
+ * protocol.
+ */
 export function checkOwnRules(set: SettingsChange['set'], image: ClusterImage): void {
   for (const [name, given] of set) {
     if (isChangeable(name)) storedValue(name, given, image, OWN_RULES);
   }
 }
 
-/** Checks the rules across settings for every node, with the file of the node that checks. */
+/**
+ * Throws if a change makes the settings of any node contradict each other. Every node is assumed to
+ * have `configured`, the configuration of this node.
+ */
 export function checkTogether(
   configured: NodeConfig,
   before: BrokerSettingsState,
   after: BrokerSettingsState,
 ): void {
-  // Unlike other rules, these never make a node ignore a stored value: it would then check no rights.
+  // Security settings are checked separately. A node never ignores a stored value because of these
+  // checks, since it would then enforce no ACLs.
   const [was, is] = [before, after].map(
     (state) => securityMistakes(settingsAt(configured, state, ALL_BROKERS).config)[0],
   );

@@ -19,13 +19,19 @@ import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
 import { BROKER_SETTING_MEANINGS } from './setting-meanings.ts';
 
 export interface SourcedValue {
-  /** `file`: the node was started with a value that is not the default. */
+  /**
+   * Where the value comes from. `file` means that the node was started with a value other than the
+   * default.
+   */
   readonly source: Scope | 'file' | 'default';
-  /** Empty: not set. */
+  /** The value as text; empty if the setting is not set. */
   readonly value: string;
 }
 
-/** See `BrokerSettingEntry` in admin.proto. */
+/**
+ * A broker setting as it is described to clients. `BrokerSettingEntry` in admin.proto documents the
+ * fields.
+ */
 export interface DescribedBrokerSetting extends SourcedValue {
   readonly name: string;
   readonly scope: Scope | 'restart';
@@ -35,7 +41,10 @@ export interface DescribedBrokerSetting extends SourcedValue {
   readonly note: string;
 }
 
-/** These have no defaults. With any values for them, the others get theirs. */
+/**
+ * Placeholders for the settings without a default. A configuration with only these yields the
+ * defaults of all other settings.
+ */
 const REQUIRED = {
   'cluster.id': 'any',
   'node.id': 0,
@@ -43,7 +52,10 @@ const REQUIRED = {
   'controller.quorum.voters': '0@any:1',
 };
 
-/** Sorted by name. `id`: that of the node with this configuration, or `ALL_BROKERS`. */
+/**
+ * Describes all settings, sorted by name. `id` is the node that was started with `configured`, or
+ * `ALL_BROKERS` for the cluster-wide values.
+ */
 export function describeSettings(
   configured: NodeConfig,
   image: BrokerSettingsState & BalancerState & ClusterState,
@@ -96,7 +108,7 @@ const textsOf = (config: NodeConfig): ReadonlyMap<string, string> =>
 type Item = string | ListenerAddress | Voter;
 type Value = number | boolean | Item | readonly Item[] | undefined;
 
-/** As it is written in a configuration file. */
+/** Formats a setting's value as it is written in a configuration file. */
 export function textOf(value: Value): string {
   if (value === undefined) return '';
   if (typeof value !== 'object') return String(value);

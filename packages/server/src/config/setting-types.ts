@@ -26,7 +26,10 @@ const wordOf = (given: unknown): unknown =>
 
 export const text = (): z.ZodString => z.string({ error: 'must be text: put it in quotes' });
 
-/** One text with commas between the items, or a list. All mistakes get the same `error`. */
+/**
+ * The schema of a list setting: a YAML list, or one text with commas between the items. `error` is
+ * the message for an empty list or a value of another type.
+ */
 export const list = <Item>(item: z.ZodType<Item, string>, error: string): z.ZodType<Item[]> =>
   z
     .union([z.string(), z.array(z.string())], { error })
@@ -64,7 +67,10 @@ export function withUnits<Shape extends Readonly<Record<string, z.ZodType>>>(fie
   return Object.fromEntries(entries) as Shape;
 }
 
-/** Parses text before `schema` checks it. `error` is for text that only begins like a number. */
+/**
+ * Wraps `schema` so that text is first parsed into a number. `error` is reported for text that
+ * begins with a digit but cannot be parsed.
+ */
 const numeric = <Value>(
   parse: (given: string) => number | undefined,
   schema: z.ZodType<Value>,

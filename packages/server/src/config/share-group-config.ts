@@ -49,7 +49,7 @@ export interface ShareGroupConfig {
   readonly 'group.share.max.share.sessions': number;
 }
 
-/** The `defaults` of `shareSettingsOf`. */
+/** Returns the settings of a share group that overrides none, to be passed to `shareSettingsOf`. */
 export const shareDefaultsOf = (config: ShareGroupConfig): ShareSettings => ({
   ...SHARE_DEFAULTS,
   recordLockDurationMs: config['group.share.record.lock.duration.ms'],

@@ -5,7 +5,7 @@ import { GIB, KIB, MIB, integer } from './setting-types.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 
-/** Its default depends on another setting. */
+/** The transaction setting whose default depends on another setting. */
 type Derived = 'transaction.state.log.replication.factor';
 type Fields = Readonly<Record<Exclude<keyof TransactionConfig, Derived>, z.ZodType<number>>> &
   Readonly<Record<Derived, z.ZodType<number | undefined>>>;

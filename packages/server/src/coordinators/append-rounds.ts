@@ -1,12 +1,15 @@
 /**
- * When the coordinators of a broker append what they have decided. Each append costs a sync on every replica, and messages
- * between the brokers. So under load they append together, once per round, and the decisions of a round share that. A round
- * ends when its appends are committed, or after `roundMs`: a single caller never waits, and one slow partition delays the others
- * only a little.
+ * Schedules when the coordinators of a broker append their records. Each append costs a sync on
+ * every replica, and messages between the brokers. So under load the coordinators append together,
+ * once per round, and share that cost. A round ends when its appends are committed, or after
+ * `roundMs`: a single caller never waits, and one slow partition delays the others only a little.
  */
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 
-/** Calls `done` once, when nothing that it has appended is on its way any more. */
+/**
+ * Appends a coordinator's pending records, and calls `done` once, when none of them is in flight
+ * any more.
+ */
 type Append = (done: () => void) => void;
 
 export class AppendRounds {

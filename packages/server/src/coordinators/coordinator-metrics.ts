@@ -1,9 +1,9 @@
 import type { Counter, Gauge, Histogram, Metrics } from '@relevo/base/ports';
 
-/** From 1 ms to 100 s. */
+/** Histogram buckets for the time that a coordinator takes to load, in seconds. */
 const LOAD_BUCKETS: readonly number[] = [0.001, 0.01, 0.1, 0.3, 1, 3, 5, 10, 30, 100];
 
-/** The coordinators of this broker, together for each internal topic. */
+/** The metrics of this broker's coordinators, summed over the partitions of one internal topic. */
 export class CoordinatorMetrics {
   readonly #loadSeconds: Histogram;
   readonly #loadedRecords: Counter;

@@ -1,6 +1,7 @@
 /**
- * The coordinators of one internal topic: those on this broker, and the way to the others. A key, such as the id of a group,
- * belongs to a partition by its hash, as in Kafka. The leader of that partition coordinates it.
+ * Runs this broker's coordinators for one internal topic, and routes calls to those on other
+ * brokers. A key, such as the id of a group, belongs to a partition by its hash, as in Kafka. The
+ * leader of that partition coordinates it.
  */
 import { ApiError } from '@relevo/base/errors';
 import { groupPartition } from '@relevo/base/groups-topic';
@@ -19,7 +20,7 @@ import { changedTopics } from './image-catalog.ts';
 import { ShardHost } from './shard-host.ts';
 import type { ShardHostDeps, ShardHostOptions } from './shard-host.ts';
 
-/** About the memory that a waiting call needs. */
+/** The estimated memory of one call that waits for a coordinator's answer. */
 const CALL_BYTES = 1024;
 
 export interface CoordinatorsDeps extends ShardHostDeps {
@@ -34,38 +35,52 @@ export interface CoordinatorsOptions<Calls extends CallTable<Calls>, Notice> ext
 > {
   readonly call: ShardCall<Calls>;
   readonly brokerId: BrokerId;
-  /** The topic is created from this `metadata.version` on, with the following three settings. */
+  /**
+   * The lowest `metadata.version` at which the internal topic can be created. It is created with
+   * `partitions`, `replicationFactor` and `segmentBytes`.
+   */
   readonly level: number;
   readonly partitions: number;
   readonly replicationFactor: number;
   readonly segmentBytes: number;
-  /** Further settings of the topic. Default: none. */
+  /** Further settings that the internal topic is created with. Default: none. */
   readonly topicConfig?: Readonly<Record<string, string>>;
-  /** For messages, for example `groups`, `group` and `offsets.topic.replication.factor`. */
+  /**
+   * Names to use in error messages, for example the feature `groups`, the key `group` and the
+   * setting `offsets.topic.replication.factor`.
+   */
   readonly names: {
     readonly feature: string;
     readonly key: string;
     readonly replicationSetting: string;
   };
-  /** About the memory that a large request needs. Default: none is large. */
+  /**
+   * Estimates the bytes of memory that a request needs on top of the fixed cost of a call. Default:
+   * 0.
+   */
   readonly sizeOf?: (request: RequestOf<Calls>) => number;
 }
 
-/** The broker that coordinates a key, as far as this one knows. */
+/** The broker that coordinates a key, such as a group id, according to this broker's metadata. */
 export interface LocatedCoordinator {
   readonly brokerId: BrokerId;
-  /** A partition of the internal topic. */
+  /** The partition of the internal topic that stores the key's state. */
   readonly partition: number;
 }
 
 export interface LocalCallOptions {
-  /** Called at once with a function for when nobody waits for the answer any more. */
+  /**
+   * Called as soon as the call has started. The caller can use `forget` to say that it no longer
+   * waits for the answer.
+   */
   readonly onStart?: (forget: () => void) => void;
 }
 
 /**
- * All calls reject with an ApiError. Retriable codes: COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS,
- * NOT_COORDINATOR, THROTTLED and DISK_FULL. After the first and the third, the change may still have been made.
+ * Runs and calls the coordinators of one internal topic. A call that fails rejects with an
+ * ApiError. The retriable codes are COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS,
+ * NOT_COORDINATOR, THROTTLED and DISK_FULL. After COORDINATOR_NOT_AVAILABLE or NOT_COORDINATOR, the
+ * change may still have been made.
  */
 export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   readonly #deps: CoordinatorsDeps;
@@ -96,7 +111,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     this.#host.stop();
   }
 
-  /** Undefined: nobody has needed it yet. */
+  /** The internal topic with the coordinators' state. Undefined until its first use creates it. */
   get topic(): LiveTopic | undefined {
     return this.#deps.internalTopics.find(this.#options.call.name);
   }
@@ -107,14 +122,14 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     return topic && groupPartition(key, topic.partitions.length);
   }
 
-  /** The partitions that this broker coordinates. */
+  /** Returns the partitions of the internal topic that this broker leads, and so coordinates. */
   partitionsHere(): readonly number[] {
     return (this.topic?.partitions ?? []).flatMap(({ leader }, partition) =>
       leader === this.#options.brokerId ? [partition] : [],
     );
   }
 
-  /** Creates the topic on first use. */
+  /** Finds the coordinator of `key`. Creates the internal topic on first use. */
   async locate(key: string): Promise<LocatedCoordinator> {
     const topic = this.topic ?? (await this.#create());
     const partition = groupPartition(key, topic.partitions.length);
@@ -127,7 +142,10 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
   }
 
-  /** Calls the coordinator of `key` on whichever broker. See `BrokerCall` for what can be sent. */
+  /**
+   * Calls the coordinator of `key`, on this or another broker. See `peers/broker-calls.ts` for the
+   * values that can be sent.
+   */
   async call<Kind extends keyof Calls>(
     key: string,
     kind: Kind,
@@ -153,7 +171,10 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     });
   }
 
-  /** Rejects with NOT_COORDINATOR if another broker coordinates `key`. */
+  /**
+   * Calls the coordinator of `key` on this broker. Rejects with NOT_COORDINATOR if another broker
+   * coordinates `key`.
+   */
   callHere<Kind extends keyof Calls>(
     key: string,
     kind: Kind,
@@ -166,7 +187,10 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     return Promise.reject(new ApiError('NOT_COORDINATOR', message));
   }
 
-  /** Rejects with NOT_COORDINATOR if another broker leads `partition`. */
+  /**
+   * Calls this broker's coordinator for a partition of the internal topic. Rejects with
+   * NOT_COORDINATOR if another broker leads the partition.
+   */
   callShard<Kind extends keyof Calls>(
     partition: number,
     kind: Kind,
@@ -184,7 +208,10 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     });
   }
 
-  /** Waits for enough brokers: the replication factor cannot be raised later (KIP-115). */
+  /**
+   * Creates the internal topic. Rejects until enough brokers are up, rather than create it with a
+   * lower replication factor than configured (KIP-115).
+   */
   async #create(): Promise<LiveTopic> {
     const { image, internalTopics } = this.#deps;
     const { name } = this.#options.call;

@@ -6,7 +6,7 @@ import type { BatchOptions } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { encodeControlBatch } from '@relevo/record/control-batch';
 
-/** The most that a record needs besides its key and value, without headers. */
+/** The most bytes that a record without headers needs besides its key and value. */
 const HEADERLESS_OVERHEAD_MAX = 32;
 
 export interface BuiltBatch {
@@ -16,13 +16,13 @@ export interface BuiltBatch {
 }
 
 /**
- * Collects the records of decisions into record batches. A decision is never split, so that a crash
- * keeps all of it or nothing.
+ * Collects the records of a coordinator's decisions into record batches. A decision (the result of
+ * one call or timeout) is never split, so that a crash keeps all of it or nothing.
  */
 export class DecisionBatches {
   readonly #clock: Clock;
   readonly #crc32c: Crc32c;
-  /** Oldest first. */
+  /** The finished batches that have not been taken yet, oldest first. */
   readonly #full: BuiltBatch[] = [];
   readonly #builder = new BatchBuilder(1024);
 
@@ -35,7 +35,10 @@ export class DecisionBatches {
     return this.#full.length === 0 && this.#builder.count === 0;
   }
 
-  /** False: the records do not fit into one batch, and nothing was added. */
+  /**
+   * Adds the records of one decision, all to the same batch. Returns false, and adds nothing, if
+   * they do not fit into a batch of `bytesMax`.
+   */
   add(records: readonly CoordinatorRecord[], bytesMax: number, producer?: ShardProducer): boolean {
     const builder = this.#builder;
     let most = 0;

@@ -18,19 +18,22 @@ export interface ListedGroups {
 }
 
 /**
- * All calls reject with an ApiError. Retriable codes of coordinators: COORDINATOR_NOT_AVAILABLE,
- * COORDINATOR_LOAD_IN_PROGRESS and NOT_COORDINATOR.
+ * Access to the group coordinators. A call that fails rejects with an ApiError. The coordinators'
+ * retriable codes are COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS and NOT_COORDINATOR.
  */
 export interface GroupHost {
-  /** Creates the topic with the state of all groups on first use. */
+  /** Finds the group's coordinator. Creates `__consumer_offsets` on first use. */
   locate(group: string): Promise<LocatedCoordinator>;
-  /** Rejects with NOT_COORDINATOR if another broker coordinates the group. */
+  /**
+   * Calls the group's coordinator on this broker. Rejects with NOT_COORDINATOR if another broker
+   * coordinates the group.
+   */
   callHere<Kind extends CallOfGroup>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]>;
-  /** Like `callHere`, on whichever broker coordinates the group. */
+  /** Calls the group's coordinator, on this or another broker. */
   call<Kind extends PassedOnCall>(
     kind: Kind,
     request: GroupCalls[Kind][0],

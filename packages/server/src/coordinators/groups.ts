@@ -35,10 +35,12 @@ import type { CallOfGroup, GroupHost, ListedGroups } from './group-host.ts';
 import { MarkerGuards } from './marker-guards.ts';
 import type { MarkerGuard } from './marker-guards.ts';
 
-/** About the memory that an offset in a waiting call needs. */
+/** The estimated memory of each offset in a commit that waits for the coordinator's answer. */
 const OFFSET_BYTES = 200;
 const APPEND_ROUND_MS = 10;
-/** One broker that hangs must not hold up the list of all groups. */
+/**
+ * How long each broker may take to list its groups. One that hangs must not hold up the whole list.
+ */
 const LIST_DEADLINE_MS = 3_000;
 
 export interface GroupsDeps extends ShareLevelDeps, CoordinatorsDeps {
@@ -57,7 +59,10 @@ export interface GroupsOptions {
 
 export interface GroupEvents {
   notify(notice: GroupNotice): void;
-  /** This broker no longer coordinates the groups of this partition. */
+  /**
+   * Called when this broker stops coordinating the groups of this partition of
+   * `__consumer_offsets`.
+   */
   lost(partition: number): void;
 }
 
@@ -107,7 +112,10 @@ export class Groups implements GroupHost {
     );
   }
 
-  /** For the doors that members are connected to. */
+  /**
+   * Subscribes to the notices of this broker's group coordinators, and to the loss of their
+   * partitions. For the code that holds the connections of group members.
+   */
   watch(watcher: GroupEvents): void {
     this.#watchers.add(watcher);
   }
@@ -140,7 +148,7 @@ export class Groups implements GroupHost {
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
     if (isShareCall(kind)) checkShareLevel(this.#deps);
-    // `GroupCalls` pairs each kind with its request.
+    // The cast is safe, because `GroupCalls` pairs each kind with its request.
     const call = { kind, request } as GroupRequest;
     if (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) {
       await this.#deps.freshness.untilCurrent().catch((error: unknown) => {
@@ -159,7 +167,10 @@ export class Groups implements GroupHost {
     }
   }
 
-  /** A consumer may know of a restored topic before this broker does. It must not be told that it has no offsets. */
+  /**
+   * Whether an offset fetch may concern a deleted topic whose restore this broker has not seen yet.
+   * A consumer may know of the restore first, and must not be told that it has no offsets.
+   */
   #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
     const { features, hiddenTopics, topicsByName } = this.#deps.image();
     if (levelOf(features, METADATA_VERSION) < UNDO_LEVEL) return false;
@@ -175,7 +186,10 @@ export class Groups implements GroupHost {
     return this.#callAt(brokerId, { kind, request }, options.deadlineMs);
   }
 
-  /** For a commit in a transaction. Throws NOT_COORDINATOR if another broker coordinates the group. */
+  /**
+   * Opens a guard for an offset commit in a transaction: it tells whether the transaction may have
+   * ended meanwhile. Throws NOT_COORDINATOR if another broker coordinates the group.
+   */
   guard(group: string, producer: ShardProducer): MarkerGuard {
     checkGroupId(group);
     const topicId = this.#coordinators.topic?.id ?? '';
@@ -191,7 +205,10 @@ export class Groups implements GroupHost {
     return this.#coordinators.callShard(partition, 'writeMarker', marker);
   }
 
-  /** For members whose groups are in this partition of `__consumer_offsets`. */
+  /**
+   * Renews the sessions of several members, whose groups are all in this partition of
+   * `__consumer_offsets`.
+   */
   renewMembers(partition: number, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
     return this.#coordinators.callShard(partition, 'renewMembers', members);
   }
@@ -208,7 +225,10 @@ export class Groups implements GroupHost {
     return (await Promise.all(lists)).flat();
   }
 
-  /** From the coordinators here that answer. */
+  /**
+   * Returns the lowest offsets that groups have committed in the partitions of `topics`, from each
+   * coordinator on this broker that answers.
+   */
   lowestOffsets(topics: ReadonlySet<string>): Promise<readonly CoordinatorOffsets[]> {
     return offsetsOfCoordinators(this.#coordinators.topic, this.#deps.partitions, (partition) =>
       this.#coordinators.callShard(partition, 'lowestOffsets', { topics }),

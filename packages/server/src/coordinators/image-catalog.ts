@@ -5,10 +5,10 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import { labelOf } from '@relevo/controller/topic-image';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 
-/** The topics that groups can read: those of clients, in the current cluster image. */
+/** The topics that groups can read: all in the current cluster image, except internal ones. */
 export class ImageCatalog implements TopicCatalog {
   readonly #image: () => ClusterImage;
-  /** Commits look up a topic for each offset. */
+  /** Caches the catalog's entries, because a commit looks up the topic of each offset. */
   readonly #known = new WeakMap<StoredTopic, CatalogTopic>();
 
   constructor(image: () => ClusterImage) {
@@ -20,7 +20,7 @@ export class ImageCatalog implements TopicCatalog {
   }
 
   byId(topicId: string): CatalogTopic | undefined {
-    // An invalid id is just not found.
+    // The cast is safe: an invalid id is just not found.
     return this.#of(this.#image().topicsById.get(topicId as Uuid));
   }
 
@@ -58,7 +58,10 @@ export class ImageCatalog implements TopicCatalog {
   }
 }
 
-/** The topics of clients that were created, deleted or have got more partitions. */
+/**
+ * Returns the names of the topics that were created or deleted, or got more partitions. Internal
+ * topics are left out.
+ */
 export function changedTopics(delta: MetadataDelta): ReadonlySet<string> {
   const names = new Set<string>();
   const note = (topic: StoredTopic): void => {

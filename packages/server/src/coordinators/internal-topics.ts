@@ -13,11 +13,13 @@ export interface InternalTopicsDeps {
 }
 
 export interface InternalTopic {
-  /** A reserved name: see `controller/src/topic-commands.ts`. */
+  /** The topic's name, which must be a reserved one: see `controller/src/topic-commands.ts`. */
   readonly name: string;
-  /** Fixed for ever, because the service chooses partitions by hash. */
+  /**
+   * The number of partitions. It can never change, because keys are assigned to partitions by hash.
+   */
   readonly partitions: number;
-  /** -1: the cluster's default. */
+  /** The number of replicas, or -1 for the cluster's default. */
   readonly replicationFactor: number;
   readonly config: ReadonlyMap<string, string>;
 }
@@ -29,7 +31,10 @@ export class InternalTopics {
     this.#deps = deps;
   }
 
-  /** Undefined: it does not exist yet, as far as this broker knows. */
+  /**
+   * Returns the internal topic of this name, or undefined if this broker's metadata does not have
+   * it yet.
+   */
   find(name: string): LiveTopic | undefined {
     const topic = this.#deps.image().topicsByName.get(name);
     return topic?.internal === true ? topic : undefined;

@@ -1,12 +1,14 @@
 import type { Clock, Timers } from '@relevo/base/ports';
 
 /**
- * Computing time for loading per event-loop turn. Other work takes 10 ms or more per turn after a
- * failover, so shorter slices would keep the groups waiting several times as long.
+ * How long coordinators may spend on loading their state in each event-loop turn. Other work takes
+ * 10 ms or more per turn after a failover, so shorter slices would keep the groups waiting several
+ * times as long.
  */
 const SLICE_MS = 20;
-/** Records between two looks at the clock, and in a slice. */
+/** How many records are loaded between two readings of the clock. */
 const RECORDS_PER_LOOK = 50;
+/** A time slice ends after this many records, even if it has time left. */
 const RECORDS_PER_SLICE = 10_000;
 
 /**
@@ -24,7 +26,7 @@ export class LoadSlices {
     this.#timers = timers;
   }
 
-  /** Resolves when it is the caller's turn. */
+  /** Resolves with a time slice when it is the caller's turn to load records. */
   next(): Promise<LoadSlice> {
     return new Promise((resolve) => {
       this.#waiting.push(() => resolve(new LoadSlice(this.#clock)));
@@ -53,7 +55,7 @@ export class LoadSlice {
     this.#endMs = clock.monotonicMs() + SLICE_MS;
   }
 
-  /** Counts a record. True: the slice is used up. */
+  /** Counts one loaded record, and returns whether the time slice is used up. */
   isOver(): boolean {
     this.#records += 1;
     if (this.#records % RECORDS_PER_LOOK > 0) return false;

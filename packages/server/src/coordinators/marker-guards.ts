@@ -1,4 +1,7 @@
-/** Tells writers whether their transaction may have ended in a shard while they asked its coordinator (KIP-890). */
+/**
+ * Tells a writer of transactional offsets whether the transaction may have ended in the partition
+ * while the writer was checking it with the transaction coordinator (KIP-890).
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { ShardProducer } from '@relevo/coordination/shard';
 import { endsEpoch } from '@relevo/coordination/shard-producers';
@@ -10,9 +13,12 @@ import type {
 
 export interface MarkerGuard {
   readonly at: PartitionAddress;
-  /** False: a marker has arrived, or could have arrived at another leader. */
+  /**
+   * Whether the write may still go ahead. False if a marker has ended the transaction since the
+   * guard was opened, or could have done so at another leader.
+   */
   isValid(): boolean;
-  /** Later markers are not noticed. Must be called. */
+  /** Stops watching for transaction markers. Must be called for every guard. */
   release(): void;
 }
 
@@ -20,14 +26,17 @@ type Watcher = (marker: TransactionMarker) => void;
 
 export class MarkerGuards {
   readonly #partitions: Pick<PartitionIo, 'led'>;
-  /** By producer id. */
+  /** The callbacks of the open guards, by producer id. */
   readonly #watchers = new Map<number, Set<Watcher>>();
 
   constructor(partitions: Pick<PartitionIo, 'led'>) {
     this.#partitions = partitions;
   }
 
-  /** Throws NOT_COORDINATOR if this broker does not lead the partition. */
+  /**
+   * Starts watching for a marker that ends the producer's transaction. Throws NOT_COORDINATOR if
+   * this broker does not lead the partition.
+   */
   open(at: PartitionAddress, { producerId, producerEpoch }: ShardProducer): MarkerGuard {
     const leaderEpoch = this.#partitions.led(at)?.leaderEpoch;
     if (leaderEpoch === undefined) {

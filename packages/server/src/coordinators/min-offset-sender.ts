@@ -24,15 +24,23 @@ import {
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
 
-/** Well below the time after which a leader forgets a report. */
+/**
+ * The interval between reports of minimum committed offsets. It is well below the time after which
+ * a leader forgets a report.
+ */
 export const REPORT_INTERVAL_MS = 5_000;
-/** Delay of a report about groups that are further behind than the leaders know. */
+/**
+ * The shorter delay of the next report after a group commits an offset below the reported minimum.
+ */
 const HURRY_MS = 50;
 const ANSWER_MS = 2_000;
 
-/** What one coordinator on this broker knows. */
+/** The minimum committed offsets among the groups of one coordinator on this broker. */
 export interface CoordinatorOffsets {
-  /** The partition of the coordinators' topic, with the leader epoch under which it was loaded. */
+  /**
+   * The coordinator's partition of its internal topic. `leaderEpoch` is the epoch in which it was
+   * loaded.
+   */
   readonly partition: number;
   readonly leaderEpoch: LeaderEpoch;
   readonly lowest: readonly LowestOffset[];
@@ -40,7 +48,10 @@ export interface CoordinatorOffsets {
 
 type GroupOffset = Omit<LowestOffset, 'group'>;
 
-/** Asks the coordinators of `topic` on this broker. Those that refuse are left out. */
+/**
+ * Asks this broker's coordinators of the internal topic `topic` for their minimum committed
+ * offsets. Coordinators that refuse are left out.
+ */
 export async function offsetsOfCoordinators(
   topic: LiveTopic | undefined,
   io: Pick<PartitionIo, 'led'>,
@@ -61,7 +72,10 @@ export async function offsetsOfCoordinators(
 }
 
 export interface MinOffsetSenderDeps {
-  /** It reports for the share coordinators. Default: for the coordinators of consumer groups. */
+  /**
+   * Whether the sender reports for the share coordinators. By default it reports for the
+   * coordinators of consumer groups.
+   */
   readonly isOfShareGroups?: boolean;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -72,7 +86,10 @@ export interface MinOffsetSenderDeps {
   readonly localId: BrokerId;
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly topicDefaults: TopicSettings;
-  /** Without coordinators that are still loading, or do not answer. */
+  /**
+   * Returns the minimum committed offsets in `topics` from each coordinator on this broker, except
+   * those that are still loading or do not answer.
+   */
   readonly lowestOffsets: (topics: ReadonlySet<string>) => Promise<readonly CoordinatorOffsets[]>;
 }
 
@@ -80,10 +97,10 @@ export class MinOffsetSender {
   readonly #deps: MinOffsetSenderDeps;
   readonly #protects = new WeakMap<LiveTopic, boolean>();
   #sequence = 0;
-  /** As of the last report. */
+  /** The minimum committed offsets that were last reported to the leaders. */
   #told: Lowest = new Map();
   #timer: TimerHandle | undefined;
-  /** The next report comes soon. */
+  /** Whether the next report is sent after `HURRY_MS` instead of the usual interval. */
   #isHurried = false;
   #closed = false;
 
@@ -100,7 +117,10 @@ export class MinOffsetSender {
     });
   }
 
-  /** A new group, or one that was reset, is protected from now on, not only after the next interval. */
+  /**
+   * Brings the next report forward if a commit is below the reported minimum. So a new group, or
+   * one that was reset, is protected from retention at once, not only after the next interval.
+   */
   committed(offsets: readonly GroupOffset[]): void {
     if (this.#isHurried || !this.#areNews(offsets)) return;
     this.#isHurried = true;
@@ -110,7 +130,11 @@ export class MinOffsetSender {
     this.start();
   }
 
-  /** This runs for each commit, and mostly for offsets of one topic. */
+  /**
+   * Whether any offset in a topic with `group.protects.retention` is below the reported minimum.
+   * This runs for each commit, mostly with offsets of one topic, so it reuses the last topic
+   * lookup.
+   */
   #areNews(offsets: readonly GroupOffset[]): boolean {
     let name: string | undefined;
     let isProtected = false;
@@ -160,7 +184,8 @@ export class MinOffsetSender {
       ),
     };
     this.#told = lowestOf(offsets);
-    // The coordinators have left out a topic that was hidden meanwhile.
+    // Skip topics that were deleted (hidden) meanwhile: the coordinators have left out their
+    // offsets.
     const live = topics.filter(({ id, name }) => image().topicsById.get(id)?.name === name);
     const byLeader = minOffsetsByLeader(live, this.#told);
     await Promise.all(
@@ -179,7 +204,8 @@ export class MinOffsetSender {
     try {
       await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
     } catch (error) {
-      // The leader keeps everything until it hears from us. The next report may reach it.
+      // This is safe: the leader keeps all records until it gets a report, and the next one may
+      // reach it.
       this.#deps.logger.debug('a report to a leader failed', { leader, why: messageOf(error) });
     }
   }
@@ -195,7 +221,7 @@ export class MinOffsetSender {
   }
 }
 
-/** By topic name and partition. */
+/** Minimum committed offsets, by topic name and partition. */
 type Lowest = ReadonlyMap<string, ReadonlyMap<number, LowestOffset>>;
 
 function lowestOf(offsets: readonly CoordinatorOffsets[]): Lowest {
@@ -210,7 +236,10 @@ function lowestOf(offsets: readonly CoordinatorOffsets[]): Lowest {
   return all;
 }
 
-/** Partitions that no group reads are included: their leaders must know. */
+/**
+ * Groups the minimum committed offsets by partition leader. Partitions that no group reads get -1,
+ * because their leaders must know that too.
+ */
 function minOffsetsByLeader(
   topics: readonly LiveTopic[],
   lowest: Lowest,
@@ -233,7 +262,7 @@ function minOffsetsByLeader(
   return byLeader;
 }
 
-/** Splits them so that a request has at most `MIN_OFFSETS_PER_REPORT_MAX` partitions. */
+/** Splits a report into requests of at most `MIN_OFFSETS_PER_REPORT_MAX` partitions. */
 function* inParts(topics: readonly TopicFloors[]): Generator<readonly TopicFloors[]> {
   let part: TopicFloors[] = [];
   let room = MIN_OFFSETS_PER_REPORT_MAX;

@@ -30,11 +30,20 @@ const COMMIT_TIMEOUT_MS = 5_000;
  * try again. Kafka clients may use the same connection for other requests, so it must be short.
  */
 const LOAD_WAIT_MS = 500;
-/** The shortest time between two ticks, if a deadline stays in the past. */
+/**
+ * The shortest time between two ticks (timeout checks) of a shard, in case its next deadline stays
+ * in the past.
+ */
 const TICK_EVERY_MS = 20;
-/** The same if the decision of the last one could not be written. */
+/**
+ * The time until a shard's next tick (timeout check) if the records of the last one could not be
+ * written.
+ */
 const UNWRITTEN_TICK_MS = 1_000;
-/** A failover or retention may end a shortage of disk space within this time. After it, new clients give up. */
+/**
+ * How long calls get COORDINATOR_NOT_AVAILABLE while disks are full, because a failover or
+ * retention may still free space. After that they get DISK_FULL, on which new clients give up.
+ */
 const SHORTAGE_GRACE_MS = 10_000;
 
 export type Outcome<Response> = Reply<Response>['outcome'];
@@ -58,7 +67,7 @@ export interface RunningShardDeps extends ShardLogDeps {
 
 export interface ShardEvents<Notice> {
   readonly notify: (notice: Notice) => void;
-  /** The shard has closed itself and must be loaded again. */
+  /** Called when the shard has closed itself, and must be loaded again. */
   readonly failed: () => void;
 }
 
@@ -71,24 +80,27 @@ export class RunningShard<Request, Response, Notice> {
   readonly #batches: DecisionBatches;
   /** Calls that wait until the state is loaded, or known to be the latest. */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
-  /** Callers without a reply. */
+  /** The reply callbacks of the calls that the shard has accepted but not answered yet. */
   readonly #callers = new Map<CallId, Answer<Response>>();
   /** Decisions whose replies wait for the high watermark. */
   readonly #waiting = new ProducePurgatory<Decision<Response, Notice>>();
   #state: 'loading' | 'serving' | 'closed' = 'loading';
   #isReplayed = false;
-  /** Where the log ends once everything is appended that was replayed. */
+  /** The log end offset once all records that the state in memory reflects are appended. */
   #nextOffset: Offset;
-  /** Where it ends once everything is appended that was passed on. */
+  /** The log end offset once all batches that were handed to the partition are appended. */
   #appendedTo: Offset;
   #highWatermark: Offset;
-  /** The next append is due in a round. */
+  /** Whether an append is already scheduled for the next round of `AppendRounds`. */
   #isAppendDue = false;
-  /** Not committed yet. */
+  /** The number of appended batches that still wait for their commit. */
   #appends = 0;
-  /** Decisions were dropped. They may have changed more than the log, so the shard is not kept. */
+  /**
+   * Whether a decision was dropped because it could not be written. It may have changed state in
+   * memory, so the shard is loaded again when the partition is writable.
+   */
   #hasDropped = false;
-  /** Its partition had a `Shortage` at the last review. */
+  /** Whether the partition's replicas were short of disk space at the last call of `review`. */
   #isShort = false;
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
@@ -168,9 +180,13 @@ export class RunningShard<Request, Response, Notice> {
 
   // --------------------------------------------------------------------------------------- serving
 
-  /** `answer` is called once, possibly within this call. */
+  /**
+   * Passes a request to the shard, holds it back, or refuses it. `answer` is called once, possibly
+   * before this method returns.
+   */
   call(request: Request, id: CallId, answer: Answer<Response>): void {
-    // Its reply would wait for records that full followers cannot take.
+    // Refuse at once: the reply would wait for records that followers with full disks cannot
+    // accept.
     if (this.#isShort && this.#highWatermark < this.#nextOffset) {
       answer({ refusal: this.#unwritable() });
       return;
@@ -206,7 +222,7 @@ export class RunningShard<Request, Response, Notice> {
     this.#early.set(id, { request, answer, untilMs });
   }
 
-  /** Nobody waits for the reply any more. False: there was one. */
+  /** Drops a call whose caller no longer waits. Returns false if it was already answered. */
   forget(id: CallId): boolean {
     if (this.#early.delete(id)) return true;
     const isWaiting = this.#callers.delete(id);
@@ -222,14 +238,20 @@ export class RunningShard<Request, Response, Notice> {
     if (this.#state === 'serving') this.#decide((now) => this.#shard.topicsChanged(names, now));
   }
 
-  /** Must be called when the high watermark has advanced. */
+  /**
+   * Sends the replies whose records are now committed. Must be called when the high watermark
+   * advances.
+   */
   committed(highWatermark: Offset): void {
     this.#highWatermark = highWatermark;
     this.#serveIfCommitted();
     this.#waiting.reach(highWatermark, (decision) => this.#deliver(decision));
   }
 
-  /** Must be called regularly. */
+  /**
+   * Times out waiting calls, and retries calls and appends that were held back. Must be called
+   * regularly.
+   */
   review(): void {
     this.#isShort = this.#led?.shortage !== undefined;
     this.#serveIfLatest();
@@ -245,7 +267,7 @@ export class RunningShard<Request, Response, Notice> {
     this.#appendSoon();
   }
 
-  /** Refuses all waiting calls. Nothing happens any more after that. */
+  /** Stops the shard for good, and refuses all waiting calls. */
   close(refusal: CallRefusal): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
@@ -273,7 +295,8 @@ export class RunningShard<Request, Response, Notice> {
       const monotonicMs = sessions.nowMs();
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
-      // Nobody asks for it again, as callers do.
+      // A caller retries a refused request, but nobody repeats a tick's decision: the shard must
+      // reload.
       if (isTick && !isTaken) this.#hasDropped = true;
       if (this.#state === 'serving') this.#setTimer();
     } catch (error) {
@@ -281,7 +304,10 @@ export class RunningShard<Request, Response, Notice> {
     }
   }
 
-  /** Returns false if the decision could not be written; it then has no effect. */
+  /**
+   * Writes a decision's records, and sends its replies once they are committed. Returns false if
+   * the records could not be written; the decision then has no effect.
+   */
   #applyDecision(decision: Decision<Response, Notice>): boolean {
     const { records, marker, replies, notices } = decision;
     const refusal = records.length > 0 || marker !== undefined ? this.#write(decision) : undefined;
@@ -298,7 +324,10 @@ export class RunningShard<Request, Response, Notice> {
     return true;
   }
 
-  /** Returns why nothing was written. */
+  /**
+   * Queues a decision's records for the next append, and applies them to the shard's state. Returns
+   * a refusal instead if they cannot be written.
+   */
   #write({ records, producer, marker }: Decision<Response, Notice>): CallRefusal | undefined {
     const led = this.#led;
     if (!this.#isWritable(led)) {
@@ -345,13 +374,16 @@ export class RunningShard<Request, Response, Notice> {
     return { code: lasts ? 'DISK_FULL' : 'COORDINATOR_NOT_AVAILABLE', message: shortage.message };
   }
 
-  /** Waits until earlier appends are committed. Otherwise a busy cluster has so many small ones that commits take seconds. */
+  /**
+   * Schedules an append of the queued batches, unless earlier appends still wait for their commit.
+   * Otherwise a busy cluster has so many small appends that commits take seconds.
+   */
   #appendSoon(): void {
     if (this.#isAppendDue || this.#appends > 0 || this.#batches.isEmpty) return;
     this.#isAppendDue = true;
     this.#deps.rounds.next((done) => {
       this.#isAppendDue = false;
-      // Without a lease it would be refused. `review` tries again.
+      // Without a lease the append would be refused. `review` tries again.
       if (this.#state === 'serving' && this.#deps.partitions.hasLease()) this.#append(done);
       else done();
     });
@@ -386,7 +418,8 @@ export class RunningShard<Request, Response, Notice> {
       outcome.kind === 'appended' ||
       (outcome.written === 'unknown' && outcome.code === 'REQUEST_TIMED_OUT');
     if (isInLog) this.#appendSoon();
-    // If this broker has lost the partition, the host is told next.
+    // Reload only if this broker still leads the partition. Otherwise `ShardHost` is about to close
+    // the shard.
     else if (this.#led?.leaderEpoch === this.#epoch) this.#failed(outcome.message);
   }
 
@@ -409,7 +442,7 @@ export class RunningShard<Request, Response, Notice> {
 
   #setTimer(): void {
     const deadlineMs = this.#shard.nextDeadlineMs() ?? Infinity;
-    // A timer that is too early costs less than a new one for each heartbeat.
+    // Keep a timer that will fire too early: that costs less than a new timer for each heartbeat.
     if (deadlineMs >= this.#timerMs || deadlineMs === Infinity) return;
     this.#timer?.cancel();
     const { sessions, timers } = this.#deps;

@@ -7,7 +7,10 @@ import type { Clock } from '@relevo/base/ports';
 
 /** How often `look` or `nowMs` must be called while there are sessions. */
 export const LOOK_EVERY_MS = 250;
-/** The most that passes between two looks. A busy event loop is a little late. */
+/**
+ * The most that the session clock advances between two readings; any more counts as a pause of the
+ * process. It allows for a busy event loop being a little late.
+ */
 const STEP_MAX_MS: number = 2 * LOOK_EVERY_MS;
 
 export class SessionClock {
@@ -25,7 +28,10 @@ export class SessionClock {
     return this.#seenMs - this.#standstillMs;
   }
 
-  /** `isReachable`: calls could have been answered since the last look. */
+  /**
+   * Updates the session clock. It advances only if `isReachable`, which says that the broker could
+   * have answered calls since the last update.
+   */
   look(isReachable: boolean): void {
     const nowMs = this.#clock.monotonicMs();
     const passedMs = nowMs - this.#seenMs;

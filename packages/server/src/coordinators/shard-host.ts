@@ -15,11 +15,14 @@ import { RunningShard, loadingRefusal } from './running-shard.ts';
 import type { Answer, RunningShardDeps } from './running-shard.ts';
 import { LOOK_EVERY_MS, SessionClock } from './session-clock.ts';
 
-/** Unanswered calls of this host. */
+/** Limit for the unanswered calls to this broker's coordinators of one internal topic. */
 const CALLS_MAX = 100_000;
-/** Their requests, by the estimates of the callers. */
+/**
+ * Limit for the memory of the requests that wait for a coordinator's answer, as their callers
+ * estimate it.
+ */
 const CALL_BYTES_MAX = 64 * 1024 * 1024;
-/** A shard whose log cannot be written or read is loaded again and again. */
+/** The backoff between attempts to load a shard whose log cannot be written or read. */
 const LOAD_RETRY: RetryPolicy = { initialMs: 50, maxMs: 10_000 };
 const HEALTHY_MS = 30_000;
 
@@ -34,19 +37,24 @@ export interface ShardHostDeps extends Pick<
 
 export interface ShardHostOptions<Request, Response, Notice> {
   readonly topic: string;
-  /** The leader epoch of the partition is the coordinator's epoch. */
+  /**
+   * Creates the empty state machine for a partition. The leader epoch is the coordinator's epoch.
+   */
   readonly newShard: (partition: number, leaderEpoch: number) => Shard<Request, Response, Notice>;
-  /** Under load, appends wait up to this long for those of other shards. For topics with many partitions. Default: 0. */
+  /**
+   * Under load, a shard's append waits up to this long to go out with those of other shards. Useful
+   * for topics with many partitions. Default: 0.
+   */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
-  /** This broker no longer leads the partition. */
+  /** Called when this broker no longer leads the partition. */
   readonly lost?: (partition: number) => void;
 }
 
 interface Slot<Request, Response, Notice> {
   readonly partition: HeldPartition;
   running: RunningShard<Request, Response, Notice> | undefined;
-  /** Failures in a row, without `HEALTHY_MS` in between. */
+  /** How often the shard has failed in a row, without running for `HEALTHY_MS` in between. */
   failures: number;
   retry: TimerHandle | undefined;
 }
@@ -92,9 +100,9 @@ export class ShardHost<Request, Response, Notice> {
   }
 
   /**
-   * Asks the shard of `partition`. `answer` is called once, possibly within this call, unless the
-   * returned function is called before that: nobody waits any more. `bytes`: about the memory that
-   * the request needs.
+   * Sends a request to the shard of `partition`. `answer` is called once, possibly before this
+   * method returns, unless the caller first gives up by calling the returned function. `bytes` is
+   * the estimated memory of the request.
    */
   call(
     partition: number,
@@ -124,7 +132,7 @@ export class ShardHost<Request, Response, Notice> {
     };
   }
 
-  /** Topics of the cluster were created, deleted or have grown. */
+  /** Tells all shards that these topics were created or deleted, or got more partitions. */
   topicsChanged(names: ReadonlySet<string>): void {
     for (const { running } of this.#slots.values()) running?.topicsChanged(names);
   }
@@ -142,7 +150,7 @@ export class ShardHost<Request, Response, Notice> {
     this.#slots.clear();
   }
 
-  /** The shard, or why it takes no call. */
+  /** Returns the partition's shard, or a refusal if it cannot accept a call of this size now. */
   #serving(
     partition: number,
     bytes: number,
@@ -172,7 +180,7 @@ export class ShardHost<Request, Response, Notice> {
     const { clock, random, timers, partitions } = this.#deps;
     const startedMs = clock.monotonicMs();
     const led = partitions.led({ topicId, partition: number });
-    // Leadership can move again before a watcher is told: `lost` follows.
+    // Leadership may have moved away again already. The watcher's `lost` callback then follows.
     if (led === undefined) return;
     const shard = this.#options.newShard(number, led.leaderEpoch);
     const running = new RunningShard(shard, led, this.#shardDeps, {

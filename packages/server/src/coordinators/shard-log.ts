@@ -13,7 +13,7 @@ import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-i
 import type { LoadSlices } from './load-slices.ts';
 
 const READ_BYTES = 1024 * 1024;
-/** Size of a decompressed batch. */
+/** Limit for the size of one batch after decompression. */
 const DECOMPRESSED_MAX = 64 * 1024 * 1024;
 const RETRY_MS = 20;
 const NOTHING: Uint8Array = new Uint8Array(0);
@@ -33,9 +33,9 @@ export interface ShardLogPart {
 }
 
 /**
- * Passes every record and marker to `shard`. Compaction may have removed any of them, so only offsets tell
- * how far it is. Returns the number of records. Ends early when `isWanted` is false. Rejects if the
- * log cannot be read.
+ * Passes every record and marker of the log to `shard`, and returns the number of records.
+ * Compaction may have removed any of them, so progress is measured by offsets. Ends early when
+ * `isWanted` returns false. Rejects if the log cannot be read.
  */
 export async function replayLog(
   deps: ShardLogDeps,
@@ -52,7 +52,7 @@ export async function replayLog(
     if (batches.length === 0) break;
     const from = position;
     position = endOffsetOf(batches) ?? part.to;
-    // The next bytes are read while these are replayed.
+    // Read the next batches while the current ones are replayed.
     if (position < part.to) reading = read(deps, part, position, isWanted);
     let slice = await deps.slices.next();
     for (const { at } of batchesOf(batches)) {
@@ -84,7 +84,10 @@ export async function replayLog(
   return count;
 }
 
-/** Batches from `offset` on; empty: there are no more, or nobody wants them. Never rejects. */
+/**
+ * Reads batches from `offset` on, with retries. The result is empty if there are no more, or
+ * `isWanted` returns false. An error is returned, never thrown.
+ */
 async function read(
   { partitions, timers }: ShardLogDeps,
   { at, leaderEpoch }: ShardLogPart,

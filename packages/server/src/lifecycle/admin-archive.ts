@@ -19,9 +19,12 @@ export interface ArchiveAdminDeps extends Pick<Ports, 'clock'> {
 
 export const NO_STORE: wire.DescribeArchiveResponse = describeArchiveResponse();
 
-/** No attempt begins later, so that a change does not start long after its client has given up. */
+/**
+ * How long a call looks for the active controller. No attempt begins later, so that a change does
+ * not start long after its client has given up.
+ */
 const SEARCH_MS = 10_000;
-/** Limit of an attempt that works with the store. */
+/** Timeout of one attempt of a call for which the controller works in the object store. */
 const WORK_MS = 30 * 60_000;
 
 export class ArchiveAdminClient {

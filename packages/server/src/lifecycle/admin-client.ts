@@ -4,7 +4,8 @@
  * be the reason why a later one is refused ("the topic does not exist"): such a refusal is reported
  * as an unknown outcome.
  *
- * A client's change names its subjects, and is dropped if a later change of one has overtaken it (K9).
+ * A client's change claims the things that it changes (its subjects), as an optimistic lock. It is
+ * dropped if a later change of one of them has overtaken it (K9).
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
@@ -63,25 +64,34 @@ import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
 /** How long a call waits for an active controller. */
 const DEADLINE_MS = 10_000;
-/** Limit of one attempt; creating a large topic takes tens of milliseconds. */
+/** Timeout of one attempt of an admin call. Creating a large topic takes tens of milliseconds. */
 const TRY_MS = 5000;
 const LIMITS = { deadlineMs: DEADLINE_MS, tryMs: TRY_MS };
-/** Describing the cluster changes nothing and takes milliseconds. Without a controller, the caller has its own answer. */
+/**
+ * Short timeouts for describing the cluster, which changes nothing and takes milliseconds. If no
+ * controller answers, the caller has an answer of its own to fall back on.
+ */
 const DESCRIBE_LIMITS = { deadlineMs: 4000, tryMs: 1000 };
-/** A plan for 100,000 replicas takes seconds, and a second attempt would begin it again. The SDK waits 15 s. */
+/**
+ * Timeouts for planning a rebalance, with one long attempt: a plan for 100,000 replicas takes
+ * seconds, and a second attempt would begin it again. The SDK waits 15 s.
+ */
 const PLAN_LIMITS = { deadlineMs: 14_000, tryMs: 14_000 };
 
 export type TopicToCreate = Omit<CreateTopic, 'kind' | 'seed'>;
 
 export interface MorePartitions {
   readonly topic: string;
-  /** The new total. */
+  /** The topic's total number of partitions after the change. */
   readonly partitions: number;
   /** Replicas of each new partition. Empty: the controller chooses. */
   readonly assignment: readonly (readonly BrokerId[])[];
 }
 
-/** It is one entry of the metadata log. */
+/**
+ * Limit for one encoded change of users, ACLs or quotas, which must be one entry of the metadata
+ * log.
+ */
 const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
 export interface AdminClientDeps extends Pick<Ports, 'crc32c'> {
@@ -90,9 +100,15 @@ export interface AdminClientDeps extends Pick<Ports, 'crc32c'> {
 }
 
 interface Claim {
-  /** Empty: the call changes nothing. */
+  /**
+   * The subjects that the admin change claims, as an optimistic lock. Empty if the call needs no
+   * lock, for example because it changes nothing.
+   */
   readonly about: readonly SubjectPath[];
-  /** Changes with the same intent may pass each other. Default: only equal requests may. */
+  /**
+   * Calls of one method with the same intent do not conflict, so they may overtake each other. By
+   * default only equal requests may.
+   */
   readonly intent?: string;
 }
 
@@ -101,7 +117,10 @@ const NO_CLAIM: Claim = { about: [] };
 export class ControllerAdminClient {
   readonly #client: ControllerClient;
   readonly #deps: AdminClientDeps;
-  /** Undefined: the calls are the broker's own, and claim nothing. */
+  /**
+   * Tells when the client's request arrived, and whether the client still waits. Undefined for the
+   * broker's own calls, which take no claims (optimistic locks).
+   */
   readonly #arrival: (() => Arrival) | undefined;
 
   constructor(client: ControllerClient, deps: AdminClientDeps, arrival?: () => Arrival) {
@@ -110,7 +129,10 @@ export class ControllerAdminClient {
     this.#arrival = arrival;
   }
 
-  /** For the changes that a client's request asks for. */
+  /**
+   * Returns an admin client for the changes of one client request. Its changes fail if a later
+   * change of the same thing has overtaken them.
+   */
   for({ arrival }: { readonly arrival?: (() => Arrival) | undefined }): ControllerAdminClient {
     return new ControllerAdminClient(this.#client, this.#deps, arrival);
   }
@@ -130,7 +152,7 @@ export class ControllerAdminClient {
     return { ...answer, topicId: uuid(answer.topicId) };
   }
 
-  /** `topicId`: the id that the topic must have; undefined: any. */
+  /** Deletes a topic, and returns its id. If `topicId` is given, the topic must have that id. */
   async deleteTopic(name: string, topicId?: Uuid, purge = false): Promise<Uuid> {
     const request = deleteTopicRequest({ name, topicId: topicId ?? '', purge });
     const about = ['topics', 'partitions', 'replicas', 'settings/topic'].map((part) => [
@@ -230,7 +252,10 @@ export class ControllerAdminClient {
     return (await this.#send(methods.alterMirror, change, claim)).index;
   }
 
-  /** Returns an index of the metadata log that shows which were accepted. */
+  /**
+   * Proposes checkpoints of mirrored partitions. Returns an index of the metadata log at which the
+   * image shows which proposals were accepted.
+   */
   async commitCheckpoints(proposals: readonly CheckpointProposal[]): Promise<number> {
     return (await this.#send(methods.commitCheckpoints, { proposals }, NO_CLAIM)).index;
   }
@@ -239,7 +264,10 @@ export class ControllerAdminClient {
     return this.#call(methods.describeCluster, describeClusterRequest(), NO_CLAIM, DESCRIBE_LIMITS);
   }
 
-  /** `topic` empty: all topics; `partitions` empty: all of the topic. */
+  /**
+   * Elects the preferred leaders. An empty `topic` means all topics, and empty `partitions` means
+   * all partitions of the topic.
+   */
   async electPreferredLeaders(
     topic: string,
     partitions: readonly number[],
@@ -309,7 +337,10 @@ export class ControllerAdminClient {
     return (await this.#client.call(methods.getCommittedIndex, {}, options)).index;
   }
 
-  /** For calls whose refusals an earlier attempt cannot have caused. */
+  /**
+   * Sends a call to the controller, under its claim (optimistic lock) if it needs one. Refusals are
+   * passed on unchanged, so use `#call` if an earlier attempt of the call could cause one.
+   */
   async #send<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -325,7 +356,8 @@ export class ControllerAdminClient {
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
     const change = { path, request: bytes, subjects: subjectsOf(about), digest };
-    // The first round presumes nothing. By its end, a cancellation that came right behind the request has been read.
+    // With `after` 0, the first attempt fails on any conflicting claim, however old. By the time of
+    // its answer, a cancellation that came right behind the client's request has been read.
     for (let after = 0; ;) {
       const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
       if (answer.conflict === 0) {
@@ -340,7 +372,8 @@ export class ControllerAdminClient {
   async #hasClaims(path: string): Promise<boolean> {
     if (isMutated('late-change-lands') || isMutated('late-grant-applied')) return false;
     if (levelOf(this.#deps.image().features, METADATA_VERSION) >= CLAIMS_LEVEL) return true;
-    // A broker that has just started or is cut off may not know the level.
+    // Ask the controller: a broker that has just started or is cut off may not know the current
+    // `metadata.version`.
     const options = { ...LIMITS, path };
     const { features } = await this.#client.call(methods.describeCluster, {}, options);
     return features.some(({ name, level }) => name === METADATA_VERSION && level >= CLAIMS_LEVEL);
@@ -364,7 +397,10 @@ export class ControllerAdminClient {
 
 const claimOfNode = (id: number): Claim => ({ about: [['nodes', id]] });
 
-/** Clients that still wait retry after this code. An earlier attempt may have been carried out. */
+/**
+ * The error for an admin change that a later one has overtaken. Its code makes clients retry if
+ * they still wait, and says that an earlier attempt may have been carried out.
+ */
 const overtaken = (): ApiError =>
   new ApiError(
     'REQUEST_TIMED_OUT',

@@ -14,7 +14,8 @@
  * before t + session timeout, because it counts from the arrival, which is later. When the lease
  * has run out, the broker considers itself fenced and acknowledges nothing until it gets a reply
  * again. Epochs keep the data safe even without the lease; it keeps clients from talking to a
- * broker that the others have given up on. A broker that stalls extends it (lifecycle/lease.ts).
+ * broker that the cluster has given up on. A broker that stalls extends its lease
+ * (replicas/src/lease.ts).
  *
  * Whether the broker may report the end offsets of its logs depends on `certain`, which is shorter:
  * a controller that sees a stream break and finds nobody at the address fences the broker before
@@ -55,7 +56,10 @@ import type { BrokerLifecycleOptions } from './lifecycle-options.ts';
 
 /** The interval between warnings that no controller can be found. */
 const WAITING_LINE_MS = 5000;
-/** Delay of the first one: a cluster that starts all nodes at once needs about this long. */
+/**
+ * The delay of the first warning that no controller can be found. A cluster that starts all nodes
+ * at once needs about this long.
+ */
 const FIRST_WAITING_LINE_MS = 2000;
 /**
  * How many session timeouts a broker waits for the controller to give up on a predecessor with its
@@ -63,15 +67,18 @@ const FIRST_WAITING_LINE_MS = 2000;
  */
 const PREDECESSOR_SESSIONS = 3;
 /**
- * Fraction of a session. Within it after a counted heartbeat, no controller can have fenced this
- * broker.
+ * The fraction of the session timeout after a confirmed heartbeat during which no controller can
+ * have fenced this broker.
  */
 export const CERTAIN_PART: number = 1 / SILENT_PART;
-/** An extended lease lasts at most this many sessions. */
+/** Limit for a lease that is extended under overload, in session timeouts. */
 const LEASE_SESSIONS_MAX = 8;
-/** Clocks run at different rates. */
+/**
+ * Shortens the time for which a broker is certain not to be fenced, because the clocks of nodes run
+ * at different rates.
+ */
 const CLOCK_MARGIN = 0.95;
-/** Errors that a retry cannot fix. */
+/** Errors of the broker's registration that a retry cannot fix. */
 const FATAL: readonly ErrorCode[] = [
   'BROKER_DECOMMISSIONED',
   'DUPLICATE_BROKER_REGISTRATION',
@@ -79,7 +86,7 @@ const FATAL: readonly ErrorCode[] = [
   'OLDER_DATA_DIRECTORY',
   'UNSUPPORTED_VERSION',
 ];
-/** At most this many heartbeats are remembered while none of them has counted. */
+/** Limit for the remembered send times of heartbeats that the controller has not confirmed yet. */
 const UNCOUNTED_MAX = 64;
 
 export interface BrokerLifecycleDeps extends LocalHealthDeps {
@@ -90,13 +97,16 @@ export interface BrokerLifecycleDeps extends LocalHealthDeps {
   readonly publisher: MetadataPublisher;
   readonly client: ControllerClient;
   readonly diskHealthCheck: DiskHealthCheck;
-  /** The cluster refuses this broker for good: stop the node and tell the operator. Called once. */
+  /**
+   * Called once if the cluster refuses this broker for good. It must stop the node and tell the
+   * operator.
+   */
   readonly onFatal: (error: ApiError) => void;
-  /** Gets the time from each heartbeat to the reply that says it has counted. */
+  /** Called with the time from sending each heartbeat to the reply that confirms it. */
   readonly onCounted?: (tookMs: number) => void;
 }
 
-/** Fraction of a session: a heartbeat that is later than this is logged. */
+/** A heartbeat that is sent late by more than this fraction of the session timeout is logged. */
 const LATE_SHARE = 0.2;
 
 interface Sending {
@@ -109,16 +119,22 @@ interface Session {
   readonly stream: MessageStream<BrokerHeartbeat>;
   readonly channel: Channel;
   sequence: number;
-  /** Send times of the heartbeats after the last one that counted, oldest first. */
+  /**
+   * The send times of the heartbeats after the last confirmed one, by sequence number, oldest
+   * first.
+   */
   readonly sent: Map<number, Sending>;
-  /** The last heartbeat that got a reply; 0: none. */
+  /** The sequence number of the last heartbeat that got a reply, or 0 if none has. */
   heard: number;
   answered: boolean;
 }
 
 type State = 'idle' | 'registering' | 'inSession' | 'failed' | 'stopped';
 
-/** `unanswered`: no controller is left, as for the last brokers of a cluster that stops. */
+/**
+ * How a controlled shutdown has ended. `unanswered` means that no controller is left, as happens to
+ * the last brokers of a cluster that stops.
+ */
 export type ShutdownOutcome = 'released' | 'timedOut' | 'unanswered';
 
 export class BrokerLifecycle {
@@ -128,10 +144,10 @@ export class BrokerLifecycle {
   #brokerEpoch: BrokerEpoch | undefined;
   #wasCleanShutdown: boolean;
   #session: Session | undefined;
-  /** As reported by the controller. */
+  /** Whether this broker is fenced according to the controller's last reply. */
   #fencedByController = true;
   #leaseEndMs = Number.NEGATIVE_INFINITY;
-  /** The last heartbeat that counted. */
+  /** When the last heartbeat that the controller has confirmed was sent. */
   #counted: Sending | undefined;
   /** The highest index of the metadata that a controller has reported. */
   #controllerIndex = 0;
@@ -150,7 +166,7 @@ export class BrokerLifecycle {
   #wantsShutdown = false;
   #released: (() => void) | undefined;
   #waitLimit: TimerHandle | undefined;
-  /** Whether the image contained this broker with its current epoch at the last look. */
+  /** Whether the cluster image has shown this broker with its current epoch since it registered. */
   #seenInImage = false;
   /** The id of the last change of users, rights or quotas that a heartbeat has reported as applied. */
   #reportedChange: string | undefined;
@@ -164,7 +180,10 @@ export class BrokerLifecycle {
     this.#wasCleanShutdown = options.wasCleanShutdown;
   }
 
-  /** Undefined until registered; changes if the broker has to register again. */
+  /**
+   * The epoch that the controller has assigned, or undefined before the registration. It changes if
+   * the broker has to register again.
+   */
   get brokerEpoch(): BrokerEpoch | undefined {
     return this.#brokerEpoch;
   }
@@ -177,23 +196,27 @@ export class BrokerLifecycle {
     return this.#fencedByController || this.#deps.clock.monotonicMs() >= this.#leaseEndMs;
   }
 
-  /** Like `!fenced`, but never for longer than the configured session, even if this node stalls. */
+  /**
+   * Whether this broker is unfenced, and sent a confirmed heartbeat within the configured session
+   * timeout. Unlike `!fenced`, this is not extended when the node stalls.
+   */
   get hasStrictLease(): boolean {
     const endMs = (this.#counted?.atMs ?? -Infinity) + this.#options.sessionTimeoutMs;
     return !this.fenced && this.#deps.clock.monotonicMs() < endMs;
   }
 
   /**
-   * True if no controller can have fenced this broker yet: less than a third of a session has
-   * passed since it sent a heartbeat that counted. Checks the wall clock too, to notice that the
-   * machine was suspended.
+   * True if no controller can have fenced this broker yet: less than a third of the session timeout
+   * has passed since it sent a heartbeat that was confirmed. Checks the wall clock too, to notice
+   * that the machine was suspended.
    */
   get certain(): boolean {
     const { clock } = this.#deps;
     const informed = this.#lastInformed();
     if (this.fenced || informed === undefined) return false;
     const { atMs, wallMs } = informed;
-    // After either report, the controller removes this broker from the in-sync sets at once.
+    // After a heartbeat that reports a bad disk or asks for a shutdown, the controller removes this
+    // broker from the in-sync sets at once.
     if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
@@ -205,13 +228,17 @@ export class BrokerLifecycle {
     return isApplied ? this.#counted : this.#informed;
   }
 
-  /** Like `certain`, and this broker has applied all elections that the latest reply knew of. */
+  /**
+   * Whether this broker cannot have been fenced (`certain`), and has also applied all leader
+   * elections that the controller knew of in its latest reply.
+   */
   get knowsElections(): boolean {
     return this.certain && this.#deps.publisher.image().index >= this.#controllerIndex;
   }
 
   /**
-   * Sends a heartbeat at once; resolves when `certain`, or after a third of a session in any case.
+   * Waits until this broker is `certain` that it is not fenced, but at most a third of the session
+   * timeout. Sends a heartbeat at once if it has to wait.
    */
   untilCertain(): Promise<void> {
     if (this.certain || this.#state !== 'inSession') return Promise.resolve();
@@ -229,7 +256,8 @@ export class BrokerLifecycle {
   }
 
   /**
-   * Called when `fenced` has changed; the end of a lease is noticed within one heartbeat interval.
+   * Adds a listener for changes of `fenced`, and returns a function that removes it. The end of a
+   * lease is noticed within one heartbeat interval.
    */
   onFenced(listener: (fenced: boolean) => void): () => void {
     this.#listeners.add(listener);
@@ -331,7 +359,8 @@ export class BrokerLifecycle {
     this.#deps.logger.info('registered with the controller', { brokerEpoch: epoch });
     this.#brokerEpoch = epoch;
     this.#state = 'inSession';
-    // If this process has to register again, it still has everything.
+    // If this process has to register again, it has lost no unsynced data, as after a clean
+    // shutdown.
     this.#wasCleanShutdown = true;
     this.#seenInImage = false;
     this.#attempts = 0;
@@ -394,7 +423,8 @@ export class BrokerLifecycle {
   #again(atOnce: boolean, run: () => void): void {
     const { timers, random } = this.#deps;
     this.#retry?.timer.cancel();
-    // Hints may point in circles while leadership moves: back off after a few.
+    // Controllers may redirect to each other in circles while leadership moves, so every fourth
+    // attempt backs off.
     const waitMs =
       atOnce && this.#attempts % 4 !== 3 ? 0 : backoffMs(FAILOVER_RETRY, this.#attempts, random);
     this.#attempts++;
@@ -475,7 +505,10 @@ export class BrokerLifecycle {
     );
   }
 
-  /** A delay of a whole session would get this broker fenced. */
+  /**
+   * Warns if a heartbeat is sent late. A delay of a whole session timeout would get this broker
+   * fenced.
+   */
   #tellLate(lateMs: number): void {
     if (lateMs <= this.#options.sessionTimeoutMs * LATE_SHARE) return;
     this.#deps.logger.warn('a heartbeat is late: the event loop was blocked', {
@@ -484,7 +517,8 @@ export class BrokerLifecycle {
   }
 
   /**
-   * Something changed that the controller is waiting for. At most once per turn of the event loop.
+   * Sends an extra heartbeat, for a change that somebody is waiting for. Sends at most one per turn
+   * of the event loop.
    */
   #heartbeatNow(): void {
     if (this.#beatSoon) return;
@@ -505,7 +539,8 @@ export class BrokerLifecycle {
       this.#attempts = 0;
       this.#waitingSinceMs = undefined;
       this.#deps.client.worked(session.channel);
-      // The first heartbeat does not count, because it could not acknowledge a reply.
+      // Send another heartbeat at once. The first does not renew the lease, because it could not
+      // acknowledge a reply.
       this.#heartbeatNow();
     }
     this.#informed = this.#lastInformed();
@@ -591,11 +626,13 @@ export class BrokerLifecycle {
       this.#heartbeatNow();
       return;
     }
-    // A change of rights is answered when all brokers have it. A burst must not crowd out the heartbeats that renew the lease.
+    // A change of rights is answered only when all brokers have reported it, so report it at once.
+    // But a burst of such reports must not crowd out the heartbeats that renew the lease.
     const hasRoom = (this.#session?.sent.size ?? Infinity) < UNCOUNTED_MAX / 4;
     if (hasRoom && image.appliedChanges.at(-1) !== this.#reportedChange) this.#heartbeatNow();
     for (const broker of image.brokers.values()) {
-      // A stopping broker is released when all others know the new leaders.
+      // A stopping broker may exit only when all other brokers have reported that they know the new
+      // leaders.
       if (!broker.shuttingDown || broker.id === brokerId) continue;
       this.#heartbeatNow();
       return;

@@ -1,28 +1,37 @@
 /**
- * Decides whether a client's change may follow another change of the same subject (K9). It may if
- * this broker knew of that one when the request arrived, or a moment later: its metadata always
- * lags a little.
+ * Decides whether a client's admin change may follow another change of the same subject, so that a
+ * delayed change never undoes a later one (K9). It may if this broker knew of the other change when
+ * the request arrived, or a moment later: the broker's metadata always lags a little.
  *
  * A request may have lain unread in a socket while the process was frozen. So it counts as having
- * arrived two ticks of a timer before it was read, however long these took.
+ * arrived two ticks of a timer before it was read, however long these ticks took.
  */
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 
 const TICK_MS = 100;
-/** A request that is older than these ticks follows no other change. */
+/**
+ * How many timer ticks are remembered. A request that is older than all of them counts as overtaken
+ * by a conflicting change.
+ */
 const TICKS_KEPT = 1200;
-/** Changes that are this close count as concurrent. It includes the two ticks. */
+/**
+ * Admin changes that are this close in time count as concurrent, and may apply in either order.
+ * This includes the two ticks by which a request's arrival is backdated.
+ */
 const CONCURRENT_MS = 400;
 const FORWARDED_KEPT = 1000;
 
-/** What a door knows of a request at present. */
+/** When and how a client's request arrived, and whether the client still waits for it. */
 export interface Arrival {
-  /** When it was read, on the monotonic clock. */
+  /** When the request was read from its connection, on the monotonic clock. */
   readonly atMs: number;
-  /** The client has cancelled it, or closed the connection. */
+  /** Whether the client has cancelled the request, or closed the connection. */
   readonly isAbandoned: boolean;
-  /** Stands for the connection, if that carries out its requests one by one in the client's order. */
+  /**
+   * Identifies the request's connection, if that carries out its requests one by one in the
+   * client's order.
+   */
   readonly pipeline?: symbol | undefined;
 }
 
@@ -33,7 +42,10 @@ export interface ChangeOrderDeps extends Pick<Ports, 'clock' | 'timers'> {
 export class ChangeOrder {
   readonly #deps: ChangeOrderDeps;
   readonly #ticks: { readonly atMs: number; readonly lastClaim: number }[] = [];
-  /** By sequence number: when this broker got the answer to a change that it had forwarded. */
+  /**
+   * When this broker got the answer to each admin change that it forwarded, by the change's
+   * sequence number.
+   */
   readonly #forwarded = new Map<number, Pick<Arrival, 'atMs' | 'pipeline'>>();
   #timer: TimerHandle | undefined;
 
@@ -59,12 +71,14 @@ export class ChangeOrder {
   }
 
   mayFollow({ atMs, isAbandoned, pipeline }: Arrival, sequence: number): boolean {
-    // The network may have delayed it for any time.
+    // If the client has given up, the network may have delayed its request for any length of time.
     if (isAbandoned) return false;
-    // A client that changes one thing again and again must also succeed on a broker that stalls.
+    // Allow a request that was read after this broker got the answer to the conflicting change. A
+    // client that changes one thing again and again must also succeed on a broker that stalls.
     const forwarded = this.#forwarded.get(sequence);
     if ((forwarded?.atMs ?? Infinity) <= atMs) return true;
-    // The request has waited for that change, which its client sent first.
+    // The request has waited behind the conflicting change, which came first on the same
+    // connection.
     if (pipeline !== undefined && forwarded?.pipeline === pipeline) return true;
     const before = this.#ticks.findLastIndex((tick) => tick.atMs <= atMs);
     const earliestMs = (this.#ticks[before - 1] ?? this.#ticks[before])?.atMs ?? -Infinity;

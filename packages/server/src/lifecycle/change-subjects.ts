@@ -1,11 +1,17 @@
-/** What admin changes are about, where that takes more than a name. See `controller/src/claims.ts`. */
+/**
+ * The subjects that changes of settings and rights claim, as optimistic locks. See
+ * `controller/src/claims.ts`.
+ */
 import { aclKey } from '@relevo/base/rights';
 import type { SubjectPath } from '@relevo/controller/claims';
 import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';
 
-/** A change that names nothing comes from a reset that found nothing to reset, so it is about all settings. */
+/**
+ * Returns the subjects that a change of settings claims (locks optimistically). A change that names
+ * no setting comes from a reset that found nothing to reset, so it claims all settings of `owner`.
+ */
 export function settingPaths(
   owner: SubjectPath,
   { set, unset }: Pick<AlterTopicConfig, 'set' | 'unset'>,
@@ -17,12 +23,14 @@ export function settingPaths(
   ]);
 }
 
-/** The principals among whose rules a revocation has searched; null: all. */
+/** The principals whose ACLs a revocation has searched. A null item stands for all principals. */
 export type SearchedPrincipals = readonly (string | null)[];
 
 /**
- * A removal lists only the entries that it has found, but must also fence those that are still on their
- * way. So it is about all rights of its principal, or about what it has searched if it has found none.
+ * Returns the subjects that a change of users, ACLs or quotas claims (locks optimistically). A
+ * removal lists only the entries that it has found, but must also fence grants that are still in
+ * flight. So it claims all rights of its principal, or of the `searched` principals if it has found
+ * no entry.
  */
 export const securityPaths = (
   records: readonly SecurityChange[],

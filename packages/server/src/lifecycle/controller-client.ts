@@ -23,9 +23,12 @@ import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { ControllerLocator } from './controller-locator.ts';
 
-/** For calls without a deadline: longer than any failover of the controller. */
+/**
+ * The default deadline of a call to the controller. It is longer than any failover of the
+ * controller.
+ */
 const DEADLINE_MS = 5000;
-/** At most this many hints are followed in a row without a pause. */
+/** At most this many redirects to another controller are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
 export interface ControllerClientDeps extends DistanceDeps, LocalHealthDeps {
@@ -44,9 +47,9 @@ export interface ControllerAnswer<Response> {
 
 export interface AttemptOptions {
   readonly deadlineMs: number;
-  /** Limit of one attempt; default: a third of a session. */
+  /** Timeout of one attempt. Default: a third of the broker's session timeout. */
   readonly tryMs?: number;
-  /** The method that errors name, if the request only wraps a call of it. */
+  /** The method path to name in errors, if the request only wraps a call of that method. */
   readonly path?: string;
   /**
    * Called before each attempt, starting with 0. From 1 on, an earlier attempt may have been
@@ -58,7 +61,9 @@ export interface AttemptOptions {
 export interface ControllerClientOptions {
   /** host:port of every controller; at least one. */
   readonly controllers: () => readonly string[];
-  /** An attempt takes at most a third of it. */
+  /**
+   * The broker's session timeout. By default, one attempt of a call takes at most a third of it.
+   */
   readonly sessionTimeoutMs: number;
 }
 
@@ -91,7 +96,10 @@ export class ControllerClient {
     return channel;
   }
 
-  /** True if the error named another controller, which may be asked at once. */
+  /**
+   * Records that a call on `channel` has failed. Returns true if the error names another
+   * controller, which may be asked at once.
+   */
   failed(channel: Channel, error: unknown): boolean {
     return this.#locator.failed(channel.address, error);
   }
@@ -100,7 +108,10 @@ export class ControllerClient {
     this.#locator.worked(channel.address);
   }
 
-  /** One attempt. Rejects with an RpcError, or with TryAnotherController. */
+  /**
+   * Calls the presumed active controller once. Rejects with an RpcError, or with
+   * TryAnotherController.
+   */
   async tryOnce<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -118,7 +129,10 @@ export class ControllerClient {
     }
   }
 
-  /** Like `attempt`, for callers that do not care whether an earlier attempt was carried out. */
+  /**
+   * Calls the active controller with retries. Unlike `attempt`, it does not tell whether an earlier
+   * attempt may have been carried out.
+   */
   async call<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
@@ -128,9 +142,9 @@ export class ControllerClient {
   }
 
   /**
-   * Retries until `deadlineMs` from now. Rejects with an ApiError: the refusal of the controller,
-   * or REQUEST_TIMED_OUT if no controller answered; then it is unknown whether the call was carried
-   * out.
+   * Calls the active controller, with retries until `deadlineMs` from now. Rejects with an
+   * ApiError: the refusal of the controller, or REQUEST_TIMED_OUT if no controller answered; then
+   * it is unknown whether the call was carried out.
    */
   async attempt<Request, Response>(
     method: Method<Request, Response, 'unary'>,
@@ -138,7 +152,8 @@ export class ControllerClient {
     options: AttemptOptions,
   ): Promise<ControllerAnswer<Response>> {
     const { clock, timers, random } = this.#deps;
-    // The default follows the session timeout, which allows for the distance already.
+    // Only an explicit timeout is lengthened by `cluster.round.trip.ms`. The default follows the
+    // session timeout, which allows for the round trip already.
     const tryMs =
       options.tryMs === undefined
         ? stretched(this.#deps, this.#tryMs)
@@ -197,7 +212,9 @@ export class ControllerClient {
     return this.call(methods.allocateProducerIds, request, options);
   }
 
-  /** Leaves room for two attempts, however long they have become. */
+  /**
+   * Returns a deadline with room for two attempts, even if overload has lengthened their timeouts.
+   */
   #defaultDeadline(): { readonly deadlineMs: number } {
     return { deadlineMs: DEADLINE_MS + 2 * (stretched(this.#deps, this.#tryMs) - this.#tryMs) };
   }

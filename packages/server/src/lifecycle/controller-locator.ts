@@ -53,7 +53,7 @@ export class ControllerLocator {
     if (this.#hint === undefined) this.#doubted = undefined;
   }
 
-  /** The metadata names another controller. */
+  /** Forgets earlier redirects and failures. Call it when the metadata names another controller. */
   moved(): void {
     this.#hint = undefined;
     this.#doubted = undefined;

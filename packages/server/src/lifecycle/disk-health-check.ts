@@ -43,15 +43,18 @@ export class DiskHealthCheck {
     this.#path = `${options.directory}/${FILE_NAME}`;
   }
 
-  /** Another component has just synced a file of the directory, which took this long. */
+  /**
+   * Records that another component has just synced a file in the data directory, which counts as a
+   * successful check.
+   */
   synced(tookMs: number): void {
     this.#provenAtMs = this.#deps.clock.monotonicMs();
     this.#lastTookMs = tookMs;
   }
 
   /**
-   * For heartbeats: how long an fsync takes, ms; -1: fsyncs fail, or the directory is gone. Starts a
-   * new check if one is due.
+   * Returns the duration of an fsync in ms, for heartbeats, or -1 if fsyncs fail or the directory
+   * is gone. Starts a new check if one is due.
    */
   syncMs(): number {
     if (this.#failed || this.#isGone()) return -1;
@@ -65,7 +68,10 @@ export class DiskHealthCheck {
     return this.#failed ? -1 : lastMs;
   }
 
-  /** A process that stalls sees the end of an fsync late, which is not the fault of the disk. */
+  /**
+   * Returns the duration of an fsync without the time for which this process stalled. A stalled
+   * process sees the end of an fsync late, which is not the fault of the disk.
+   */
   #diskTimeMs(beganMs: number, tookMs: number): number {
     return Math.ceil(Math.max(0, tookMs - (this.#deps.localHealth?.stalledMs(beganMs) ?? 0)));
   }

@@ -6,14 +6,26 @@ import type { DistanceDeps } from '@relevo/base/distance';
 import { stretched, type LocalHealthDeps } from '@relevo/base/local-health';
 import type { Ports } from '@relevo/base/ports';
 
-/** Load delays some confirmations, and distance delays all. So all must be late for this long. */
+/**
+ * How long all heartbeat confirmations must be late before the warning. Load delays only some
+ * confirmations, while distance delays all.
+ */
 const LATE_FOR_MS = 10_000;
-/** A late one before an outage and another after it show nothing. */
+/**
+ * How many heartbeat confirmations in a row must be late before the warning. One before an outage
+ * and another after it would prove nothing.
+ */
 const LATE_COUNT_MIN = 20;
-/** The nodes may need this long for their own work. */
+/**
+ * The processing time that the nodes may add to a heartbeat's confirmation before it counts as
+ * late.
+ */
 const SLACK_MS = 20;
 
-/** Returns a function that takes the time of each confirmation. */
+/**
+ * Returns a function to call with the time that each heartbeat took to be confirmed. It warns once
+ * if the times stay longer than `cluster.round.trip.ms` allows for.
+ */
 export function watchDistance(
   deps: DistanceDeps & LocalHealthDeps & Pick<Ports, 'clock' | 'logger'>,
   quorumHeartbeatMs: number,

@@ -6,14 +6,17 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 export interface BrokerLifecycleOptions {
   readonly clusterId: string;
   readonly brokerId: BrokerId;
-  /** The latest starts of the data directory, oldest first, ending with this one. */
+  /**
+   * The ids of the latest starts of a broker on this data directory, oldest first, ending with the
+   * current start.
+   */
   readonly incarnations: readonly string[];
   readonly directoryId: string;
   /** host:port of the first listener. */
   readonly clientAddress: string;
-  /** host:port. */
+  /** The host:port at which other nodes reach this broker. */
   readonly peerAddress: string;
-  /** Empty: none. */
+  /** The broker's rack; empty if it has none. */
   readonly rack: string;
   readonly listeners: readonly ListenerAddress[];
   /**
@@ -23,8 +26,8 @@ export interface BrokerLifecycleOptions {
   readonly wasCleanShutdown: boolean;
   /** The feature levels that this node supports. */
   readonly supported: SupportedFeatures;
-  /** Default: 250 ms. */
+  /** How often the broker sends a heartbeat to the controller. Default: 250 ms. */
   readonly heartbeatIntervalMs: number;
-  /** Default: 1,500 ms. */
+  /** The time without a heartbeat after which the broker is fenced. Default: 1,500 ms. */
   readonly sessionTimeoutMs: number;
 }

@@ -12,18 +12,24 @@ import type { Lease } from '@relevo/replicas/lease';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { BrokerLifecycle } from './broker-lifecycle.ts';
 
-/** Limit for the answer of the controller, and again for applying its changes. */
+/**
+ * Timeout for getting the committed metadata index from the controller, and again for applying the
+ * metadata up to it.
+ */
 const CATCH_UP_MS = 2000;
 
 export class MetadataFreshness {
   readonly #publisher: MetadataPublisher;
-  /** Undefined: this node is not a broker. */
+  /** The broker's session with the controller. Undefined if this node is not a broker. */
   readonly #lifecycle: BrokerLifecycle | undefined;
   #isInformed = false;
 
   readonly #controller: Pick<ControllerAdminClient, 'committedIndex'>;
   readonly #timers: Timers;
-  /** The current request to the controller, and the one that follows it. */
+  /**
+   * The catch-up with the controller's metadata that is in progress. Later callers share `#next`,
+   * which follows it.
+   */
   #catchingUp: Promise<void> | undefined;
   #next: Promise<void> | undefined;
 
@@ -37,7 +43,7 @@ export class MetadataFreshness {
     this.#publisher = deps.publisher;
     this.#controller = deps.controller;
     this.#lifecycle = deps.lifecycle;
-    // Also if no client asks before the broker is fenced again.
+    // Remember that the broker was unfenced once, even if no client asks before it is fenced again.
     deps.lifecycle?.onFenced((fenced) => void (this.#isInformed ||= !fenced));
   }
 
@@ -46,7 +52,9 @@ export class MetadataFreshness {
     return this.#caughtUp();
   }
 
-  /** Throws LEADER_NOT_AVAILABLE unless `isInformed`. */
+  /**
+   * Throws LEADER_NOT_AVAILABLE if this node has not caught up with the cluster since its start.
+   */
   assertInformed(): void {
     if (!this.#caughtUp()) throw this.#refusal();
   }
@@ -59,7 +67,7 @@ export class MetadataFreshness {
   async untilCurrent(): Promise<void> {
     if (isMutated('starting-broker-denies-topics')) return;
     if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
-    // An old controller cannot answer the question.
+    // Below `metadata.version` 1, the controller may be too old to tell its committed index.
     if (levelOf(this.#publisher.image().features, METADATA_VERSION) < 1) return;
     // The current request may be older than the change that this caller knows of: wait for the next
     // one.
@@ -68,7 +76,7 @@ export class MetadataFreshness {
       this.#catchingUp = this.#catchUp().finally(() => (this.#catchingUp = undefined));
       return this.#catchingUp;
     }
-    // The callers of the current request get its error.
+    // An error of the request in progress is ignored here, because its own callers get it.
     this.#next ??= before
       .catch(() => undefined)
       .then(() => {
@@ -93,7 +101,10 @@ export class MetadataFreshness {
     throw new ApiError('LEADER_NOT_AVAILABLE', message);
   }
 
-  /** Resolves with false if the index is not reached in time. */
+  /**
+   * Waits until this node has applied the metadata up to `index`. Resolves with false after a
+   * timeout.
+   */
   #applied(index: number): Promise<boolean> {
     if (this.#publisher.image().index >= index) return Promise.resolve(true);
     return new Promise((resolve) => {
@@ -109,12 +120,18 @@ export class MetadataFreshness {
     });
   }
 
-  /** False: this node may have missed changes. Stays true during an extended lease (overload). */
+  /**
+   * False while the broker is fenced, and so may have missed changes of the metadata. Stays true
+   * during a lease that is extended under overload.
+   */
   get isCurrent(): boolean {
     return this.#lifecycle?.fenced !== true;
   }
 
-  /** Why it should get no traffic now; undefined: it is ready. */
+  /**
+   * Why this node is out of touch with the cluster, and should get no traffic; undefined if it is
+   * not.
+   */
   get cutOff(): string | undefined {
     if (this.#publisher.controller() === undefined) return 'no active controller is known';
     if (this.#lifecycle === undefined) return undefined;

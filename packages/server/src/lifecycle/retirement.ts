@@ -20,13 +20,13 @@ const endOf = (config: NodeConfig): StartError =>
       `or empty ${config['log.dir']} to let it join as a new broker`,
   );
 
-/** Why the node must not start; undefined: it may. */
+/** Returns the reason not to start if the data directory is marked as decommissioned. */
 export const retirementOf = (
   config: NodeConfig,
   { disk }: Pick<Ports, 'disk'>,
 ): StartError | undefined => (disk.exists(retirementFile(config)) ? endOf(config) : undefined);
 
-/** Resolves with the reason to stop. */
+/** Marks the data directory as decommissioned, and resolves with the reason to stop the node. */
 export async function retire(
   config: NodeConfig,
   deps: Pick<Ports, 'disk' | 'logger'>,

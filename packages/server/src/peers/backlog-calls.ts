@@ -5,13 +5,19 @@ import type { Route } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
 import type { Connections } from './connections.ts';
 
-/** A leader that takes longer is missing in the result: the caller waits for the slowest. */
+/**
+ * Timeout for a leader's answer, after which its partitions are missing from the result. It is
+ * short because the caller waits for the slowest leader.
+ */
 const DEADLINE_MS = 2_000;
 
 export interface BacklogPosition {
   readonly topicId: string;
   readonly partition: number;
-  /** -1: only the ends of the log are wanted. */
+  /**
+   * The offset at which to look for the first record, or -1 to get only the start and end of the
+   * log.
+   */
   readonly offset: number;
   readonly withKey: boolean;
 }
@@ -19,14 +25,17 @@ export interface BacklogPosition {
 export interface Backlog extends Omit<BacklogPosition, 'withKey'> {
   readonly logStartOffset: number;
   readonly highWatermark: number;
-  /** Of the first record at or after the offset. */
+  /** The timestamp of the first record at or after the requested offset. */
   readonly timestampMs?: number | undefined;
   readonly key?: Uint8Array | undefined;
-  /** There is no record for consumers before this offset. */
+  /** If set, there is no record for consumers between the requested offset and this one. */
   readonly emptyTo?: number | undefined;
-  /** The offset of that first record, if its key was asked for. */
+  /** The offset of the first record at or after the requested offset, if its key was asked for. */
   readonly recordOffset?: number | undefined;
-  /** See `LedPartition`. Older brokers do not tell. */
+  /**
+   * From this offset on, each offset is a record outside of transactions, so offsets count records.
+   * Older brokers do not send it.
+   */
   readonly contiguousFrom?: number | undefined;
   /** The oldest open transaction, if it hides records from read_committed consumers. */
   readonly transaction?: BacklogTransaction | undefined;
@@ -38,7 +47,10 @@ export interface BacklogTransaction {
   readonly sinceMs: number;
 }
 
-/** Partitions that the broker does not lead are missing in the answer. */
+/**
+ * Asks a broker for the log ends and the first record at each position. Partitions that the broker
+ * does not lead are missing from the answer.
+ */
 export type AskBacklogs = (
   broker: BrokerId,
   positions: readonly BacklogPosition[],

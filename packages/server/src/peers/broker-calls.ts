@@ -1,7 +1,8 @@
 /**
- * Carries the calls and streams that `calls/` declares, and checks what arrives. Every broker defines the same ones, and
- * gets a function that reaches any broker; for this one, nothing is encoded. Values may contain
- * what JSON can, and Uint8Arrays. Work for a client carries its Caller among them.
+ * Carries the calls and streams that `calls/` declares, and checks what arrives. Every broker
+ * defines the same calls, and gets a function that reaches any broker; when a broker calls itself,
+ * nothing is encoded. Values may contain what JSON can, and Uint8Arrays. A call on behalf of a
+ * client includes its `Caller`.
  *
  * The calls and answers of one event-loop turn share a message, because a gRPC call of its own
  * costs more than most of them. Calls exist from `metadata.version` 5 on, streams from 7 on.
@@ -42,9 +43,12 @@ export type BrokerCall<Request, Response> = (
 export interface CallOptions<Request, Response> {
   /** Calls with the same lane share a stream, and do not wait behind those of other lanes. */
   readonly lane?: string;
-  /** Gets each stream that brings this call, to hold it back. Returns a function that detaches it. */
+  /**
+   * Called with each incoming stream that carries this call, so that the receiver can pause it for
+   * back-pressure. Returns a function that is called when the stream ends.
+   */
   readonly attach?: (stream: { hold(): void; release(): void }) => () => void;
-  /** Reaches other brokers below `metadata.version` 7. */
+  /** The fallback that makes this call to other brokers while `metadata.version` is below 7. */
   readonly older?: (broker: BrokerId, request: Request, deadlineMs: number) => Promise<Response>;
 }
 
@@ -109,7 +113,8 @@ export class BrokerCalls extends Connections implements Component {
         if (error !== undefined) throw error;
         return checkedResponse(call, request, valueIn(answer));
       } catch (error) {
-        // The call may have had its effect, which a refusal would deny.
+        // A malformed response counts as no answer, not as a refusal: the call may have had its
+        // effect.
         throw error instanceof MalformedMessage ? new NoAnswer(broker, this.#report(error)) : error;
       }
     };
@@ -155,7 +160,10 @@ export class BrokerCalls extends Connections implements Component {
     };
   }
 
-  /** For a method with messages of its own. It has a connection of its own to each broker. */
+  /**
+   * Creates a request-response link for a streaming method with its own protobuf messages. The link
+   * has a separate connection to each broker.
+   */
   link<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     options: LinkOptions<Request, Response>,

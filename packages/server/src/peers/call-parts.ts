@@ -7,7 +7,7 @@ import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import { parseJson } from './calls/schema.ts';
 
 const ATTACHMENT = '$attachment';
-/** Parts share a message up to this size. */
+/** Calls and answers are batched into one message up to this size. */
 const BATCH_BYTES = 1024 * 1024;
 const PART_OVERHEAD_BYTES = 256;
 
@@ -33,7 +33,10 @@ export const errorPart = (id: number, { code, message }: ApiError): CallPart =>
 export const errorIn = ({ error, message }: CallPart): ApiError | undefined =>
   error === 0 ? undefined : new ApiError(errorCodeOf(error), message);
 
-/** Moves the bytes in `value` to `attachments`. A replacer would come too late: Buffers turn themselves into JSON first. */
+/**
+ * Returns a copy of `value` whose byte arrays are moved to `attachments`. A replacer for
+ * `JSON.stringify` would come too late, because Buffers turn themselves into JSON first.
+ */
 function detach(value: unknown, attachments: Uint8Array[]): unknown {
   if (typeof value !== 'object' || value === null) return value;
   if (value instanceof Uint8Array) return { [ATTACHMENT]: attachments.push(value) - 1 };
@@ -43,7 +46,7 @@ function detach(value: unknown, attachments: Uint8Array[]): unknown {
   return copy;
 }
 
-/** Sends the parts of one event-loop turn together. */
+/** Batches the calls or answers of one event-loop turn, and sends them together. */
 export class CallOutbox {
   readonly #stream: MessageStream<CallBatch>;
   readonly #timers: Timers;
@@ -57,7 +60,9 @@ export class CallOutbox {
     this.#messageBytesMax = messageBytesMax;
   }
 
-  /** Throws an ApiError if the part does not fit into a message. */
+  /**
+   * Queues a call or an answer for sending. Throws an ApiError if it does not fit into a message.
+   */
   add(part: CallPart): void {
     const { json } = part;
     // A character needs up to three bytes. Only long texts are worth measuring.

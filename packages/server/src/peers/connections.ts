@@ -1,6 +1,7 @@
 /**
- * The connections to other brokers, by broker id. They are dialled on first use, and closed when
- * the broker is fenced or has another address: it may never answer, although they stay open.
+ * The connections to other brokers, by broker id. They are dialled on first use. They are closed
+ * when the broker is fenced or has another address, because they could stay open without ever being
+ * answered.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -10,10 +11,15 @@ import type { FeatureLevels } from '@relevo/controller/features';
 import type { BrokerImage } from '@relevo/controller/image';
 import { openLocalStream } from './local-stream.ts';
 
-/** Streams and calls on a shared connection. A broker accepts only so many on each. */
+/**
+ * Limit for the open streams and calls on one shared connection, because a broker accepts only so
+ * many on each.
+ */
 const USERS_MAX = 100;
 
-/** The call may still be carried out, even after later ones. */
+/**
+ * Another broker did not answer a call. The call may still be carried out, even after later calls.
+ */
 export class NoAnswer extends ApiError {
   constructor(broker: BrokerId, reason: string) {
     const message = `broker ${broker} does not answer (${reason}): try again shortly`;
@@ -21,7 +27,9 @@ export class NoAnswer extends ApiError {
   }
 }
 
-/** `transport` authenticates as a member of the cluster. */
+/**
+ * What the connections to other brokers need. `transport` authenticates as a member of the cluster.
+ */
 export interface ConnectionsDeps extends Pick<Ports, 'timers' | 'transport'> {
   readonly image: () => {
     readonly features: FeatureLevels;
@@ -46,7 +54,10 @@ export class Connections {
     this.#deps = deps;
   }
 
-  /** Like `Channel.open`. Never throws. A stream with much traffic should not share its connection. */
+  /**
+   * Opens a stream to a broker, like `Channel.open`. Never throws: failures end the stream. For a
+   * stream with much traffic, set `isShared` to false, which gives it its own connection.
+   */
   open<Request, Response>(
     broker: BrokerId,
     method: Method<Request, Response, 'bidi'>,
@@ -72,7 +83,7 @@ export class Connections {
     return stream;
   }
 
-  /** Rejects with the ApiError of the other broker, or with NoAnswer. */
+  /** Makes a unary call to a broker. Rejects with that broker's ApiError, or with NoAnswer. */
   async call<Request, Response>(
     broker: BrokerId,
     method: Method<Request, Response, 'unary'>,
@@ -124,7 +135,10 @@ export class Connections {
     return connection;
   }
 
-  /** After a failure, the connection may be dead without having been closed. */
+  /**
+   * Closes a connection that has no streams or calls left. This is done after a failure, because
+   * the connection may be dead without having been closed.
+   */
   #closeIfUnused(connection: Connection): void {
     if (connection.streams.size + connection.calls === 0) this.#close(connection, '');
   }

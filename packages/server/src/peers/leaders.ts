@@ -7,11 +7,17 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 
 export interface Leaders {
-  /** The leader owns the batch from now on, and changes its bytes. */
+  /**
+   * Appends a batch at a partition's leader. The leader owns the batch from now on, and changes its
+   * bytes.
+   */
   readonly append: (leader: BrokerId, request: LeaderAppend) => Promise<AppendAnswer>;
-  /** The answers come in any order. The caller owns their bytes. */
+  /**
+   * Fetches from several partitions of one leader. The answers come in any order, and the caller
+   * owns their bytes.
+   */
   readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
-  /** One answer per lookup, in order. */
+  /** Looks up offsets at a leader. Returns one answer per lookup, in order. */
   readonly offsets: (leader: BrokerId, request: LeaderLookUps) => Promise<readonly OffsetAnswer[]>;
 }
 
@@ -30,17 +36,24 @@ export interface LeaderAppend extends Address {
   readonly acks: number;
   readonly timeoutMs: number;
   readonly batch: Uint8Array;
-  /** For a batch of a transaction. */
+  /** The producer's transactional id, if the batch belongs to a transaction. */
   readonly transactionalId?: string;
   readonly fence?: Fence | undefined;
-  /** Why its records are invalid. The leader then accepts it only as the repeat of a stored batch. */
+  /**
+   * Why the batch's records are invalid, if they are. The leader then accepts the batch only as the
+   * repeat of a stored one.
+   */
   readonly invalid?: string | undefined;
 }
 
 /** Keeps out the records of writers that were replaced: see `services/relay/writer-epochs.ts`. */
 export interface Fence {
   readonly writers: readonly (readonly [id: string, epoch: number])[];
-  /** The latest one from the leader, or empty. Undefined: the batch fences others, and is never refused for it. */
+  /**
+   * The latest token from the leader, or empty before the first; the leader refuses the batch
+   * unless the token is current. Without a guard, the batch fences older writers, but is never
+   * fenced itself.
+   */
   readonly guard?: string;
 }
 
@@ -57,7 +70,7 @@ export type AppendAnswer =
   | Appended
   | (Refused & {
       readonly written: 'no' | 'unknown';
-      /** Replaces that of the request's fence. */
+      /** The leader's current token, to send as `fence.guard` in the next attempt. */
       readonly guard?: string;
     });
 
@@ -87,7 +100,9 @@ export type Fetched =
   | (Address & Refused);
 
 export interface OffsetLookUp extends Address {
-  /** A number: the first record at or after that time, in ms since 1970. */
+  /**
+   * The offset to look up. A number means the first record at or after that time, in ms since 1970.
+   */
   readonly spec: 'earliest' | 'latest' | number;
 }
 
@@ -96,5 +111,7 @@ export interface LeaderLookUps {
   readonly upTo: 'stable' | 'committed';
 }
 
-/** Offset -1: no record is that recent. */
+/**
+ * The result of an offset lookup. The offset is -1 if no record is as recent as the requested time.
+ */
 export type OffsetAnswer = { readonly kind: 'found'; readonly offset: number } | Refused;

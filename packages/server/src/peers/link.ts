@@ -8,19 +8,29 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
 import { NoAnswer } from './connections.ts';
 
-/** For each other broker: unanswered requests, and bytes that it has not read yet. */
+/** Limit for the unanswered requests to each other broker. */
 const WAITING_MAX = 100_000;
+/** Limit for the bytes queued for each other broker, which it has not read yet. */
 const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
-/** A stream that has been silent for a whole deadline of at least this length is taken for dead. */
+/**
+ * A stream counts as dead if nothing at all arrives on it until a request times out, provided that
+ * the timeout was at least this long.
+ */
 const SILENCE_MS = 1_000;
 
 export interface LinkOptions<Request, Response> {
   readonly idOf: (response: Response) => number;
-  /** Tells the other broker that nobody waits any more. Default: it is not told. */
+  /**
+   * Builds the message that tells the other broker that nobody waits for request `id` any more. By
+   * default none is sent.
+   */
   readonly cancellation?: (id: number) => Request;
-  /** The other broker may pause the stream, and the senders limit their own bytes. Default: false. */
+  /**
+   * If true, the other broker may pause the stream, and the senders limit their own bytes, so
+   * `QUEUED_BYTES_MAX` does not apply. Default: false.
+   */
   readonly hasBackPressure?: boolean;
-  /** For a message with the id 0, which answers nothing. */
+  /** Called for a message with the id 0, which answers no request. */
   readonly onNotice?: () => void;
   readonly onEnd?: (broker: BrokerId, reason: string, unanswered: number) => void;
 }
@@ -61,7 +71,7 @@ export class Link<Request, Response> {
     this.#options = options;
   }
 
-  /** Rejects with NoAnswer. */
+  /** Sends a request to a broker, and resolves with its response. Rejects with NoAnswer. */
   call(broker: BrokerId, request: (id: number) => Request, deadlineMs: number): Promise<Response> {
     return new Promise((resolve, reject) => {
       const done = (response: Response | NoAnswer): void =>
@@ -70,7 +80,10 @@ export class Link<Request, Response> {
     });
   }
 
-  /** `done` is called once, later, unless the returned function cancels the request before. */
+  /**
+   * Sends a request to a broker. `done` is called once, asynchronously, unless the returned
+   * function cancels the request first.
+   */
   send(
     broker: BrokerId,
     request: (id: number) => Request,
@@ -140,7 +153,7 @@ export class Link<Request, Response> {
     this.#lines.delete(broker);
     line.stream.cancel(new RpcError('CANCELLED', reason));
     this.#options.onEnd?.(broker, reason, line.waiting.size);
-    // One `done` may cancel other requests.
+    // Iterate over the map itself, because one `done` callback may cancel other requests.
     for (const [id, { done, timer }] of line.waiting) {
       line.waiting.delete(id);
       timer?.cancel();

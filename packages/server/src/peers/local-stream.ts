@@ -6,10 +6,16 @@
 import type { MessageStream, RpcError, StreamEvents, Timers } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 
-/** `send` returns false when so many messages wait. Their sizes are unknown, and may be large. */
+/**
+ * `send` returns false when this many messages are queued. The limit is low because their sizes are
+ * unknown, and may be large.
+ */
 const QUEUED_MAX = 4;
 
-/** What `serve` or its handlers throw ends the stream. */
+/**
+ * Opens a stream to `serve` within this process. An error thrown by `serve` or its message handler
+ * ends the stream.
+ */
 export function openLocalStream<Request, Response>(
   timers: Timers,
   client: StreamEvents<Response>,
@@ -35,11 +41,11 @@ export function openLocalStream<Request, Response>(
     () => server?.onDrain?.(),
   );
   const endClient = (error: RpcError | undefined): void => {
-    // A later `cancel` must not call it again.
+    // Abort the pipe, so that a later `cancel` does not call `client.onEnd` again.
     responses.abort(() => undefined);
     client.onEnd(error);
   };
-  /** The client first gets what the server has sent. */
+  /** Ends the stream on both sides. The client first gets what the server has already sent. */
   const end = (error?: RpcError): void => {
     if (hasEnded) return;
     hasEnded = true;
@@ -73,7 +79,7 @@ const endOf = <Out, In>(
   resume: () => incoming.setPaused(false),
 });
 
-/** One direction. */
+/** The message queue for one direction of a local stream. */
 class Pipe<Message> {
   readonly #timers: Timers;
   readonly #onMessage: (message: Message) => void;
@@ -106,7 +112,7 @@ class Pipe<Message> {
     this.#deliverSoon();
   }
 
-  /** Drops what has not been delivered. */
+  /** Ends the pipe at once: drops the undelivered messages, and then calls `last`. */
   abort(last: () => void): void {
     if (this.#state === 'aborted') return;
     this.#state = 'aborted';

@@ -1,4 +1,4 @@
-/** The two sides of a stream, with other messages. */
+/** Adapters that convert the messages of a stream, on the sending and on the receiving side. */
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 
 export const mapStream = <From, To>(

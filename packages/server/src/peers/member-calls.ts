@@ -13,7 +13,10 @@ import type { MemberAnswer, MemberCall } from './calls/groups.ts';
 import type { Connections } from './connections.ts';
 import { mapEvents, mapStream } from './mapped-stream.ts';
 
-/** Below `metadata.version` 7, the coordinator is reached through its service for clients, anonymously. */
+/**
+ * Opens a group member's stream while `metadata.version` is below 7. It reaches the coordinator
+ * through its service for clients, anonymously.
+ */
 export const oldMemberStream =
   (connections: Connections): BrokerStream<unknown, MemberCall, MemberAnswer> =>
   (broker, _, events) =>

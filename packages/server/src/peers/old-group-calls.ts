@@ -48,7 +48,10 @@ const toJson = (value: unknown): string =>
 const fromJson = (text: string): unknown =>
   text === '' ? undefined : parseJson(text, (_, inner: unknown) => bytesIn(inner) ?? inner);
 
-/** A Buffer turns itself into `{ type, data }` before `toJson` sees it, on older brokers too. */
+/**
+ * Returns the bytes that a JSON value encodes, if any. It also accepts `{ type, data }`, which a
+ * Buffer turns itself into before `toJson` sees it, on older brokers too.
+ */
 function bytesIn(value: unknown): Uint8Array | undefined {
   if (typeof value !== 'object' || value === null) return undefined;
   const isBuffer = 'type' in value && value.type === 'Buffer' && 'data' in value;

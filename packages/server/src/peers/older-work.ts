@@ -1,4 +1,7 @@
-/** Below `metadata.version` 7, a broker works for its clients as an SDK would: anonymously, at the leader's client service. */
+/**
+ * Opens the stream of a queue worker to a leader while `metadata.version` is below 7. The broker
+ * does so as an SDK would: anonymously, at the leader's service for clients.
+ */
 import type {
   LeaderWorkRequest,
   LeaderWorkResponse,

@@ -9,7 +9,10 @@ import { markedEncoding, savedText, unmarkedUtf16 } from '@relevo/base/saved-tex
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;
 const SECRETS_MAX = 2;
-/** None of these permission bits may be set. The group may read, which Kubernetes' `fsGroup` always allows. */
+/**
+ * The permission bits that a secret file must not have. The group may read, which Kubernetes'
+ * `fsGroup` always allows.
+ */
 const MODE_OF_OTHERS = 0o037;
 
 /** Why a secret cannot be used. The message never contains the secret. */
@@ -17,7 +20,10 @@ export class SecretError extends Error {
   override readonly name = 'SecretError';
 }
 
-/** The secrets of a file. Whatever is valid as UTF-8 is read as that, because running nodes know the secret so. */
+/**
+ * Parses the bytes of a secret file. Other encodings are tried only if UTF-8 yields no valid
+ * secrets, because running nodes have read the same file as UTF-8.
+ */
 export function secretsIn(
   bytes: Uint8Array,
   file: string,

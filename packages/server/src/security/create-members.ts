@@ -6,7 +6,7 @@ import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { NodeDeps } from '../node-deps.ts';
 import { Members } from './members.ts';
 
-/** Undefined: the cluster has no secret. */
+/** Sets up the authentication between nodes. Returns undefined if the cluster has no secret. */
 export function createMembers(
   config: NodeConfig,
   deps: NodeDeps,

@@ -20,7 +20,7 @@ export const NONCE_BYTES = 32;
 const PROOF_BYTES = 32;
 const LABEL = 'relevo member 1';
 
-/** The facts that both sides of a stream know. */
+/** The facts of one handshake that both sides know, and that their proofs (HMACs) cover. */
 export interface Encounter {
   /** The path of the method that was called. */
   readonly path: string;
@@ -33,7 +33,10 @@ export interface Encounter {
 
 export type Side = 'caller' | 'listener';
 
-/** Only the first is used. */
+/**
+ * Computes the HMAC with which one side proves that it knows the cluster secret. Only the first of
+ * `secrets` is used.
+ */
 export function proofOf(
   side: Side,
   encounter: Encounter,
@@ -72,7 +75,7 @@ function statementOf(side: Side, encounter: Encounter): Uint8Array {
   return writer.written();
 }
 
-/** Constant time: the duration does not reveal where they differ. */
+/** Compares two proofs in constant time, so that the duration does not reveal where they differ. */
 function areEqual(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== PROOF_BYTES || b.length !== PROOF_BYTES) return false;
   let difference = 0;

@@ -32,7 +32,10 @@ import { memberPath, rawMethod } from './member-routes.ts';
 import type { MemberRoutesOptions } from './member-routes.ts';
 import type { SecretTroubles } from './secret-troubles.ts';
 
-/** `send` returns false if more bytes than this wait for the proof of the listener. */
+/**
+ * `send` returns false if more bytes than this are held back until the called node has
+ * authenticated.
+ */
 const WAITING_BYTES_MAX = 8 * 2 ** 20;
 
 export interface MemberChannelDeps {
@@ -40,7 +43,7 @@ export interface MemberChannelDeps {
   readonly random: Random;
   readonly hmacSha256: HmacSha256;
   readonly refusals: Pick<Logger, 'warn'>;
-  /** Undefined: differing secrets are not recorded. */
+  /** Records which nodes have a different cluster secret. If undefined, that is not recorded. */
   readonly troubles?: SecretTroubles;
 }
 
@@ -133,7 +136,10 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   readonly #nonce: Uint8Array;
   #inner: MessageStream<Uint8Array>;
   #greeting = true;
-  /** A response has arrived, so the listener has accepted our proof. */
+  /**
+   * Whether a response has arrived, which shows that the called node has accepted this node's
+   * proof.
+   */
   #isHeard = false;
   #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
@@ -267,7 +273,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     this.#flush();
   }
 
-  /** The listener has proved itself: send what was held back. */
+  /** Ends the handshake, and sends the messages that were held back during it. */
   #flush(): void {
     this.#greeting = false;
     const waiting = this.#waiting;
@@ -280,7 +286,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     if (wantsDrain && roomLeft) this.#events.onDrain?.();
   }
 
-  /** The stream ended before the listener had proved itself. */
+  /** Handles a stream that ended before the called node had authenticated. */
   #ended(error: RpcError | undefined): void {
     if (error?.status === 'UNIMPLEMENTED' && error.code === undefined) {
       if (!this.#options.required()) {
@@ -294,7 +300,10 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     this.#drop();
   }
 
-  /** That node has not been restarted yet with a secret, or with a version that supports proofs. */
+  /**
+   * Repeats the call without authentication, for a node that has not been restarted yet with a
+   * secret, or with a version that supports the handshake.
+   */
   #goOnUnproved(): void {
     const { kind, path } = this.#method;
     const { address } = this.#channel;
@@ -304,7 +313,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
       this.#flush();
       return;
     }
-    // The request was held back; nothing else is ever sent.
+    // A unary or server-stream call has exactly one request, which was held back during the
+    // handshake.
     const [request] = this.#waiting;
     if (request === undefined) throw new RangeError(`${path} needs one request`);
     this.#drop();
@@ -322,7 +332,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
         this.#deliver(answer);
         this.#events.onEnd(undefined);
       },
-      // Calls reject with an RpcError only.
+      // The cast is safe: calls reject only with an RpcError.
       (error: unknown) => this.#events.onEnd(error as RpcError),
     );
   }
@@ -340,7 +350,11 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     );
   }
 
-  /** A node that is not a controller answers calls to controllers like a node without a secret. */
+  /**
+   * Logs and returns the error for a node that does not serve the authenticated method. It names
+   * two causes, because a node that lacks the role for the call answers like a node without a
+   * secret.
+   */
   #unserved(): RpcError {
     const { address } = this.#channel;
     const why =
@@ -360,7 +374,10 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   }
 }
 
-/** Undefined: the bytes are not a valid challenge. */
+/**
+ * Decodes the called node's handshake challenge. Returns undefined if the bytes are not a valid
+ * one.
+ */
 function challengeIn(bytes: Uint8Array): MemberChallenge | undefined {
   try {
     const challenge = MemberChallengeCodec.decode(bytes);

@@ -32,18 +32,21 @@ import { rpcErrorOf } from '@relevo/base/rpc-error';
 import { NONCE_BYTES, isProved, proofOf } from './handshake.ts';
 import type { Encounter } from './handshake.ts';
 
-/** A caller that has not proved itself by then is disconnected. */
+/** Timeout of the handshake: a caller that has not authenticated by then is disconnected. */
 const HANDSHAKE_MS = 5000;
 /**
- * Handshakes in progress; a cluster has a few per node. Above the limit the oldest one is cancelled: a node needs
- * one round trip, and is not kept out by callers that send nothing.
+ * Limit for handshakes in progress; a cluster has a few per node. Above the limit the oldest is
+ * cancelled, so a real node, which needs one round trip, is not kept out by callers that send
+ * nothing.
  */
 const PENDING_MAX = 2000;
 
-/** Raw bytes: their type depends on the state of the stream. */
+/**
+ * A codec that leaves messages as bytes, because their type depends on the state of the handshake.
+ */
 const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 
-/** The path at which a cluster method is called with proofs. */
+/** Returns the path at which a cluster method is called with the authentication handshake. */
 export const memberPath = (path: string): string => path.replace(/^\/relevo\./, '/relevo.member.');
 
 /** A method whose messages stay encoded. */
@@ -58,7 +61,10 @@ export const rawMethod = <Kind extends MethodKind>(
   response: RAW,
 });
 
-/** A response that is encoded into the memory of the transport. Replication sends most of a broker's bytes. */
+/**
+ * A function that encodes a response straight into the transport's memory. That matters because
+ * replication sends most of a broker's bytes.
+ */
 type Response = (allocate?: Allocate) => Uint8Array;
 
 const RESPONSE: Codec<Response> = {
@@ -83,7 +89,7 @@ export interface MemberRoutesOptions {
   readonly nodeId: BrokerId;
   readonly clusterId: string;
   readonly secrets: readonly Uint8Array[];
-  /** Whether callers without a proof are refused. */
+  /** Whether callers that do not authenticate with the cluster secret are refused. */
   readonly required: () => boolean;
 }
 
@@ -92,7 +98,7 @@ type State = 'hello' | 'proof' | 'request' | 'open' | 'over';
 export class MemberRoutes {
   readonly #deps: MemberRoutesDeps;
   readonly #options: MemberRoutesOptions;
-  /** Oldest first; calling one cancels the handshake. */
+  /** A cancel function for each handshake in progress, oldest first. */
   readonly #pending = new Set<() => void>();
 
   constructor(deps: MemberRoutesDeps, options: MemberRoutesOptions) {
@@ -100,7 +106,10 @@ export class MemberRoutes {
     this.#options = options;
   }
 
-  /** Routes for the cluster become available to proven callers only. */
+  /**
+   * Returns the routes with those of the cluster's internal services behind the authentication
+   * handshake.
+   */
   guard(routes: readonly Route[]): readonly Route[] {
     return routes.flatMap((each) =>
       each.method.audience === 'client' ? [each] : [this.#proven(each), this.#unproven(each)],
@@ -114,7 +123,10 @@ export class MemberRoutes {
     );
   }
 
-  /** For callers that do not support proofs, or have no secret. */
+  /**
+   * Serves a cluster method at its plain path, for callers that do not support the handshake or
+   * have no secret. They are refused if authentication is required.
+   */
   #unproven(served: Route): Route {
     const { method } = served;
     const check = (caller: CallContext): void => {
@@ -126,7 +138,7 @@ export class MemberRoutes {
       });
       throw notProved(`callers of ${method.path} must prove that they hold the cluster's secret`);
     };
-    // One case each, because the handler types differ.
+    // Each kind of route needs its own case, because the handler types differ.
     switch (served.kind) {
       case 'unary':
         return {
@@ -337,7 +349,7 @@ const memberOf = (caller: CallContext, { callerId }: Encounter): CallContext => 
   principal: { kind: 'node', nodeId: brokerId(callerId) },
 });
 
-/** Reports malformed messages in the same way as the transports do. */
+/** Decodes a request, and reports a malformed one in the same way as the transports do. */
 function decoded<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   try {
     return codec.decode(bytes);

@@ -38,25 +38,30 @@ export interface MembersDeps extends DistanceDeps {
   readonly logger: Logger;
   readonly transport: Transport;
   readonly hmacSha256: HmacSha256;
-  /** The current nodes of the cluster, with the addresses that other nodes use. */
+  /**
+   * Returns the other current nodes of the cluster, each with the address at which nodes reach it.
+   */
   readonly others: () => ReadonlyMap<BrokerId, string>;
 }
 
 export interface MembersOptions {
   readonly nodeId: number;
   readonly clusterId: string;
-  /** One or two; our own proofs use the first. */
+  /** One or two cluster secrets. This node authenticates itself with the first. */
   readonly secrets: readonly Uint8Array[];
-  /** `auto`: required as soon as all other nodes authenticate. */
+  /** Whether callers must authenticate. With `auto`, they must as soon as all other nodes do. */
   readonly required: boolean | 'auto';
 }
 
 export class Members {
-  /** Authenticates on outgoing connections; `listen` is unchanged. */
+  /** The node's transport, wrapped to authenticate outgoing calls. `listen` is unchanged. */
   readonly transport: Transport;
   readonly #deps: MembersDeps;
   readonly #routes: MemberRoutes;
-  /** For polling: never falls back to calls without proofs. */
+  /**
+   * Opens a channel that never falls back to unauthenticated calls, to poll whether a node has the
+   * secret.
+   */
   readonly #strict: (address: string) => MemberChannel;
   readonly #troubles: SecretTroubles;
   readonly #mode: boolean | 'auto';
@@ -157,7 +162,7 @@ export class Members {
       );
       return true;
     } catch {
-      // Unreachable, or not restarted with the secret yet: it is polled again.
+      // The node is unreachable, or not restarted with the secret yet. It will be polled again.
       return false;
     } finally {
       channel.close();

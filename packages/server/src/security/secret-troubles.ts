@@ -15,7 +15,10 @@ export class SecretTroubles {
     this.#deps = deps;
   }
 
-  /** At least one side has rejected the proof of the other. */
+  /**
+   * Records that the node at `address` has a different secret: one side has rejected the other's
+   * proof.
+   */
   differs(address: string): void {
     this.#differing.add(address);
     const { clock, logger } = this.#deps;
@@ -30,12 +33,17 @@ export class SecretTroubles {
     });
   }
 
-  /** A call to that node has succeeded. */
+  /**
+   * Records that the node at `address` has a matching secret, because a call to it has succeeded.
+   */
   fits(address: string): void {
     this.#differing.delete(address);
   }
 
-  /** For operators; undefined: no differing node is known. */
+  /**
+   * A message for operators that names the nodes with a different secret; undefined if none is
+   * known.
+   */
   get current(): string | undefined {
     if (this.#differing.size === 0) return undefined;
     const nodes = [...this.#differing].join(', ');

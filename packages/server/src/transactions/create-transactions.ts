@@ -22,7 +22,7 @@ import type { MarkerWriterDeps } from './marker-writer.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
 
-/** About the memory that each partition adds to a waiting call. */
+/** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;
 
 export interface RunningTransactions {
@@ -100,9 +100,12 @@ function createCoordinators(
   });
 }
 
-/** Of the internal topics, only the one with the offsets of groups can be in a transaction. */
+/**
+ * Returns the topic's storage name if the partition exists and may be in a transaction. Of the
+ * internal topics, only `__consumer_offsets` may.
+ */
 function topicOf(image: ClusterImage, topicId: string, partition: number): string | undefined {
-  // An invalid id is just not found.
+  // The cast is safe: an invalid id is just not found.
   const topic = image.topicsById.get(topicId as Uuid);
   if (topic?.partitions[partition] === undefined) return undefined;
   return topic.internal && topic.name !== GROUPS_TOPIC ? undefined : topic.storageName;

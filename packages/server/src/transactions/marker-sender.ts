@@ -1,7 +1,8 @@
 /**
- * Carries out the marker orders of this broker's coordinators. All partitions of a transaction get their marker at the same
- * time. Each is repeated until it is committed, its topic is purged, or this broker has lost the coordinator's partition.
- * The next coordinator then orders them again. There is at most one order for each transactional id.
+ * Sends the transaction markers that this broker's coordinators order. All partitions of a
+ * transaction get their marker at the same time. Each marker is repeated until it is committed, its
+ * topic is purged, or this broker has lost the coordinator's partition. The next coordinator then
+ * orders the markers again. There is at most one order for each transactional id.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
@@ -18,7 +19,10 @@ import { whyNoLeader } from '@relevo/controller/no-leader';
 import type { OrderedMarker } from '../peers/calls/transactions.ts';
 import { MARKER_TIMEOUT_MS } from './marker-writer.ts';
 
-/** The leader answers first if its replicas are slow. */
+/**
+ * Timeout of a call that writes a marker. It is longer than the leader's own timeout, so that the
+ * leader still answers if its replicas are slow.
+ */
 const CALL_TIMEOUT_MS = MARKER_TIMEOUT_MS + 1_000;
 /** A warning is logged after this many attempts, which take longer than a failover. */
 const WARN_AFTER_ATTEMPTS = 30;
@@ -28,7 +32,7 @@ export interface MarkerSenderDeps extends Pick<Ports, 'timers' | 'random' | 'log
   readonly writeMarker: BrokerCall<OrderedMarker, void>;
   /** The leader epoch of a partition of `__transaction_state`; undefined: this broker does not lead it. */
   readonly coordinatorEpoch: (shard: number) => number | undefined;
-  /** Tells the coordinator that all markers of the order are written. */
+  /** Tells the transaction coordinator that all markers of a transaction are written. */
   readonly report: (shard: number, order: MarkerOrder) => Promise<void>;
 }
 
@@ -64,7 +68,10 @@ export class MarkerSender {
     };
   }
 
-  /** `shard`: the partition of `__transaction_state` in which the decision is committed. */
+  /**
+   * Starts sending the markers of a transaction, unless they are being sent already. `shard` is the
+   * partition of `__transaction_state` in which its outcome is committed.
+   */
   send(order: MarkerOrder, shard: number): void {
     const coordinatorEpoch = this.#deps.coordinatorEpoch(shard);
     if (coordinatorEpoch === undefined) return;
@@ -87,7 +94,8 @@ export class MarkerSender {
     );
     if (written.every(Boolean)) {
       this.#count(order);
-      // The job stays until this is answered, so that repetitions of its order are recognised.
+      // The job stays in `#jobs` until the coordinator has answered, so that `send` recognises a
+      // repeated order.
       await this.#repeat(job, () => this.#deps.report(shard, order));
     }
     if (this.#jobs.get(order.transactionalId) === job) this.#jobs.delete(order.transactionalId);
@@ -96,7 +104,8 @@ export class MarkerSender {
   async #write({ order, coordinatorEpoch }: Job, name: string, partition: number): Promise<void> {
     const topic = this.#deps.image().topicsByStorageName.get(name);
     const known = topic?.partitions[partition];
-    // Purged. A new topic with the same storage name gets the marker, because the producer may have written to it.
+    // A purged topic needs no marker. A new topic with the same storage name does get it, because
+    // the producer may have written to it.
     if (topic === undefined || known === undefined) return;
     if (topic.deletion !== undefined && isMutated('hidden-topics-get-no-markers')) return;
     const { leader, leaderEpoch } = known;
@@ -110,12 +119,16 @@ export class MarkerSender {
     try {
       await this.#deps.writeMarker(leader, ordered, CALL_TIMEOUT_MS);
     } catch (error) {
-      // A partition that has seen a later epoch has no open transaction of this one.
+      // A partition that has seen a later producer epoch has no open transaction of this epoch, and
+      // needs no marker.
       if (!(error instanceof ApiError && error.code === 'INVALID_PRODUCER_EPOCH')) throw error;
     }
   }
 
-  /** False: the job was given up before an attempt succeeded. */
+  /**
+   * Repeats `attempt` with backoff until it succeeds. Returns false if the job is given up before
+   * that.
+   */
   async #repeat(job: Job, attempt: () => Promise<void>): Promise<boolean> {
     const { timers, random, logger } = this.#deps;
     const { transactionalId, result } = job.order;

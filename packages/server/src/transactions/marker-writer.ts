@@ -11,7 +11,7 @@ import type { OrderedMarker } from '../peers/calls/transactions.ts';
 
 /** How long the replicas may take to commit a marker. */
 export const MARKER_TIMEOUT_MS = 3_000;
-/** Pairs of a producer and a partition whose last marker is remembered. */
+/** Limit for the pairs of a producer and a partition whose last marker is remembered. */
 const REMEMBERED_MAX = 100_000;
 
 export interface MarkerWriterDeps {
@@ -19,16 +19,17 @@ export interface MarkerWriterDeps {
     PartitionIo,
     'ledForMarkers' | 'appendMarker' | 'untilCertain' | 'knowsLatest'
   >;
-  /** Only its coordinator may write to a partition of `__consumer_offsets`. */
+  /** Writes the markers for `__consumer_offsets`, where only the group coordinator may append. */
   readonly groups: { writeMarker(partition: number, marker: TransactionMarker): Promise<void> };
 }
 
 export class MarkerWriter {
   readonly #deps: MarkerWriterDeps;
   /**
-   * With transaction.version 1 all transactions of a producer have one epoch, so the log would take a late copy of a marker
-   * for the end of the next transaction. The last committed marker of each such producer is kept here, least recent first.
-   * Memory is enough, because a copy for an earlier leader epoch is refused.
+   * The last committed marker of each producer with transaction.version 1 in each partition, least
+   * recent first. All transactions of such a producer have one epoch, so the log would take a late
+   * copy of a marker for the end of the next transaction. The map need not be durable, because a
+   * copy for an earlier leader epoch is refused.
    */
   readonly #committed = new Map<string, OrderedMarker>();
 
@@ -36,7 +37,10 @@ export class MarkerWriter {
     this.#deps = deps;
   }
 
-  /** Like `write`, for coordinators. */
+  /**
+   * Writes a marker that a transaction coordinator has sent. Unlike `write`, it checks the leader
+   * epoch, and ignores late copies of earlier markers.
+   */
   async writeOrdered(ordered: OrderedMarker): Promise<void> {
     const { topicId, partition, leaderEpoch, marker } = ordered;
     const led = this.#led(ordered);
@@ -67,7 +71,10 @@ export class MarkerWriter {
     });
   }
 
-  /** A mirrored partition has refused the records of the transaction, so there is nothing to end. */
+  /**
+   * Confirms that the partition is still mirrored, and led by this broker. It has then refused the
+   * transaction's records, and needs no marker.
+   */
   async #confirmMirrored(at: PartitionAddress): Promise<void> {
     const { partitions } = this.#deps;
     await partitions.untilCertain();

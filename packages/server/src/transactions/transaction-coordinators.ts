@@ -16,13 +16,16 @@ export interface LocatedTransaction extends TransactionDescription {
 }
 
 export interface ListedTransactions {
-  /** Sorted by transactional id. */
+  /** The transactions that were found, sorted by transactional id. */
   readonly transactions: readonly LocatedTransaction[];
-  /** Coordinators that did not answer; `NO_BROKER`: a partition has none. */
+  /**
+   * The brokers whose coordinators did not answer. `NO_BROKER` stands for a partition of
+   * `__transaction_state` without a leader.
+   */
   readonly missingBrokers: readonly BrokerId[];
 }
 
-/** From all coordinators that answer. */
+/** Lists the transactions that match `filter`, from all coordinators that answer. */
 export async function listTransactions(
   coordinators: TransactionCoordinators,
   filter: TransactionFilter,

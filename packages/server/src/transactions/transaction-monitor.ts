@@ -10,9 +10,12 @@ import { listTransactions } from './transaction-coordinators.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 
 const INTERVAL_MS = 5_000;
-/** Stalled partitions with a series and a log line, the oldest first. */
+/**
+ * Limit for the stalled partitions that get a metric series and a log line. The oldest stalls come
+ * first.
+ */
 const STALLS_MAX = 100;
-/** Stands for the transactional id if no coordinator names the producer. */
+/** Shown in place of the transactional id if no coordinator knows the producer. */
 const UNKNOWN_ID = '(unknown)';
 
 export interface TransactionMonitorDeps extends Pick<
@@ -36,7 +39,10 @@ export class TransactionMonitor {
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
-  /** `stallMs`: `transaction.stall.ms`. */
+  /**
+   * Registers the metrics. A transaction counts as stalled after `stallMs`
+   * (`transaction.stall.ms`).
+   */
   constructor(deps: TransactionMonitorDeps, stallMs: number) {
     this.#deps = deps;
     this.#stallMs = stallMs;
@@ -95,7 +101,10 @@ export class TransactionMonitor {
     this.#timer?.cancel();
   }
 
-  /** Leaves out coordinators that are loading, or have just moved. */
+  /**
+   * Counts the transactions that this broker coordinates. Leaves out coordinators that are loading,
+   * or have just moved.
+   */
   async #countCoordinated(): Promise<void> {
     const { coordinators } = this.#deps;
     const answers = await Promise.allSettled(
@@ -161,6 +170,6 @@ export class TransactionMonitor {
   }
 }
 
-/** The same for as long as the transaction is open in its partition. */
+/** Returns a key that identifies a transaction in one partition for as long as it is open. */
 export const keyOfOpen = ({ held, producerId, transaction }: OpenTransaction): string =>
   `${held.name} ${producerId} ${transaction.firstOffset}`;

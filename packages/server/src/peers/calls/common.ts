@@ -16,24 +16,34 @@ import {
 import type { Fields, Schema } from './schema.ts';
 
 /**
- * Who asks for an operation. A door makes one per connection or stream, and passes it as the first
- * argument of every service. Work that goes on at another broker carries it there.
+ * The client that asks for an operation. A door (protocol front end) makes one per connection or
+ * stream, and passes it as the first argument of every service. Work that continues at another
+ * broker carries it there.
  */
 export interface Caller {
   readonly principal: Principal;
-  /** The name under which brokers advertise their addresses to this client. */
+  /**
+   * The name of the client's listener, which selects the broker addresses that are advertised to
+   * it.
+   */
   readonly listener: string;
-  /** host:port of the client, which any proxy may have told. */
+  /** The client's host:port. It is not verified: any proxy may have reported it. */
   readonly address: string;
-  /** Its proved IP address, as `canonicalHost` gives it. Brokers below metadata.version 9 pass none on. */
+  /**
+   * The client's verified IP address, as `canonicalHost` gives it. Brokers below `metadata.version`
+   * 9 do not pass it on.
+   */
   readonly host?: string;
-  /** What the client calls itself; empty: nothing. */
+  /** The id that the client gives itself; empty if it sends none. */
   readonly clientId: string;
-  /** The door's name for its protocol, such as `grpc` or `kafka`. */
+  /** The protocol that the client uses, such as `grpc` or `kafka`. */
   readonly protocol: string;
-  /** Its client does not know THROTTLING_QUOTA_EXCEEDED, so the door makes it wait instead. */
+  /** True if the client does not know THROTTLING_QUOTA_EXCEEDED, and is made to wait instead. */
   readonly waitsForQuota?: boolean;
-  /** For a single request that may change metadata. It is not passed on to other brokers. */
+  /**
+   * Tells when the request arrived, and whether its client still waits. Set for a single request
+   * that may change metadata, and not passed on to other brokers.
+   */
   readonly arrival?: (() => Arrival) | undefined;
 }
 
@@ -51,7 +61,9 @@ export const PRINCIPAL: Schema<Principal> = union(
   }),
 );
 
-/** A Kafka request that the proxy forwards has one too. */
+/**
+ * The schema of a `Caller` in calls between brokers, and in Kafka requests that the proxy forwards.
+ */
 export const CALLER: Schema<Caller> = object({
   principal: PRINCIPAL,
   listener: string,

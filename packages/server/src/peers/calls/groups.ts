@@ -31,18 +31,27 @@ import type { Call, Fields, Stream } from './schema.ts';
 import { callByKind } from './shard-call.ts';
 import type { KindRequest, Kinds, ShardCall } from './shard-call.ts';
 
-/** A heartbeat or a commit. The first one names the group and the member; later ones may leave both empty. */
+/**
+ * A heartbeat or a commit on a group member's stream to its coordinator. The first call names the
+ * group and the member; later calls may leave both empty.
+ */
 export interface MemberCall {
-  /** Not 0. */
+  /** Pairs the call with its answer. Must not be 0, which marks the coordinator's own notices. */
   readonly correlationId: number;
   readonly heartbeat?: Omit<ConsumerHeartbeat, 'caller'>;
   readonly commit?: CommitOffsets;
-  /** In place of both, for the members of one client. Brokers do not send it. */
+  /**
+   * Renews the sessions of several members of one client, in place of `heartbeat` and `commit`.
+   * Brokers do not send it.
+   */
   readonly renewal?: readonly MemberInEpoch[];
 }
 
 export interface MemberAnswer {
-  /** 0: the member has a new assignment, and should send a heartbeat now. */
+  /**
+   * The id of the call that this answers. 0 marks a notice that the member has a new assignment,
+   * and should send a heartbeat now.
+   */
   readonly correlationId: number;
   readonly heartbeat?: ConsumerHeartbeatAnswer | undefined;
   readonly commit?: readonly OffsetRefusal[] | undefined;
@@ -129,7 +138,10 @@ const rebalance = object({
   movedPartitions: number,
 });
 
-/** Kinds that any broker passes on. Members of consumer groups call their coordinator directly. */
+/**
+ * The kinds of group calls that any broker forwards to the coordinator. Members of consumer groups
+ * call their coordinator directly.
+ */
 export type PassedOnCall = (typeof PASSED_ON)[number];
 
 const PASSED_ON = [
@@ -198,7 +210,10 @@ export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('c
   unlockShareGroup: [object({ ...group, deletes: boolean }), nothing],
 } satisfies Kinds<PassedOnCalls>);
 
-/** It has no kinds, because brokers reach these coordinators through `CALL_GROUP`. */
+/**
+ * The declaration that `Coordinators` needs for `__consumer_offsets`. It lists no kinds of calls,
+ * because brokers reach group coordinators through `CALL_GROUP`.
+ */
 export const GROUP_SHARDS: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
 
 export const LIST_GROUPS: Call<undefined, readonly GroupSummary[]> = {

@@ -1,4 +1,4 @@
-/** What the console asks the other brokers. */
+/** The calls with which a broker collects data for the web console from the other brokers. */
 import type { ReportedLag, TotalLag } from '@relevo/base/group-lag';
 import type { BrokerId } from '@relevo/base/ids';
 import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
@@ -66,7 +66,10 @@ export interface LagPoint {
 
 type PartitionCount = `${'blocked' | 'uncommitted' | 'unavailable'}Partitions`;
 
-/** Brokers of 0.1.0 do not count the partitions. */
+/**
+ * The lag of one group, for the console. Brokers of version 0.1.0 do not send the counts of
+ * blocked, uncommitted and unavailable partitions.
+ */
 export interface GroupLag
   extends Omit<TotalLag, PartitionCount>, Pick<ReportedLag, PartitionCount> {
   readonly group: string;
@@ -83,7 +86,10 @@ export interface DiskUse {
 
 export type GroupOffset = CommittedOffset & { readonly group: string };
 
-/** Short, because a broker may have thousands. Older brokers do not send `isContiguous`. */
+/**
+ * The offsets and sizes of a topic's logs, by partition. Tuples keep the message short, because a
+ * broker may have thousands of logs. Older brokers do not send `isContiguous`.
+ */
 export type TopicLogs = readonly [
   topic: string,
   logs: Readonly<
@@ -92,12 +98,12 @@ export type TopicLogs = readonly [
 ];
 
 export interface Traffic {
-  /** Per second, like the next three. */
+  /** Produced bytes per second. `bytesOut`, `recordsIn` and `recordsOut` are per second too. */
   readonly bytesIn: number;
   readonly bytesOut: number;
   readonly recordsIn: number;
   readonly recordsOut: number;
-  /** Undefined: nothing was produced. */
+  /** The median latency of produce requests; undefined if nothing was produced. */
   readonly p50Ms: number | undefined;
   readonly p99Ms: number | undefined;
 }
@@ -128,7 +134,10 @@ export const ACTIVITY: Stream<null, never, Report> = {
   response: object({ samples: array(sample), events: array(event) }),
 };
 
-/** The request names the topics; empty: all. */
+/**
+ * Asks a broker for the offsets and sizes of its logs. The request lists the topics, or is empty
+ * for all.
+ */
 export const OVERVIEW_LOGS: Call<readonly string[], readonly TopicLogs[]> = {
   name: 'overview.logs',
   request: array(string),
@@ -143,7 +152,10 @@ export const OVERVIEW_DISKS: Call<undefined, DiskUse> = {
 
 const lag = { lag: number, maxLag: optional(number), lagMs: number };
 
-/** The request names a group; undefined: all, without their histories. */
+/**
+ * Asks a broker for the lag of the group that the request names. Without a name, it returns all its
+ * groups, without their histories.
+ */
 export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
   name: 'overview.lags',
   request: optional(string),
@@ -163,7 +175,9 @@ export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
   ),
 };
 
-/** The request names a topic. */
+/**
+ * Asks a broker for the offsets that its groups have committed in the topic that the request names.
+ */
 export const OVERVIEW_OFFSETS: Call<string, readonly GroupOffset[]> = {
   name: 'overview.offsets',
   request: string,

@@ -25,23 +25,25 @@ import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
 export interface LoggedMessage extends Message, Source {
-  /** Undefined: it came through another protocol. */
+  /**
+   * The MQTT client id of the publisher; undefined if the message came through another protocol.
+   */
   readonly clientId: string | undefined;
-  /** About its memory. */
+  /** The estimated memory of the message, in bytes. */
   readonly size: number;
 }
 
 /** Where a message is in the log. */
 export interface Source {
   readonly topic: string;
-  /** A partition key. */
+  /** The partition, as `TOPIC_ID/NUMBER`. */
   readonly partition: string;
   readonly offset: number;
   readonly timestampMs: number;
 }
 
 export interface ShareHead {
-  /** `$share/GROUP/filter` */
+  /** The name of the shared subscription: `$share/GROUP/filter`. */
   readonly name: string;
   readonly caller: Caller;
   readonly broker: BrokerId;
@@ -50,7 +52,10 @@ export interface ShareHead {
 
 export type Tags = readonly number[];
 
-/** The share sends messages, first an empty list. The member returns the tags of those that it has finished. */
+/**
+ * Messages that a shared subscription sends to a member; the first list is empty. The member
+ * returns the tag of each message that it has finished.
+ */
 export type Tagged = readonly (readonly [tag: number, message: LoggedMessage])[];
 
 export interface Message {
@@ -59,7 +64,7 @@ export interface Message {
   readonly payload: Uint8Array;
   readonly qos: Qos;
   readonly retain: boolean;
-  /** The Payload Format Indicator. */
+  /** Whether the payload is declared as UTF-8: MQTT's Payload Format Indicator. */
   readonly isUtf8?: boolean | undefined;
   readonly expirySeconds?: number | undefined;
   readonly contentType?: string | undefined;

@@ -1,4 +1,4 @@
-/** Calls to the leaders that hand out jobs. */
+/** Calls to the partition leaders that hand out jobs, which are the records of share groups. */
 import type {
   LeaderWorkRequest,
   LeaderWorkResponse,
@@ -39,35 +39,46 @@ export interface AcquireRequest extends ShareMember {
    * have nothing more. The partitions of one level take turns. Without priorities: `[partitions]`.
    */
   readonly partitions: readonly (readonly PartitionAddress[])[];
-  /** For all partitions together; at least 1. */
+  /** The most records to acquire from all partitions together; at least 1. */
   readonly maxRecords: number;
-  /** The first record or batch is returned even if it is larger. */
+  /**
+   * Limit for the size of the returned records. The first record or batch is returned even if it is
+   * larger.
+   */
   readonly maxBytes: number;
-  /** True: never more than `maxRecords`. False: the last batch is acquired to its end (KIP-1206). */
+  /**
+   * Whether `maxRecords` is a hard limit. If not, the last batch is acquired to its end (KIP-1206).
+   */
   readonly isStrict: boolean;
   /** How long to wait if nothing is available. Loading state and reading from disk can take longer. */
   readonly maxWaitMs: number;
 }
 
 export interface AcquireOutcome {
-  /** Only partitions with records or a refusal, each once, in order of priority. A refusal ends the wait. */
+  /**
+   * The results of the partitions that have records or a refusal, each once, in order of priority.
+   * A refusal ends the wait for records.
+   */
   readonly partitions: readonly (AcquiredRecords | AcquireRefusal)[];
-  /** The locks last this long from now. */
+  /** How long the locks on the acquired records last, from now. */
   readonly lockDurationMs: number;
 }
 
 export interface AcquiredRecords {
   readonly kind: 'acquired';
-  /** The object from the request. */
+  /** The partition of the records, as the same object that the request has. */
   readonly at: PartitionAddress;
   /**
    * Valid record batches, in order of offset; do not change their bytes. They can contain records outside `ranges`,
    * which the client must skip. The broker may cut a batch down to the acquired records.
    */
   readonly batches: Uint8Array;
-  /** Their size without compression. Earlier versions do not tell it. */
+  /** The size of `batches` without compression. Older brokers do not send it. */
   readonly plainBytes?: number;
-  /** In order of offset; never empty. Each offset is a record in `batches`: no gap, marker or aborted record. */
+  /**
+   * The acquired offset ranges, in order; never empty. Each offset is a record in `batches`: no
+   * gap, marker or aborted record.
+   */
   readonly ranges: readonly AcquiredRange[];
 }
 
@@ -78,7 +89,7 @@ export interface AcquireRefusal extends Refusal {
 
 export interface AcknowledgeRequest extends ShareMember {
   readonly at: PartitionAddress;
-  /** In order of offset, without overlaps. */
+  /** The acknowledged offset ranges, in order and without overlaps. */
   readonly acknowledgements: readonly Acknowledgement[];
 }
 
@@ -93,7 +104,7 @@ export interface ShareQuery extends SharePartitionId {
 }
 
 export interface LeaderView {
-  /** Undefined: the group has no state for the partition. */
+  /** The share group's progress in the partition; undefined if the group has no state for it. */
   readonly figures?: Pick<SharePartitionDescription, 'startOffset' | 'lag' | 'held' | 'delayed'>;
   readonly jobs: readonly PeekedJob[];
 }
@@ -102,13 +113,16 @@ export interface LeaderView {
 export type OfCaller<Request> = Request & { readonly caller: Caller | undefined };
 
 export interface SharePartitionDescription extends PartitionAddress {
-  /** The first job that is not finished; delayed jobs count. */
+  /** The offset of the first unfinished job. Delayed jobs count as unfinished. */
   readonly startOffset: number;
   readonly leaderEpoch: number;
-  /** Unfinished offsets below the high watermark, held and delayed ones included. -1: the leader did not answer. */
+  /**
+   * The number of unfinished offsets below the high watermark, including held and delayed jobs; -1
+   * if the leader did not answer.
+   */
   readonly lag: number;
   readonly held: number;
-  /** Only those that the leader has come across. */
+  /** The number of delayed jobs, counting only those that the leader has come across so far. */
   readonly delayed: number;
 }
 
@@ -145,7 +159,7 @@ export const PROXY_ACQUIRE: Call<
   }),
 };
 
-/** The request is the `id` of a `PROXY_ACQUIRE`. */
+/** Cancels a `PROXY_ACQUIRE` call that waits for records. The request is the `id` of that call. */
 export const PROXY_CANCEL_ACQUIRE: Call<string, void> = {
   name: 'proxy.cancelAcquire',
   request: string,

@@ -18,7 +18,10 @@ export interface RecordHeader {
   readonly value: Uint8Array | undefined;
 }
 
-/** Consumers share these objects and their bytes: do not change them. */
+/**
+ * A decoded record for a consumer. Consumers share these objects and their bytes: do not change
+ * them.
+ */
 export interface ConsumedRecord {
   readonly partition: number;
   readonly offset: number;
@@ -39,9 +42,9 @@ export type ClientPartition = PartitionAddress & TopicRef;
 
 /** A topic in a request. It may not exist. */
 export interface TopicRef {
-  /** Empty: the client has sent a name, and no topic has it. */
+  /** The topic's id; empty if the client has sent a name that no topic has. */
   readonly topicId: string;
-  /** The name, if the client has sent one. */
+  /** The topic's name, if the client has sent one. */
   readonly topic?: string;
 }
 
@@ -112,7 +115,9 @@ export const RELAY_OFFSETS: Call<LeaderLookUps, readonly OffsetAnswer[]> = {
   response: array(union(object({ kind: oneOf('found'), offset: number }), object(refused))),
 };
 
-/** The response is the new start of the log. */
+/**
+ * Asks a leader to delete the records before an offset. The response is the new log start offset.
+ */
 export const DELETE_RECORDS: Call<{ caller: Caller; deletion: Deletion }, number> = {
   name: 'deleteRecords',
   request: object({

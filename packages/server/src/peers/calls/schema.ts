@@ -1,8 +1,9 @@
 /**
- * Schemas for the JSON between brokers. The compiler holds each schema equal to its type, field by field, and the
- * surface list holds it equal to what was released.
+ * Schemas for the JSON between brokers. The compiler checks each schema against its type, field by
+ * field. The surface list, a record of the released interfaces, catches incompatible changes.
  *
- * Values are checked in place, because some calls carry thousands of records. Unknown fields stay: a newer broker sent them.
+ * Values are checked in place, because some calls carry thousands of records. Unknown fields stay:
+ * a newer broker sent them.
  */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -36,14 +37,23 @@ export type Schema<Value> = Checker<Wire<Value>>;
 export type Fields<Value> = { readonly [Key in DataKeys<Value>]: Schema<Value[Key]> };
 
 export interface AnySchema {
-  /** The path below `value` and what is wrong there, such as `.offsets[0].topic is not a string`. Undefined: it is valid. */
+  /**
+   * Returns undefined if `value` is valid. Otherwise returns the path within it and what is wrong
+   * there, such as `.offsets[0].topic is not a string`.
+   */
   readonly validate: (value: unknown) => string | undefined;
-  /** One line for each field and type, for the surface list. */
+  /**
+   * Returns one line for each field and its type, for the surface list, which tests compare with
+   * the released interfaces.
+   */
   readonly describe: (path: string) => string[];
 }
 
 interface Checker<in out Value> extends AnySchema {
-  /** Never set. With it, a schema fits neither a wider nor a narrower type. */
+  /**
+   * Exists only for the compiler, and is never set. It keeps a schema from fitting a wider or a
+   * narrower type.
+   */
   readonly type?: (value: Value) => Value;
 }
 
@@ -56,7 +66,9 @@ export interface Call<Request, Response> {
   readonly response: Schema<Response> | ((request: Request) => AnySchema);
 }
 
-/** The opener sends `head` once, and then requests. */
+/**
+ * Declares a stream between brokers. The broker that opens it sends `head` once, and then requests.
+ */
 export interface Stream<Head, Request, Response> {
   readonly name: string;
   readonly head: Schema<Head>;
@@ -64,7 +76,10 @@ export interface Stream<Head, Request, Response> {
   readonly response: Schema<Response>;
 }
 
-/** Another broker has sent something else than its call declares. The text never contains the value. */
+/**
+ * Another broker has sent a value that does not fit the call's schema. The error's message never
+ * contains the value.
+ */
 export class MalformedMessage extends Error {}
 
 /** `JSON.parse`, but it throws MalformedMessage. */
@@ -79,7 +94,10 @@ export function parseJson(
   }
 }
 
-/** Throws MalformedMessage. `what` names the value in it. */
+/**
+ * Returns `value` if it fits the schema, and throws MalformedMessage if not. `what` names the value
+ * in the error.
+ */
 export function checked<Value>(schema: AnySchema, value: unknown, what: string): Value {
   const fault = schema.validate(value);
   if (fault === undefined) return value as Value;
@@ -108,13 +126,16 @@ const scalar = (name: string, accepts: (value: unknown) => boolean): AnySchema =
 });
 
 export const string: Checker<string> = scalar('a string', (value) => typeof value === 'string');
-/** JSON turns NaN and Infinity into null, which is refused. */
+/** The schema of a finite number. JSON turns NaN and Infinity into null, which is refused. */
 export const number: Checker<number> = scalar('a number', (value) => typeof value === 'number');
 export const boolean: Checker<boolean> = scalar('a boolean', (value) => typeof value === 'boolean');
 export const bytes: Checker<Uint8Array> = scalar('bytes', (value) => value instanceof Uint8Array);
 export const nothing: Checker<undefined> = scalar('absent', (value) => value == null);
 export const never: Checker<never> = scalar('expected', () => false);
-/** A newer broker may know more codes. `object` turns them into UNKNOWN_SERVER_ERROR, like unknown numbers. */
+/**
+ * The schema of an error code's name. A newer broker may know more codes: the enclosing `object`
+ * schema turns those into UNKNOWN_SERVER_ERROR, as happens to unknown error numbers.
+ */
 export const errorCode: Checker<ErrorCode> = scalar('a code', (value) => typeof value === 'string');
 
 export const oneOf = <const Names extends readonly string[]>(
@@ -122,7 +143,7 @@ export const oneOf = <const Names extends readonly string[]>(
 ): Checker<Names[number]> =>
   scalar(names.toSorted().join(' | '), (value) => names.some((name) => name === value));
 
-/** Absent or null. */
+/** Extends a schema to also accept a value that is absent or null. */
 export const optional = <Value>(schema: Checker<Value>): Checker<Value | undefined> => ({
   validate: (value) => (value == null ? undefined : schema.validate(value)),
   describe: (path) => schema.describe(`${path}?`),
@@ -149,7 +170,7 @@ export const record = <Item>(item: Checker<Item>): Checker<Readonly<Record<strin
   describe: (path) => item.describe(`${path}.*`),
 });
 
-/** An array of schemas gives a tuple. */
+/** Returns the schema of an object with these fields, or of a tuple if `fields` is an array. */
 export function object<const Of extends Readonly<Record<string, AnySchema>> | readonly AnySchema[]>(
   fields: Of,
 ): Checker<ValuesOf<Of>> {
@@ -168,7 +189,8 @@ export function object<const Of extends Readonly<Record<string, AnySchema>> | re
       return undefined;
     },
     describe(path) {
-      // A new required field changes this line: released brokers do not send it.
+      // List the required fields in one line, so that adding one shows as a breaking change:
+      // released brokers do not send it.
       const required = entries.flatMap(([key, field]) => (field.validate(undefined) ? key : []));
       const lines = entries.flatMap(([key, field]) => field.describe(`${path}.${key}`));
       return [`${path}: {${required.toSorted().join()}}`, ...lines];

@@ -6,7 +6,7 @@ import { RECORD } from './records.ts';
 import { array, boolean, number, object, oneOf, optional, string } from './schema.ts';
 import type { Call } from './schema.ts';
 
-/** A record must pass all parts that are set. */
+/** The conditions of a search. A record must meet all that are set. */
 export interface Filter {
   readonly key?: string | undefined;
   readonly header?: { readonly key: string; readonly value?: string | undefined } | undefined;
@@ -14,14 +14,17 @@ export interface Filter {
   readonly field?: { readonly path: string; readonly value: string } | undefined;
   readonly ignoreCase: boolean;
   readonly cel?: string | undefined;
-  /** The timestamp is at least `sinceMs`, and less than `beforeMs`. */
+  /** A record matches if its timestamp is at least `sinceMs`, and less than `beforeMs`. */
   readonly sinceMs?: number | undefined;
   readonly beforeMs?: number | undefined;
 }
 
 export interface Skipped {
   readonly partition: number;
-  /** Both are missing if the offsets are not known. `to` is the offset after the last. */
+  /**
+   * The first skipped offset; `to` is the offset after the last. Both are missing if the offsets
+   * are not known.
+   */
   readonly from?: number | undefined;
   readonly to?: number | undefined;
   readonly reason: 'aborted' | 'afterEndTime' | 'deleted' | 'openTransaction' | 'unavailable';
@@ -30,7 +33,7 @@ export interface Skipped {
 
 export interface Covered extends OffsetRange {
   readonly to: number;
-  /** Why it got no further, or what it had to skip. */
+  /** Why the search got no further in this range, or what it had to skip. */
   readonly error?: string | undefined;
 }
 
@@ -44,20 +47,26 @@ export interface SearchRequest {
   readonly covered: readonly Covered[];
   readonly limit: number;
   readonly budgetMs: number;
-  /** The filter sees the records as this caller may decode them. They are returned as they are stored. */
+  /**
+   * If set, records are decoded with this caller's rights before the filter sees them. They are
+   * still returned as they are stored.
+   */
   readonly decodeAs?: Caller | undefined;
 }
 
 export interface Found {
   readonly records: ConsumedRecord[];
   readonly covered: Covered[];
-  /** What this request has passed over for good. */
+  /** The offset ranges that this request has skipped, and that the search will not return to. */
   readonly skipped: Skipped[];
   scannedRecords: number;
   scannedBytes: number;
   celErrors: number;
   celError?: string | undefined;
-  /** Missing: an older broker has answered, which ignores `decodeAs` and `filter.field`. */
+  /**
+   * The number of records that could not be decoded. Missing if an older broker has answered, which
+   * ignores `decodeAs` and `filter.field`.
+   */
   decodeErrors?: number | undefined;
   decodeError?: string | undefined;
 }
@@ -113,5 +122,5 @@ export const SEARCH: Call<LeaderSearch, Found> = {
   }),
 };
 
-/** Only brokers of 0.1.0 make this call. */
+/** The search call under its earlier name, which only brokers of version 0.1.0 use. */
 export const OLD_SEARCH: Call<LeaderSearch, Found> = { ...SEARCH, name: 'search' };

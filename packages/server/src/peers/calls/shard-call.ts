@@ -4,7 +4,10 @@ import type { CallTable, ResponseOf } from '@relevo/coordination/shard';
 import { number, object, string } from './schema.ts';
 import type { AnySchema, Call, Schema } from './schema.ts';
 
-/** `local`: only the broker of the coordinator makes this call. */
+/**
+ * The request and response schemas for each kind of call to a coordinator. `local` marks a kind
+ * that only the coordinator's own broker calls.
+ */
 export type Kinds<Calls extends CallTable<Calls>> = {
   readonly [Kind in keyof Calls]:
     readonly [request: Schema<Calls[Kind][0]>, response: Schema<Calls[Kind][1]>] | 'local';
@@ -19,7 +22,10 @@ export type ShardRequest<Calls extends CallTable<Calls>> = KindRequest<Calls> & 
   readonly partition: number;
 };
 
-/** Its name is that of the coordinators' internal topic. */
+/**
+ * Declares the calls to the coordinators of an internal topic. The call's name is that of the
+ * topic.
+ */
 export type ShardCall<Calls extends CallTable<Calls>> = Call<
   ShardRequest<Calls>,
   ResponseOf<Calls>
@@ -30,7 +36,10 @@ export const shardCall = <Calls extends CallTable<Calls>>(
   kinds: Kinds<NoInfer<Calls>>,
 ): ShardCall<Calls> => callByKind(topic, kinds, { partition: number });
 
-/** `fields` stand beside `kind` and `request`. */
+/**
+ * Declares a call whose schemas depend on the `kind` in its request. `fields` are further fields of
+ * the message, beside `kind` and `request`.
+ */
 export function callByKind<Request extends { readonly kind: PropertyKey }, Response>(
   name: string,
   kinds: Readonly<Record<string, readonly [AnySchema, AnySchema] | 'local'>>,

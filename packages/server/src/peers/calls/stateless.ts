@@ -1,4 +1,4 @@
-/** Calls for HTTP clients, which may come back to another broker. */
+/** Calls between brokers on behalf of HTTP clients, whose next request may reach another broker. */
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { array, boolean, nothing, number, object, optional, string } from './schema.ts';
 import type { Call } from './schema.ts';
@@ -14,14 +14,20 @@ export interface Span extends Committed {
   readonly to: number;
 }
 
-/** A committed offset. Its time tells it from the same offset after a reset. Both are -1 if there is none. */
+/**
+ * A group's committed offset (`from`) and the time of the commit, which distinguishes it from the
+ * same offset after a reset. Both are -1 if nothing is committed.
+ */
 export interface Committed {
   readonly partition: number;
   readonly from: number;
   readonly committedMs: number;
 }
 
-/** The records of one take. */
+/**
+ * The offset ranges of one take: an HTTP request that leases records of a group until they are
+ * committed.
+ */
 export interface Taken extends InGroup {
   readonly id: string;
   readonly topicId: string;
@@ -53,7 +59,7 @@ export const LEASES_COMMIT: Call<Taken, boolean> = {
   response: boolean,
 };
 
-/** Waits until the broker has applied this index of the metadata log. */
+/** Waits until the called broker has applied the metadata log up to the index in the request. */
 export const UNTIL_METADATA: Call<number, void> = {
   name: 'untilMetadata',
   request: number,

@@ -30,7 +30,7 @@ export interface NamedPartition {
 export interface PartitionProducer extends KnownProducer, NamedPartition {}
 
 export interface HangingFilter {
-  /** Undefined: all topics. */
+  /** The topic to search for hanging transactions; undefined for all topics. */
   readonly topic: string | undefined;
   readonly minOpenMs: number;
 }
@@ -42,10 +42,13 @@ export type HangingTransaction = NamedPartition &
     | { readonly producerId: number; readonly producerEpoch: number }
   );
 
-/** What a coordinator sends to the leader of a partition. */
+/** A transaction coordinator's request to a partition leader to write a marker. */
 export interface OrderedMarker extends PartitionAddress {
   readonly leaderEpoch: number;
-  /** Rises with each transaction, within one coordinator epoch. */
+  /**
+   * Lets the leader recognise a late copy of a marker. It rises with each transaction, within one
+   * coordinator epoch.
+   */
   readonly orderId: number;
   readonly marker: TransactionMarker;
 }
