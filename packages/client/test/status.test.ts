@@ -208,10 +208,10 @@ describe('connect', () => {
       first?.pause();
       await second?.kill();
       await third?.kill();
-      const waiting = connect();
+      const retrying = connect();
       await world.sleep(5_000);
       first?.resume();
-      await (await waiting).close();
+      await (await retrying).close();
       await first?.kill();
       const waiting = connect({ waitForBrokers: true });
       await world.sleep(5_000);

@@ -48,9 +48,9 @@ export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Deci
 function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): StoredTopic {
   const topic = image.hiddenTopics.get(topicId);
   if (topic?.deletion.deletedMs === deletedMs) return topic;
-  const fate = image.storedTopics.has(topicId) ? 'restored' : 'purged';
+  const outcome = image.storedTopics.has(topicId) ? 'restored' : 'purged';
   throw new ApiError(
     'UNKNOWN_TOPIC_ID',
-    `the deleted topic with id ${topicId} was ${fate} meanwhile`,
+    `the deleted topic with id ${topicId} was ${outcome} meanwhile`,
   );
 }

@@ -31,7 +31,14 @@ const commit = (
   [group, topic, partition, offset]: readonly [string, string, number, number],
 ): void => {
   const offsets = committed.topic(group, topic);
-  offsets.set(partition, { offset, leaderEpoch: 0, metadata: '', committedMs: 0, expiresMs: -1 });
+  offsets.set(partition, {
+    origin: 'client',
+    offset,
+    leaderEpoch: 0,
+    metadata: '',
+    committedMs: 0,
+    expiresMs: -1,
+  });
 };
 
 test('names the group that is furthest behind in each partition', () => {

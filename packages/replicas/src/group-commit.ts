@@ -72,7 +72,7 @@ export class GroupCommit {
       this.#synced(log);
       return;
     }
-    const { isJournalBacked } = log;
+    const { isNew } = log;
     // Only the sync of an up-to-date follower counts as client latency. A leader's sync is measured
     // with its acknowledgements, and nobody waits for a follower that is behind.
     const isWaitedFor = partition.follower?.replica.hasCommitted === true;
@@ -81,7 +81,7 @@ export class GroupCommit {
     log.sync().then(
       () => {
         this.#startedMs = undefined;
-        if (!isJournalBacked) {
+        if (!isNew) {
           const tookMs = this.#deps.clock.monotonicMs() - startedMs;
           this.#deps.metrics.syncSeconds.observe(tookMs / 1000);
           this.#deps.synced(tookMs);

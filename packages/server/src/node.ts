@@ -152,7 +152,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
       start: () => known.start(),
       stop: () => known.close(),
     },
-    { name: 'disk proof', stop: () => diskHealthCheck.close() },
+    { name: 'disk health check', stop: () => diskHealthCheck.close() },
     { name: 'order of changes', start: () => order.start(), stop: () => order.stop() },
     { name: 'controller client', stop: () => client.close() },
     revocations,

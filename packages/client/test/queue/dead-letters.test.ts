@@ -52,7 +52,7 @@ function operatorOf(scene: QueueWorld, brokers: readonly BrokerParts[]) {
     },
     listed: async (): Promise<string[]> => {
       const values: string[] = [];
-      const request = { ...CREW, limit: 7, claim: { set: () => undefined } };
+      const request = { ...CREW, limit: 7, reservation: { set: () => undefined } };
       let page = await via().deadLetters.read(CLUSTER, { ...request, from: undefined });
       for (;;) {
         values.push(...page.letters.map(({ record }) => new TextDecoder().decode(record.value)));

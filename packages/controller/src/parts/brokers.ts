@@ -173,12 +173,12 @@ export function validateRegistration(
   }
   const names = broker.listeners.map(({ listener }) => listener);
   if (new Set(names).size < names.length) return 'two of its listeners have the same name';
-  const validateName = names.map((name) => validateText('a listener name', name, 1)).find(Boolean);
+  const nameProblem = names.map((name) => validateText('a listener name', name, 1)).find(Boolean);
   return (
     validateText('its incarnation id', broker.incarnationId, 1) ??
     validateText('its directory id', broker.directoryId, 1) ??
     validateText('its rack', broker.rack, 0) ??
-    validateName ??
+    nameProblem ??
     [broker.clientAddress, broker.peerAddress, ...broker.listeners.map(({ address }) => address)]
       .filter((address) => !ADDRESS.test(address))
       .map((address) => `its address ${JSON.stringify(address.slice(0, 100))} is not host:port`)[0]

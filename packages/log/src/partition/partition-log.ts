@@ -163,8 +163,8 @@ export class PartitionLog {
    * Whether the log has no durable directory of its own yet. Its sync may wait for other new logs,
    * so a slow sync does not mean a slow disk.
    */
-  get isJournalBacked(): boolean {
-    return !this.#parts.files.isMade || this.#parts.durability.isJournalBacked;
+  get isNew(): boolean {
+    return !this.#parts.files.isMade || this.#parts.durability.isNew;
   }
   /**
    * Whether the log is journal-backed: it has no files yet, and only the journal stores its

@@ -85,7 +85,7 @@ export class Durability {
    * Whether the log's directory is new and not durable yet, so that its next sync waits for one of
    * the `newLogSlots`.
    */
-  get isJournalBacked(): boolean {
+  get isNew(): boolean {
     return this.#isNew;
   }
 

@@ -122,7 +122,7 @@ export class LogFiles {
     const path = `${directory}/${offsetFileName(active.baseOffset, LOG_SUFFIX)}`;
     const { account, journalBackedMemory, onJournalBacked } = defined(
       deps.journal,
-      'the journal of a young log',
+      'the journal of a journal-backed log',
     );
     this.#journalBacked = new JournalBackedFile(path, account, journalBackedMemory);
     active.beginIn(this.#journalBacked);

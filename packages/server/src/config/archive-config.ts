@@ -58,11 +58,14 @@ export interface ArchiveConfig {
    */
   readonly 'archive.store': string;
   /**
-   * The server of the bucket, if it is not Amazon's. Without it, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` counts.
-   * Default: none.
+   * The URL of the S3 server, if it is not Amazon's. Without this setting, `AWS_ENDPOINT_URL_S3` or
+   * `AWS_ENDPOINT_URL` is used. Default: none.
    */
   readonly 'archive.s3.endpoint': string;
-  /** The region of the bucket. Without it, `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1` counts. Default: none. */
+  /**
+   * The region of the bucket. Without this setting, `AWS_REGION`, `AWS_DEFAULT_REGION` or
+   * `us-east-1` is used. Default: none.
+   */
   readonly 'archive.s3.region': string;
   /**
    * A file with a secret that encrypts the metadata of restore points, which has the password hashes. Further lines are
@@ -71,9 +74,12 @@ export interface ArchiveConfig {
   readonly 'archive.secret.file': string;
   /** A partition uploads its new records as an object of its own when they have this size. Default: 16 MiB. */
   readonly 'archive.range.bytes': number;
-  /** It also does so when they have waited this long. Restore points do not wait for that. Default: 6 h. */
+  /**
+   * A partition uploads its new records when they have waited this long, even below
+   * `archive.range.bytes`. Restore points do not wait for that. Default: 6 h.
+   */
   readonly 'archive.range.ms': number;
-  /** Memory for records that were read from the store. Default: 64 MiB. */
+  /** Memory for records that were read from the object store. Default: 64 MiB. */
   readonly 'archive.cache.bytes': number;
   /** How often objects are deleted that nothing refers to. An upload that takes longer may be repeated. Default: 6 h. */
   readonly 'archive.gc.interval.ms': number;
@@ -89,6 +95,9 @@ export interface ArchiveConfig {
   readonly 'log.local.retention.bytes': number;
   /** Limits the uploads of a broker. Default: 9,007,199,254,740,991. */
   readonly 'remote.log.manager.copy.max.bytes.per.second': number;
-  /** Limits what a broker reads from the store for its clients. Default: 9,007,199,254,740,991. */
+  /**
+   * Limits what a broker reads from the object store for its clients. Default:
+   * 9,007,199,254,740,991.
+   */
   readonly 'remote.log.manager.fetch.max.bytes.per.second': number;
 }

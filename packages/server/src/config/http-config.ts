@@ -36,7 +36,10 @@ export interface HttpConfig {
    * place of a wildcard. Default: auto.
    */
   readonly 'advertised.http': string;
-  /** Load balancers in front of the API, and other sites whose pages may call it. Default: none. */
+  /**
+   * The origins of load balancers in front of the HTTP API, and of other sites whose pages may call
+   * it. Default: none.
+   */
   readonly 'http.allowed.origins': readonly string[];
   /** How long an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`. Default: 3,600,000. */
   readonly 'http.idempotency.retention.ms': number;

@@ -39,15 +39,15 @@ export interface MqttConfig {
    * It must be the same on all brokers. Default: none.
    */
   readonly 'mqtt.topics': readonly string[];
-  /** The size of all retained MQTT messages together. Default: 256 MiB. */
+  /** The maximum size of all retained MQTT messages together. Default: 256 MiB. */
   readonly 'mqtt.retained.max.bytes': number;
   /** The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time. Default: 30 days. */
   readonly 'mqtt.session.expiry.max.ms': number;
   /** The largest packet that an MQTT client may send. Default: 1 MiB. */
   readonly 'mqtt.packet.max.bytes': number;
   /**
-   * The unacknowledged deliveries of a client of MQTT 3.1 or 3.1.1, and of each member of a shared subscription. Clients
-   * of MQTT 5 set their own Receive Maximum. Default: 100.
+   * The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to each
+   * member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum. Default: 100.
    */
   readonly 'mqtt.inflight.max': number;
 }

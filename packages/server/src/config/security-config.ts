@@ -133,13 +133,22 @@ export interface SecurityConfig {
   readonly 'ssl.certificate.location': string;
   /** A PEM file with the node's private key. Default: the file of the certificate. */
   readonly 'ssl.key.location': string;
-  /** The password of that key, if it is encrypted. It is never shown. Default: none. */
+  /**
+   * The password of the node's private key, if the key is encrypted. It is never shown. Default:
+   * none.
+   */
   readonly 'ssl.key.password': string;
-  /** A file with that password, in place of `ssl.key.password`. It is read at the start. Default: none. */
+  /**
+   * A file with the password of the node's private key, in place of `ssl.key.password`. It is read
+   * at the start. Default: none.
+   */
   readonly 'ssl.key.password.file': string;
   /** The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both. Default: both. */
   readonly 'ssl.enabled.protocols': readonly ('TLSv1.2' | 'TLSv1.3')[];
-  /** The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if none is for it. Default: those of Node.js. */
+  /**
+   * The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if the list has no
+   * suite for it. Default: those of Node.js.
+   */
   readonly 'ssl.cipher.suites': readonly string[];
   /** A PEM file with the CAs that sign the certificates of nodes and clients. Default: the public CAs that Node.js trusts. */
   readonly 'ssl.ca.location': string;
@@ -160,9 +169,15 @@ export interface SecurityConfig {
   readonly 'sasl.plaintext.secrets.allowed': boolean;
   /** Where the identity provider publishes the keys that sign its tokens. Default: none. */
   readonly 'sasl.oauthbearer.jwks.endpoint.url': string;
-  /** A PEM file with the CAs that are trusted for that URL, and for nothing else. Default: the public CAs that Node.js trusts. */
+  /**
+   * A PEM file with the CAs that are trusted for `sasl.oauthbearer.jwks.endpoint.url`, and for
+   * nothing else. Default: the public CAs that Node.js trusts.
+   */
   readonly 'sasl.oauthbearer.jwks.endpoint.ca.location': string;
-  /** How often these keys are loaded again. A token with an unknown key loads them at once. Default: 300,000. */
+  /**
+   * How often the identity provider's signing keys are loaded again. A token with an unknown key
+   * loads them at once. Default: 300,000.
+   */
   readonly 'sasl.oauthbearer.jwks.endpoint.refresh.ms': number;
   /** The claim `iss` that tokens must have. Required for OAUTHBEARER. Default: none. */
   readonly 'sasl.oauthbearer.expected.issuer': string;

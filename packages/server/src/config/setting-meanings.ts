@@ -106,16 +106,16 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'archive.store':
     'Where tiered records and restore points are kept: `s3://bucket/prefix`, or a directory that all nodes share.',
   'archive.s3.endpoint':
-    "The server of the bucket, if it is not Amazon's. Without it, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` counts.",
+    "The URL of the S3 server, if it is not Amazon's. Without this setting, `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL` is used.",
   'archive.s3.region':
-    'The region of the bucket. Without it, `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1` counts.',
+    'The region of the bucket. Without this setting, `AWS_REGION`, `AWS_DEFAULT_REGION` or `us-east-1` is used.',
   'archive.secret.file':
     'A file with a secret that encrypts the metadata of restore points, which has the password hashes. Further lines are earlier secrets, for older points.',
   'archive.range.bytes':
     'A partition uploads its new records as an object of its own when they have this size.',
   'archive.range.ms':
-    'It also does so when they have waited this long. Restore points do not wait for that.',
-  'archive.cache.bytes': 'Memory for records that were read from the store.',
+    'A partition uploads its new records when they have waited this long, even below `archive.range.bytes`. Restore points do not wait for that.',
+  'archive.cache.bytes': 'Memory for records that were read from the object store.',
   'archive.gc.interval.ms':
     'How often objects are deleted that nothing refers to. An upload that takes longer may be repeated.',
   'backup.interval.ms': 'How often a restore point is made. 0: only on request.',
@@ -124,7 +124,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'log.local.retention.ms': 'The default of `local.retention.ms`.',
   'log.local.retention.bytes': 'The default of `local.retention.bytes`.',
   'remote.log.manager.fetch.max.bytes.per.second':
-    'Limits what a broker reads from the store for its clients.',
+    'Limits what a broker reads from the object store for its clients.',
   'remote.log.manager.copy.max.bytes.per.second': 'Limits the uploads of a broker.',
   'offsets.topic.num.partitions':
     'Partitions of `__consumer_offsets`, the topic with the state of all groups. Only used when the topic is created, with the first group.',
@@ -211,12 +211,12 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
     'Where MQTT clients connect, with or without WebSocket: one address, several named ones, or `none`. With `listener.any`, an address here turns MQTT on at that port instead.',
   'mqtt.topics':
     'The topics that store MQTT messages: `FILTER=TOPIC`, separated by commas. The first matching filter wins, and the rest goes to the topic `mqtt`. With `FILTER=TOPIC:2+4`, only these levels of a name choose its partition. It must be the same on all brokers.',
-  'mqtt.retained.max.bytes': 'The size of all retained MQTT messages together.',
+  'mqtt.retained.max.bytes': 'The maximum size of all retained MQTT messages together.',
   'mqtt.session.expiry.max.ms':
     'The longest time that an MQTT session outlives its connection. Persistent sessions of MQTT 3.1.1 get this time.',
   'mqtt.packet.max.bytes': 'The largest packet that an MQTT client may send.',
   'mqtt.inflight.max':
-    'The unacknowledged deliveries of a client of MQTT 3.1 or 3.1.1, and of each member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum.',
+    'The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to each member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum.',
   'listener.security.protocol.map':
     '`NAME:PROTOCOL` for the listeners of gRPC, Kafka and MQTT, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener without a name is `default`, and `listener.http` is `http`. One that is named after a protocol needs no entry.',
   'security.transition':
@@ -226,14 +226,15 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'ssl.certificate.location':
     "A PEM file with the node's certificate, followed by those of intermediate CAs. It is read again when it changes.",
   'ssl.key.location': "A PEM file with the node's private key.",
-  'ssl.key.password': 'The password of that key, if it is encrypted. It is never shown.',
+  'ssl.key.password':
+    "The password of the node's private key, if the key is encrypted. It is never shown.",
   'ssl.key.password.file':
-    'A file with that password, in place of `ssl.key.password`. It is read at the start.',
+    "A file with the password of the node's private key, in place of `ssl.key.password`. It is read at the start.",
   'ssl.ca.location': 'A PEM file with the CAs that sign the certificates of nodes and clients.',
   'ssl.enabled.protocols':
     'The versions of TLS for listeners and between nodes: TLSv1.2, TLSv1.3 or both.',
   'ssl.cipher.suites':
-    "The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if none is for it.",
+    "The cipher suites, with Java's or OpenSSL's names. A version of TLS is off if the list has no suite for it.",
   'ssl.client.auth':
     'Whether clients of SSL listeners log in with a certificate. With `requested`, those without one are anonymous.',
   'ssl.principal.mapping.rules':
@@ -248,9 +249,9 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'sasl.oauthbearer.jwks.endpoint.url':
     'Where the identity provider publishes the keys that sign its tokens.',
   'sasl.oauthbearer.jwks.endpoint.ca.location':
-    'A PEM file with the CAs that are trusted for that URL, and for nothing else.',
+    'A PEM file with the CAs that are trusted for `sasl.oauthbearer.jwks.endpoint.url`, and for nothing else.',
   'sasl.oauthbearer.jwks.endpoint.refresh.ms':
-    'How often these keys are loaded again. A token with an unknown key loads them at once.',
+    "How often the identity provider's signing keys are loaded again. A token with an unknown key loads them at once.",
   'sasl.oauthbearer.expected.issuer':
     'The claim `iss` that tokens must have. Required for OAUTHBEARER.',
   'sasl.oauthbearer.expected.audience':
@@ -276,7 +277,7 @@ export const BROKER_SETTING_MEANINGS: Readonly<Record<string, string>> = {
   'advertised.http':
     "Where browsers reach this broker's API. `auto` is `listener.http`, with the host of `advertised.grpc` in place of a wildcard.",
   'http.allowed.origins':
-    'Load balancers in front of the API, and other sites whose pages may call it.',
+    'The origins of load balancers in front of the HTTP API, and of other sites whose pages may call it.',
   'http.idempotency.retention.ms':
     'How long an `Idempotency-Key` is remembered; at most `producer.id.expiration.ms`.',
   'http.idempotency.max.bytes':

@@ -40,7 +40,7 @@ const ROUND_GAP_MS = 500;
  * The delay before the balancer's next round after a move has finished. Moves that finish together
  * share a round.
  */
-const REFILL_MS = 20;
+const NEXT_ROUND_MS = 20;
 /**
  * If no broker has come or gone for this long, the cluster is taken to have finished starting or
  * restarting.
@@ -120,8 +120,8 @@ export class Balancer {
     );
     if (!isChanged && delta.purgedTopics.length === 0) return;
     this.#planAtMs = Math.min(this.#planAtMs, nowMs + QUIET_MS);
-    if (this.queue.waiting.length === 0 || this.#gapMs === REFILL_MS) return;
-    this.#gapMs = REFILL_MS;
+    if (this.queue.waiting.length === 0 || this.#gapMs === NEXT_ROUND_MS) return;
+    this.#gapMs = NEXT_ROUND_MS;
     if (this.#timer !== undefined) this.#schedule();
   }
 

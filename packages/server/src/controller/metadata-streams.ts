@@ -32,7 +32,7 @@ interface Follower {
   unsent?: Content[];
   /** The send buffer is full. */
   full: boolean;
-  heardSinceTick: boolean;
+  sentSinceTick: boolean;
   /** The members of the quorum that were last sent. */
   members?: QuorumMembers;
 }
@@ -99,7 +99,7 @@ export class MetadataStreams {
       );
     }
     const sentIndex = logIndex(request.afterIndex);
-    const follower: Follower = { stream, sentIndex, full: false, heardSinceTick: true };
+    const follower: Follower = { stream, sentIndex, full: false, sentSinceTick: true };
     this.#followers.add(follower);
     this.#send(follower, {});
     this.#advance(follower);
@@ -158,7 +158,7 @@ export class MetadataStreams {
   #send(follower: Follower, content: Content): void {
     const { publisher } = this.#deps;
     const controller = publisher.controller();
-    follower.heardSinceTick = true;
+    follower.sentSinceTick = true;
     const members = this.#deps.members();
     // The quorum's members are sent only while a leader is known. Otherwise this controller may be
     // cut off, and its list outdated.
@@ -195,8 +195,8 @@ export class MetadataStreams {
     this.#timer = this.#deps.timers.after(PART_INTERVAL_MS, () => {
       this.#timer = undefined;
       for (const follower of this.#followers) {
-        if (!follower.heardSinceTick) this.#send(follower, {});
-        follower.heardSinceTick = false;
+        if (!follower.sentSinceTick) this.#send(follower, {});
+        follower.sentSinceTick = false;
       }
       if (this.#followers.size > 0 && !this.#closed) this.#tick();
     });

@@ -31,7 +31,7 @@ export class DiskHealthCheck {
   readonly #path: string;
   #file: DiskFile | undefined;
   #count = 0;
-  #provenAtMs = Number.NEGATIVE_INFINITY;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
   #lastTookMs = 0;
   #beganAtMs: number | undefined;
   #failed = false;
@@ -48,7 +48,7 @@ export class DiskHealthCheck {
    * successful check.
    */
   synced(tookMs: number): void {
-    this.#provenAtMs = this.#deps.clock.monotonicMs();
+    this.#checkedAtMs = this.#deps.clock.monotonicMs();
     this.#lastTookMs = tookMs;
   }
 
@@ -59,12 +59,12 @@ export class DiskHealthCheck {
   syncMs(): number {
     if (this.#failed || this.#isGone()) return -1;
     const nowMs = this.#deps.clock.monotonicMs();
-    const lastMs = this.#diskTimeMs(this.#provenAtMs - this.#lastTookMs, this.#lastTookMs);
+    const lastMs = this.#diskTimeMs(this.#checkedAtMs - this.#lastTookMs, this.#lastTookMs);
     if (this.#beganAtMs !== undefined) {
       if (isMutated('hung-disk-looks-healthy')) return 0;
       return Math.max(lastMs, this.#diskTimeMs(this.#beganAtMs, nowMs - this.#beganAtMs));
     }
-    if (nowMs - this.#provenAtMs >= FRESH_MS && !this.#closed) void this.#prove(nowMs);
+    if (nowMs - this.#checkedAtMs >= FRESH_MS && !this.#closed) void this.#writeAndSync(nowMs);
     return this.#failed ? -1 : lastMs;
   }
 
@@ -93,7 +93,7 @@ export class DiskHealthCheck {
     return true;
   }
 
-  async #prove(nowMs: number): Promise<void> {
+  async #writeAndSync(nowMs: number): Promise<void> {
     const { clock, disk, logger } = this.#deps;
     this.#beganAtMs = nowMs;
     try {

@@ -179,7 +179,7 @@ class History {
   /** Another program takes all space at once, the reserve too. */
   async #fillDisk(log: PartitionLog, model: Model): Promise<void> {
     await this.#world.sleep(0);
-    const hitsJournal = this.#prng.chance(0.5) && !log.isJournalBacked;
+    const hitsJournal = this.#prng.chance(0.5) && !log.isNew;
     this.#mayBeTorn ||= hitsJournal;
     const path = hitsJournal ? /\.log$|journal/ : /\.log$/;
     this.#disk.fail({ operation: 'write', code: 'FULL', path, times: Infinity });
@@ -194,7 +194,7 @@ class History {
       await unless('diskFull', act);
     }
     await this.#checkReads(log, model);
-    const reopens = this.#prng.chance(0.3) && !log.isJournalBacked;
+    const reopens = this.#prng.chance(0.3) && !log.isNew;
     if (reopens) {
       await this.#directory.drop(model.name);
       await unless('diskFull', () => this.#open(model));

@@ -206,7 +206,7 @@ export class Redrives {
 
   async #write(
     caller: Caller,
-    reservation: ProducerClaim,
+    writer: ProducerClaim,
     name: string,
     records: readonly PlainRecord[],
   ): Promise<void> {
@@ -214,8 +214,8 @@ export class Redrives {
     access.check(caller, 'produce', 'topic', name);
     const topic = await relay.producer.topic(name);
     const identity = {
-      producerId: producerId(reservation.producerId),
-      producerEpoch: producerEpoch(reservation.producerEpoch),
+      producerId: producerId(writer.producerId),
+      producerEpoch: producerEpoch(writer.producerEpoch),
       isTransactional: true,
     } as const;
     const sequences = new Map<number, number>();
@@ -230,7 +230,7 @@ export class Redrives {
           batch,
           acks: -1,
           timeoutMs: REQUEST_MS,
-          transactionalId: reservation.transactionalId,
+          transactionalId: writer.transactionalId,
         });
         if (answer.kind === 'refused') throw new ApiError(answer.code, answer.message);
       });
