@@ -166,6 +166,7 @@ function kafkaParty(client: Client, command: Command, login: Login): Party {
 function grpcParty(client: Client, command: Command, login: Login): Party {
   const header = headerOf(login);
   const flags = [
+    ...['-connect-timeout', '60'],
     ...['-cacert', files.settings['ssl.ca.location']],
     ...(header === ''
       ? [
