@@ -1,4 +1,7 @@
-/** Counts the unsent messages of the streams that carry records towards the `FetchBudget`. */
+/**
+ * Wraps the RPC streams that carry records, so that their unsent messages count towards the
+ * broker's memory limit for fetched records (`FetchBudget`).
+ */
 import type { MessageStream, Route } from '@relevo/base/ports';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';

@@ -54,8 +54,8 @@ export function createPartitions(
       brokerId: brokerId(config['node.id']),
       clusterId: config['cluster.id'],
       topicDefaults,
-      // A leader that stalls causes its followers' lag itself, so the lag limit grows by as much as
-      // the session timeout does under overload.
+      // Under overload, the lag limit is extended by as much as the broker's session timeout,
+      // because followers are not to blame for lagging behind a stalled leader.
       get replicaLagMs() {
         const sessionMs = config['broker.session.timeout.ms'];
         return config['replica.lag.time.max.ms'] + stretched(deps, sessionMs) - sessionMs;

@@ -1,6 +1,6 @@
 /**
- * Opens a data directory as a start does, on a disk that keeps all changes in memory, and returns
- * what the start would complain about. For `relevo log verify`, which so shares the start's checks.
+ * A dry run of a node's start, which lets `relevo log verify` make the same checks. It opens a data
+ * directory, keeps all writes in memory, and returns the problems that a real start would report.
  *
  * A start also compares its logs with the cluster's metadata. That is done here if the node is a
  * voter, and its own copy of the metadata is from its last run.

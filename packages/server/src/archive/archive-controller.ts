@@ -121,9 +121,9 @@ export class ArchiveController implements Component {
   }
 
   /**
-   * Makes the leaders upload these partitions again, because later restore points would otherwise
-   * share their damaged objects. The new version of a partition's archive pointer also makes its
-   * leader forget the uploaded tail (the newest records).
+   * Makes the leaders upload these partitions again, so that later restore points do not reuse
+   * their damaged objects. It raises the version of each archive pointer (the metadata that locates
+   * a partition's objects), so that the leader also uploads its newest records again.
    */
   async #uploadAgain(partitions: readonly PartitionKey[], generation: string): Promise<void> {
     const image = this.#deps.image();

@@ -55,8 +55,8 @@ export class ArchiveKeeper {
    */
   #published = '';
   /**
-   * The wall time since which this node should make regular restore points; undefined while it
-   * should not.
+   * The wall-clock time at which this node became responsible for making periodic restore points;
+   * undefined while it is not.
    */
   #expectedMs: number | undefined;
   #isSwept = true;
@@ -151,7 +151,10 @@ export class ArchiveKeeper {
     }
   }
 
-  /** Runs a round of garbage collection. See `collectGarbage`. */
+  /**
+   * Runs a round of garbage collection, which deletes unreferenced objects from the object store.
+   * `erased` lists topics whose records must be removed at once. See `collectGarbage`.
+   */
   collect(erased?: readonly string[]): Promise<Collected> {
     const { objects, logger } = this.#deps;
     return this.#collections.run(async () => {
@@ -335,8 +338,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Begins a round of garbage collection. A round that has failed is repeated under the same
-   * number, because slow uploads could never be committed if each retry began a new round.
+   * Begins a round of garbage collection in the object store. A retry of a failed round keeps the
+   * round's number: uploads that are two rounds old cannot be committed, so a new number for each
+   * retry would starve slow uploads.
    */
   async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
     const { controller, clock, image } = this.#deps;

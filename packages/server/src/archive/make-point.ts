@@ -1,10 +1,11 @@
 /**
- * Makes one restore point:
+ * Makes one restore point. All brokers prepare, and then freeze their high watermarks while the
+ * controller takes the cluster image. The brokers upload their records. Finally the controller
+ * writes the point's head (the root of its objects), and commits it to the metadata log.
  *
- *     prepare ──> all brokers hold ──> take the image ──> they upload ──> write the head ──> commit it
- *
- * The high watermarks and the image are from one moment, so a restore is like a start after a power cut: coordinators
- * finish the decided transactions and abort the others. The commit proves that this node was still the active controller.
+ * The high watermarks and the image are from one moment, so a restore is like a start after a power
+ * cut: coordinators finish the decided transactions and abort the others. The commit proves that
+ * this node was still the active controller.
  */
 import type { Head } from '@relevo/archive/catalog';
 import { metadataFolder, newPointId, uniqueKey } from '@relevo/archive/keys';
@@ -107,8 +108,8 @@ async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
     const timeMs = clock.wallMs();
     await askAll(methods.holdWatermarks, HOLD_MS);
     const image = current();
-    // Each broker has noted the partitions that it leads in some image between `before` and
-    // `image`, so both must have the same leaders.
+    // Give up if any leader has changed. Each broker listed the partitions that it leads at some
+    // moment between these two cluster images, so the lists might not match `image`.
     if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
     // The restore point would hold records of a deleted topic that it does not name, and erasing
     // the topic would miss them.
@@ -116,7 +117,7 @@ async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
       throw unavailable('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
-    // A broker that misses the cancellation releases its high watermarks by itself.
+    // A failed cancellation is harmless: a broker unfreezes its high watermarks by itself.
     askAll(methods.cancelPoint, HOLD_MS).catch(() => undefined);
     throw error;
   }

@@ -221,8 +221,9 @@ class Restore {
   }
 
   /**
-   * Uploads the partitions' seeds, and has the controller create the added topics. With `source`,
-   * the image at the restore point, the metadata of the whole cluster is restored too.
+   * Uploads the seeds (what the first leaders fill the restored logs with), and has the controller
+   * create the restored topics. With `source`, the cluster image at the restore point, the metadata
+   * of the whole cluster is restored too.
    */
   async commit(source?: ClusterImage): Promise<void> {
     const { objects, controller, random } = this.#deps;

@@ -1,4 +1,7 @@
-/** Finds restore points, and reads what only a server understands: their metadata and their transactions. */
+/**
+ * Finds restore points in the object store, and decodes the cluster metadata and the transaction
+ * state in them, whose formats only the server knows.
+ */
 import { readBackup } from '@relevo/archive/backups';
 import type { Head } from '@relevo/archive/catalog';
 import { unavailable } from '@relevo/archive/objects';

@@ -44,8 +44,8 @@ export interface ClientProtocol {
    */
   readonly isOptIn?: boolean;
   /**
-   * The protocol's port in `relevo start`, as an offset of at most 8 from the gRPC port; HTTP has
-   * 1. Without an offset, the protocol is off by default.
+   * What `relevo start` adds to the gRPC port to get this protocol's port: at most 8, and HTTP
+   * already uses 1. If undefined, the protocol is off by default.
    */
   readonly localPortOffset?: number;
   /** Returns the contradictions between the protocol's settings, one message each. */

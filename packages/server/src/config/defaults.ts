@@ -20,8 +20,8 @@ export function followDefaults(
     ...overrides,
     at,
   });
-  // Defaults are also computed for a given image, and cached here, because the controller decides
-  // on an image that is ahead of the committed one.
+  // Caches the cluster defaults for each version of the dynamic broker settings. The controller
+  // needs more than the current defaults, because it decides on metadata that is not committed yet.
   const byStored = new WeakMap<object, ClusterDefaults>();
   const at = (image: BrokerSettingsState): ClusterDefaults => {
     const defaults =

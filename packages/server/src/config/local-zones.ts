@@ -1,4 +1,7 @@
-/** The zones of the clusters that `relevo start` and `startCluster` run on one machine. */
+/**
+ * The maximum number of zones (racks) in a cluster that `relevo start` or `startCluster` runs on
+ * one machine.
+ */
 
 export const ZONES_MAX = 9;
 

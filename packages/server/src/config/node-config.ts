@@ -586,8 +586,8 @@ function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<Node
   });
   return {
     ...longer('controller.quorum.election.timeout.ms', extraMs),
-    // The session grows three times as much, because a broker gives each controller a third of a
-    // session to answer.
+    // The session timeout grows by three times the extra latency, because a broker waits only a
+    // third of that timeout for a controller's answer.
     ...longer('broker.session.timeout.ms', 3 * extraMs),
     ...longer('replica.lag.time.max.ms', 3 * extraMs),
     ...longer('controlled.shutdown.timeout.ms', 3 * extraMs),

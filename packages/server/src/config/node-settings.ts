@@ -108,8 +108,9 @@ export interface ResolvedSettings {
 }
 
 /**
- * The settings of node `id` in an image. Never throws: another version may have stored a value, or the node's file may
- * have changed since it was checked, and the node must start all the same.
+ * Returns the settings of node `id`: its configuration, overridden by the dynamic settings in the
+ * metadata. Invalid dynamic values are ignored, because the node must still start if another
+ * version has stored them, or if its configuration file has changed since they were checked.
  */
 export function settingsAt(
   configured: NodeConfig,
@@ -134,8 +135,8 @@ export function settingsAt(
       }
     }
   }
-  // Drop stored values that contradict other settings, until a pass drops none. They are found by
-  // the setting names in the message of each contradiction.
+  // Drop every dynamic setting that is named in an error message about contradicting settings.
+  // Repeat until nothing more is dropped.
   for (;;) {
     const config: NodeConfig = { ...configured, ...Object.fromEntries(values) };
     const count = values.size;

@@ -1,7 +1,10 @@
 /**
- * What the paths in a configuration mean. No shell has seen them, so `~` and variables are expanded here. Paths in a
- * file are relative to the file, so that a directory with both can be moved or copied; others are relative to the working
- * directory. Earlier versions took a path letter for letter and from the working directory: data that lies there is used.
+ * Resolves the paths in a configuration. No shell has seen them, so `~` and variables are expanded
+ * here. Paths in a configuration file are relative to that file, so that it can be moved or copied
+ * together with the data. Other paths are relative to the working directory.
+ *
+ * Earlier versions expanded nothing, and always started from the working directory. If there is
+ * data at the path that they would have used, that path is still used.
  */
 import { existsSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';

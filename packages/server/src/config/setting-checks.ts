@@ -101,8 +101,8 @@ export function checkTogether(
   before: BrokerSettingsState,
   after: BrokerSettingsState,
 ): void {
-  // Security settings are checked separately. A node never ignores a stored value because of these
-  // checks, since it would then enforce no ACLs.
+  // Refuse a change that makes the security settings inconsistent. `settingsAt` does not check
+  // this, because it ignores inconsistent values, and a node could then end up enforcing no ACLs.
   const [was, is] = [before, after].map(
     (state) => securityMistakes(settingsAt(configured, state, ALL_BROKERS).config)[0],
   );

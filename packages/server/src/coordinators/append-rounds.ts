@@ -29,7 +29,10 @@ export class AppendRounds {
     this.#timers = timers;
   }
 
-  /** Calls `append` in the next round: at the end of this event-loop turn at the earliest. */
+  /**
+   * Schedules `append` for the next round, in which all waiting coordinators append together. That
+   * is at the end of this event-loop turn at the earliest.
+   */
   next(append: Append): void {
     this.#waiting.push(append);
     if (this.#waiting.length > 1) return;

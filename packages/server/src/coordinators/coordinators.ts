@@ -223,7 +223,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     const config = new Map([
       ['cleanup.policy', 'compact'],
       ['segment.bytes', String(this.#options.segmentBytes)],
-      // The default of the brokers may be less than a coordinator needs.
+      // The brokers' default limit may be too low for a coordinator's largest batch.
       ['max.message.bytes', String(DECISION_BYTES_MAX)],
       ...Object.entries(this.#options.topicConfig ?? {}),
     ]);

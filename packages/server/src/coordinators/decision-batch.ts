@@ -36,8 +36,8 @@ export class DecisionBatches {
   }
 
   /**
-   * Adds the records of one decision, all to the same batch. Returns false, and adds nothing, if
-   * they do not fit into a batch of `bytesMax`.
+   * Adds the records of one coordinator decision (the result of a call or timeout), all to the same
+   * batch. Returns false, and adds nothing, if they do not fit into a batch of `bytesMax`.
    */
   add(records: readonly CoordinatorRecord[], bytesMax: number, producer?: ShardProducer): boolean {
     const builder = this.#builder;

@@ -5,7 +5,7 @@ import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group
 import type { PassedOnCall } from '../peers/calls/groups.ts';
 import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 
-/** Kinds of calls that name a group. */
+/** The kinds of calls to a group coordinator whose request names a single group. */
 export type CallOfGroup = Exclude<
   GroupCallKind,
   'listGroups' | 'lowestOffsets' | 'renewMembers' | 'writeMarker' | 'beginOffsetRound'

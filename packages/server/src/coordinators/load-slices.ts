@@ -12,8 +12,9 @@ const RECORDS_PER_LOOK = 50;
 const RECORDS_PER_SLICE = 10_000;
 
 /**
- * Shares computing time among the shards that are loading: one of them gets one slice in each turn
- * of the event loop. So heartbeats are answered in time, however many shards a broker takes over.
+ * Shares CPU time among the coordinators that are loading their state: one of them gets a time
+ * slice in each event-loop turn. So heartbeats are answered in time, however many coordinators move
+ * to this broker.
  */
 export class LoadSlices {
   readonly #clock: Clock;

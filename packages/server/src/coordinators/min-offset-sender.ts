@@ -1,9 +1,11 @@
 /**
- * Tells the leaders of partitions how far the groups that this broker coordinates have read them. Only for topics with
- * `group.protects.retention`: there retention waits for the groups. Share coordinators report about all topics, because
- * retention always waits for delayed jobs.
+ * Reports the minimum committed offsets of this broker's groups to the partition leaders, so that
+ * retention keeps unread records. Group coordinators report only on topics with
+ * `group.protects.retention`. Share coordinators report on all topics, because retention always
+ * waits for delayed jobs.
  *
- * What a coordinator answers is committed. An offset that a failover could take back would let retention go too far.
+ * Only fully replicated offset commits are reported. One that a failover could undo would let
+ * retention delete too much.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch } from '@relevo/base/ids';
@@ -124,7 +126,8 @@ export class MinOffsetSender {
   committed(offsets: readonly GroupOffset[]): void {
     if (this.#isHurried || !this.#areNews(offsets)) return;
     this.#isHurried = true;
-    // Without a timer, a report is being sent. It may not include these offsets.
+    // No timer is set while a report of minimum offsets is being sent. That report may miss this
+    // commit, so the next one follows early.
     if (this.#timer === undefined) return;
     this.#timer.cancel();
     this.start();
@@ -204,8 +207,8 @@ export class MinOffsetSender {
     try {
       await this.#deps.brokerCalls.call(leader, methods.reportFloors, request, ANSWER_MS);
     } catch (error) {
-      // This is safe: the leader keeps all records until it gets a report, and the next one may
-      // reach it.
+      // A lost report of minimum offsets is safe: the leader keeps all records until it gets one,
+      // and the next report may reach it.
       this.#deps.logger.debug('a report to a leader failed', { leader, why: messageOf(error) });
     }
   }

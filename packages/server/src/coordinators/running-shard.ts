@@ -1,12 +1,15 @@
 /**
- * One shard, while this broker leads its partition under one epoch:
+ * Runs one shard (a coordinator's state machine for one partition of an internal topic) for one
+ * leader epoch of this broker:
  *
  *     loading ──(replayed to the log end, and all of that committed)──> serving ──> closed
  *        └────────────────────(the log cannot be read)─────────────────────────────> closed
  *
- * The records of a decision are replayed at once and appended a little later, with those of other
- * decisions (`append-rounds.ts`). Replies wait until everything is committed that their decision saw. If an
- * append fails, the state is ahead of the log: the shard closes, and its host loads a new one.
+ * The shard answers each call or timeout with a decision: records to write, and replies to send.
+ * The records change the state at once, and are appended a little later, with those of other
+ * decisions (`append-rounds.ts`). Replies wait until all records that the state reflected are
+ * committed. If an append fails, the state is ahead of the log: the shard closes, and its host
+ * loads a new one.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
@@ -23,21 +26,22 @@ import type { SessionClock } from './session-clock.ts';
 import { replayLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
 
-/** How long the replicas may take to commit the records of a decision. */
+/** How long a coordinator's reply may wait for the replicas to commit its records. */
 const COMMIT_TIMEOUT_MS = 5_000;
 /**
- * Calls wait this long for the state to load. Most shards load faster, and clients that are refused wait longer before they
- * try again. Kafka clients may use the same connection for other requests, so it must be short.
+ * How long a call waits for a coordinator that is loading its state, before it is refused. Most
+ * loads are faster, while a refused client would back off for longer. The wait must be short,
+ * because Kafka clients may use the same connection for other requests.
  */
 const LOAD_WAIT_MS = 500;
 /**
- * The shortest time between two ticks (timeout checks) of a shard, in case its next deadline stays
- * in the past.
+ * The shortest time between two ticks (timeout checks) of a coordinator. It prevents a busy loop if
+ * the next deadline stays in the past.
  */
 const TICK_EVERY_MS = 20;
 /**
- * The time until a shard's next tick (timeout check) if the records of the last one could not be
- * written.
+ * The delay of a coordinator's next tick (timeout check) if the records that the last tick produced
+ * could not be written.
  */
 const UNWRITTEN_TICK_MS = 1_000;
 /**
@@ -78,15 +82,21 @@ export class RunningShard<Request, Response, Notice> {
   readonly #deps: RunningShardDeps;
   readonly #events: ShardEvents<Notice>;
   readonly #batches: DecisionBatches;
-  /** Calls that wait until the state is loaded, or known to be the latest. */
+  /**
+   * Calls that are held back until the coordinator has loaded its state, and this broker is sure
+   * that the state is not stale.
+   */
   readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
   /** The reply callbacks of the calls that the shard has accepted but not answered yet. */
   readonly #callers = new Map<CallId, Answer<Response>>();
-  /** Decisions whose replies wait for the high watermark. */
+  /** The coordinator's results whose replies wait for the high watermark to reach their records. */
   readonly #waiting = new ProducePurgatory<Decision<Response, Notice>>();
   #state: 'loading' | 'serving' | 'closed' = 'loading';
   #isReplayed = false;
-  /** The log end offset once all records that the state in memory reflects are appended. */
+  /**
+   * The offset of the coordinator's next record. All earlier records are applied to the state in
+   * memory, but may not be appended yet.
+   */
   #nextOffset: Offset;
   /** The log end offset once all batches that were handed to the partition are appended. */
   #appendedTo: Offset;
@@ -96,8 +106,9 @@ export class RunningShard<Request, Response, Notice> {
   /** The number of appended batches that still wait for their commit. */
   #appends = 0;
   /**
-   * Whether a decision was dropped because it could not be written. It may have changed state in
-   * memory, so the shard is loaded again when the partition is writable.
+   * Whether the result of a call or timeout was dropped because its records could not be written.
+   * It may have changed state in memory, so the coordinator is reloaded once the partition is
+   * writable.
    */
   #hasDropped = false;
   /** Whether the partition's replicas were short of disk space at the last call of `review`. */
@@ -295,8 +306,8 @@ export class RunningShard<Request, Response, Notice> {
       const monotonicMs = sessions.nowMs();
       const isTaken = this.#applyDecision(ask({ monotonicMs, wallMs: clock.wallMs() }));
       if (isTick) this.#nextTickMs = monotonicMs + (isTaken ? TICK_EVERY_MS : UNWRITTEN_TICK_MS);
-      // A caller retries a refused request, but nobody repeats a tick's decision: the shard must
-      // reload.
+      // If the records of a tick (timeout check) could not be written, the coordinator must reload
+      // its state. Unlike a refused request, a tick has no caller who would retry it.
       if (isTick && !isTaken) this.#hasDropped = true;
       if (this.#state === 'serving') this.#setTimer();
     } catch (error) {
@@ -305,8 +316,9 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   /**
-   * Writes a decision's records, and sends its replies once they are committed. Returns false if
-   * the records could not be written; the decision then has no effect.
+   * Writes the records that the coordinator has produced for a call or timeout, and sends the
+   * replies once they are committed. Returns false if the records could not be written; the
+   * decision then has no effect.
    */
   #applyDecision(decision: Decision<Response, Notice>): boolean {
     const { records, marker, replies, notices } = decision;
@@ -383,7 +395,8 @@ export class RunningShard<Request, Response, Notice> {
     this.#isAppendDue = true;
     this.#deps.rounds.next((done) => {
       this.#isAppendDue = false;
-      // Without a lease the append would be refused. `review` tries again.
+      // The append would be refused while this broker has no lease from the controller. The
+      // periodic `review` then retries it.
       if (this.#state === 'serving' && this.#deps.partitions.hasLease()) this.#append(done);
       else done();
     });
@@ -413,7 +426,8 @@ export class RunningShard<Request, Response, Notice> {
 
   #appended(outcome: AppendOutcome): void {
     if (this.#state !== 'serving') return;
-    // After a timeout the batch is in the log and may still be committed. `review` answers the callers.
+    // After a timeout the batch is in the log, and may still be committed. The periodic `review`
+    // times out the calls that wait for it.
     const isInLog =
       outcome.kind === 'appended' ||
       (outcome.written === 'unknown' && outcome.code === 'REQUEST_TIMED_OUT');

@@ -5,7 +5,10 @@
  */
 import type { Clock } from '@relevo/base/ports';
 
-/** How often `look` or `nowMs` must be called while there are sessions. */
+/**
+ * How often the `SessionClock` must be updated, with `look` or `nowMs`, while a coordinator has
+ * sessions to time out.
+ */
 export const LOOK_EVERY_MS = 250;
 /**
  * The most that the session clock advances between two readings; any more counts as a pause of the

@@ -1,6 +1,6 @@
 /**
- * Runs the shards of one internal topic: one for each partition that this broker leads. The topic
- * must be written by this host only.
+ * Runs the shards (coordinator state machines) of one internal topic: one for each partition that
+ * this broker leads. Nothing else may write to the topic.
  */
 import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
@@ -22,7 +22,7 @@ const CALLS_MAX = 100_000;
  * estimate it.
  */
 const CALL_BYTES_MAX = 64 * 1024 * 1024;
-/** The backoff between attempts to load a shard whose log cannot be written or read. */
+/** The backoff between attempts to load a coordinator whose log cannot be written or read. */
 const LOAD_RETRY: RetryPolicy = { initialMs: 50, maxMs: 10_000 };
 const HEALTHY_MS = 30_000;
 
@@ -42,8 +42,8 @@ export interface ShardHostOptions<Request, Response, Notice> {
    */
   readonly newShard: (partition: number, leaderEpoch: number) => Shard<Request, Response, Notice>;
   /**
-   * Under load, a shard's append waits up to this long to go out with those of other shards. Useful
-   * for topics with many partitions. Default: 0.
+   * Under load, a coordinator's append waits up to this long, to be replicated together with those
+   * of the topic's other partitions. Useful for topics with many partitions. Default: 0.
    */
   readonly appendRoundMs?: number;
   readonly notify?: (notice: Notice, partition: number) => void;
@@ -54,7 +54,10 @@ export interface ShardHostOptions<Request, Response, Notice> {
 interface Slot<Request, Response, Notice> {
   readonly partition: HeldPartition;
   running: RunningShard<Request, Response, Notice> | undefined;
-  /** How often the shard has failed in a row, without running for `HEALTHY_MS` in between. */
+  /**
+   * The number of consecutive failures of this partition's coordinator, for the backoff. It starts
+   * over if the coordinator has run for `HEALTHY_MS`.
+   */
   failures: number;
   retry: TimerHandle | undefined;
 }
@@ -180,7 +183,8 @@ export class ShardHost<Request, Response, Notice> {
     const { clock, random, timers, partitions } = this.#deps;
     const startedMs = clock.monotonicMs();
     const led = partitions.led({ topicId, partition: number });
-    // Leadership may have moved away again already. The watcher's `lost` callback then follows.
+    // This broker may already have lost the partition's leadership again. The `lost` callback then
+    // cleans up.
     if (led === undefined) return;
     const shard = this.#options.newShard(number, led.leaderEpoch);
     const running = new RunningShard(shard, led, this.#shardDeps, {

@@ -101,13 +101,13 @@ export interface AdminClientDeps extends Pick<Ports, 'crc32c'> {
 
 interface Claim {
   /**
-   * The subjects that the admin change claims, as an optimistic lock. Empty if the call needs no
-   * lock, for example because it changes nothing.
+   * The paths of the things that the admin change touches, on which it takes an optimistic lock.
+   * Empty if the call needs no lock, for example because it changes nothing.
    */
   readonly about: readonly SubjectPath[];
   /**
-   * Calls of one method with the same intent do not conflict, so they may overtake each other. By
-   * default only equal requests may.
+   * Identifies what an admin change is meant to do. Calls of one method with the same intent do not
+   * conflict, and may apply in any order. By default that holds only for identical requests.
    */
   readonly intent?: string;
 }
@@ -193,14 +193,16 @@ export class ControllerAdminClient {
     await this.#call(methods.alterTopicConfig, alterTopicConfigRequest(change), { about });
   }
 
-  /** Returns an index of the metadata log that includes the change. */
+  /** Changes a group's settings. Returns an index of the metadata log that includes the change. */
   async alterGroupConfig({ group, ...change }: Omit<AlterGroupConfig, 'kind'>): Promise<number> {
     const about = settingPaths(['group', group], change);
     return (await this.#call(methods.alterGroupConfig, { groupId: group, ...change }, { about }))
       .index;
   }
 
-  /** Returns an index of the metadata log that includes the change. */
+  /**
+   * Changes dynamic broker settings. Returns an index of the metadata log that includes the change.
+   */
   async alterBrokerSettings(
     change: Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset' | 'validateOnly'>,
   ): Promise<number> {
@@ -246,7 +248,7 @@ export class ControllerAdminClient {
     return this.#send(methods.alterSchemas, request, claim);
   }
 
-  /** Returns an index of the metadata log that includes the change. */
+  /** Changes a mirror. Returns an index of the metadata log that includes the change. */
   async alterMirror(change: MirrorChange): Promise<number> {
     const claim = { about: [['mirrors', change.name]], intent: change.id };
     return (await this.#send(methods.alterMirror, change, claim)).index;
@@ -356,8 +358,9 @@ export class ControllerAdminClient {
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
     const change = { path, request: bytes, subjects: subjectsOf(about), digest };
-    // With `after` 0, the first attempt fails on any conflicting claim, however old. By the time of
-    // its answer, a cancellation that came right behind the client's request has been read.
+    // The controller reports a conflict if another change of the same thing has a sequence number
+    // above `after`. Starting at 0 reports even old ones. That round trip gives this broker time to
+    // read a cancellation that the client sent right after its request.
     for (let after = 0; ;) {
       const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
       if (answer.conflict === 0) {

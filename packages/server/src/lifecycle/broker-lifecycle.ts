@@ -222,7 +222,10 @@ export class BrokerLifecycle {
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
 
-  /** The last confirmed heartbeat whose reply names only metadata that this broker has applied. */
+  /**
+   * Returns the send time of the last confirmed heartbeat for which this broker has applied the
+   * metadata log up to the index in the controller's reply.
+   */
   #lastInformed(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
     return isApplied ? this.#counted : this.#informed;
@@ -539,8 +542,8 @@ export class BrokerLifecycle {
       this.#attempts = 0;
       this.#waitingSinceMs = undefined;
       this.#deps.client.worked(session.channel);
-      // Send another heartbeat at once. The first does not renew the lease, because it could not
-      // acknowledge a reply.
+      // Send another heartbeat at once. Only a heartbeat that acknowledges a reply of the
+      // controller renews the broker's lease, and the first one on a stream cannot do that.
       this.#heartbeatNow();
     }
     this.#informed = this.#lastInformed();
@@ -626,8 +629,9 @@ export class BrokerLifecycle {
       this.#heartbeatNow();
       return;
     }
-    // A change of rights is answered only when all brokers have reported it, so report it at once.
-    // But a burst of such reports must not crowd out the heartbeats that renew the lease.
+    // The controller confirms a change of users, ACLs or quotas only when all brokers have reported
+    // it, so send a heartbeat at once. Skip that if many heartbeats are unconfirmed, so that a
+    // burst of changes cannot crowd out those that renew the lease.
     const hasRoom = (this.#session?.sent.size ?? Infinity) < UNCOUNTED_MAX / 4;
     if (hasRoom && image.appliedChanges.at(-1) !== this.#reportedChange) this.#heartbeatNow();
     for (const broker of image.brokers.values()) {

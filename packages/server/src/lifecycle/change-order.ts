@@ -11,13 +11,14 @@ import type { ClusterImage } from '@relevo/controller/image';
 
 const TICK_MS = 100;
 /**
- * How many timer ticks are remembered. A request that is older than all of them counts as overtaken
- * by a conflicting change.
+ * The length, in timer ticks, of the history of which admin changes this broker knew when. A
+ * request that is older than this history loses against a conflicting change.
  */
 const TICKS_KEPT = 1200;
 /**
  * Admin changes that are this close in time count as concurrent, and may apply in either order.
- * This includes the two ticks by which a request's arrival is backdated.
+ * This includes the two timer ticks for which a request is assumed to have lain unread in its
+ * socket.
  */
 const CONCURRENT_MS = 400;
 const FORWARDED_KEPT = 1000;
@@ -29,8 +30,8 @@ export interface Arrival {
   /** Whether the client has cancelled the request, or closed the connection. */
   readonly isAbandoned: boolean;
   /**
-   * Identifies the request's connection, if that carries out its requests one by one in the
-   * client's order.
+   * Identifies the request's connection. Set only for connections whose requests are processed one
+   * at a time, in the order in which the client sent them.
    */
   readonly pipeline?: symbol | undefined;
 }

@@ -27,10 +27,9 @@ export function settingPaths(
 export type SearchedPrincipals = readonly (string | null)[];
 
 /**
- * Returns the subjects that a change of users, ACLs or quotas claims (locks optimistically). A
- * removal lists only the entries that it has found, but must also fence grants that are still in
- * flight. So it claims all rights of its principal, or of the `searched` principals if it has found
- * no entry.
+ * Returns the paths on which a change of users, ACLs or quotas takes an optimistic lock. A removal
+ * locks all rights of its principal, so that it also fences grants that are still in flight. If it
+ * has found nothing to remove, it locks the rights of the `searched` principals.
  */
 export const securityPaths = (
   records: readonly SecurityChange[],

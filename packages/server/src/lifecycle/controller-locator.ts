@@ -1,6 +1,6 @@
 /**
- * Finds the active controller. First choice is the address named by the last error, then the one in
- * the metadata, then each controller in turn: it is the active one, or knows it.
+ * Finds the active controller. It tries the address that the last error redirected to, then the one
+ * in the metadata, and then each controller in turn, since a standby can name the active one.
  */
 import { controllerHint } from '../controller/controller-errors.ts';
 import type { ControllerInfo } from '../metadata/metadata-publisher.ts';

@@ -15,7 +15,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { Clock, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 
-/** No new check is needed after a success less than this long ago. */
+/** How long a successful fsync counts as proof that the disk is healthy. */
 const FRESH_MS = 500;
 const FILE_NAME = 'heartbeat';
 

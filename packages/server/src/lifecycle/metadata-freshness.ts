@@ -1,7 +1,6 @@
 /**
- * Whether the metadata of this node can be trusted. After a start the image is from the last run,
- * and a fenced broker may have missed changes: neither may tell a client that something does not
- * exist.
+ * Tracks whether this node's metadata is up to date. It may be stale right after a start, and while
+ * the broker is fenced. The node must then not tell a client that something does not exist.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -27,8 +26,8 @@ export class MetadataFreshness {
   readonly #controller: Pick<ControllerAdminClient, 'committedIndex'>;
   readonly #timers: Timers;
   /**
-   * The catch-up with the controller's metadata that is in progress. Later callers share `#next`,
-   * which follows it.
+   * The running attempt to catch up with the controller's metadata. Callers that arrive meanwhile
+   * share one further attempt, `#next`.
    */
   #catchingUp: Promise<void> | undefined;
   #next: Promise<void> | undefined;
@@ -69,8 +68,8 @@ export class MetadataFreshness {
     if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
     // Below `metadata.version` 1, the controller may be too old to tell its committed index.
     if (levelOf(this.#publisher.image().features, METADATA_VERSION) < 1) return;
-    // The current request may be older than the change that this caller knows of: wait for the next
-    // one.
+    // If a catch-up with the controller is already running, wait for the next one. The running one
+    // may have begun before the metadata change that this caller needs to see.
     const before = this.#catchingUp;
     if (before === undefined) {
       this.#catchingUp = this.#catchUp().finally(() => (this.#catchingUp = undefined));

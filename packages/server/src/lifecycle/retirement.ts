@@ -1,7 +1,7 @@
 /**
- * The end of a decommissioned broker. The controller refuses its data directory. The broker also
- * notes that in the directory, so that a supervisor's restart ends at once: it opens no port, and
- * needs no controller, whose addresses may have changed since.
+ * Keeps a decommissioned broker from starting again. When the controller refuses it, the broker
+ * marks its data directory. If a supervisor restarts it, it then exits at once, without opening a
+ * port or asking the controllers, whose addresses may have changed.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';

@@ -33,8 +33,8 @@ export interface Backlog extends Omit<BacklogPosition, 'withKey'> {
   /** The offset of the first record at or after the requested offset, if its key was asked for. */
   readonly recordOffset?: number | undefined;
   /**
-   * From this offset on, each offset is a record outside of transactions, so offsets count records.
-   * Older brokers do not send it.
+   * The offset from which the log has no gaps and no transactions, so that a difference of offsets
+   * is a number of records. Older brokers do not send it.
    */
   readonly contiguousFrom?: number | undefined;
   /** The oldest open transaction, if it hides records from read_committed consumers. */

@@ -41,7 +41,10 @@ export type BrokerCall<Request, Response> = (
 ) => Promise<Response>;
 
 export interface CallOptions<Request, Response> {
-  /** Calls with the same lane share a stream, and do not wait behind those of other lanes. */
+  /**
+   * Names the stream that carries this call. Calls with the same lane share a stream, and do not
+   * wait behind those of other lanes.
+   */
   readonly lane?: string;
   /**
    * Called with each incoming stream that carries this call, so that the receiver can pause it for

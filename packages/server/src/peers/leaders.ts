@@ -1,6 +1,7 @@
 /**
- * What the relay asks the leaders of partitions. A call rejects if there is no answer; it may still
- * be carried out then. These types travel as JSON, so older brokers must understand any change.
+ * The calls to partition leaders with which a broker produces and consumes on behalf of its clients
+ * (the relay). A call rejects if there is no answer, but may still be carried out. These types
+ * travel as JSON, so older brokers must understand any change.
  */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -46,13 +47,16 @@ export interface LeaderAppend extends Address {
   readonly invalid?: string | undefined;
 }
 
-/** Keeps out the records of writers that were replaced: see `services/relay/writer-epochs.ts`. */
+/**
+ * The epochs of a batch's writers, such as MQTT connections. They let the leader refuse the records
+ * of a writer that was replaced. See `services/relay/writer-epochs.ts`.
+ */
 export interface Fence {
   readonly writers: readonly (readonly [id: string, epoch: number])[];
   /**
-   * The latest token from the leader, or empty before the first; the leader refuses the batch
-   * unless the token is current. Without a guard, the batch fences older writers, but is never
-   * fenced itself.
+   * The last fencing token that the leader has returned, or empty if there is none yet. The leader
+   * refuses the batch unless the token is current. If undefined, the batch fences writers with
+   * older epochs, but is never fenced itself.
    */
   readonly guard?: string;
 }
@@ -70,7 +74,9 @@ export type AppendAnswer =
   | Appended
   | (Refused & {
       readonly written: 'no' | 'unknown';
-      /** The leader's current token, to send as `fence.guard` in the next attempt. */
+      /**
+       * The leader's current fencing token, to send as `fence.guard` when the append is retried.
+       */
       readonly guard?: string;
     });
 

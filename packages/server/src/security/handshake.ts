@@ -1,6 +1,7 @@
 /**
- * The proofs of membership; proto/relevo/cluster/v1/membership.proto has the order of the messages.
- * Pure: the HMAC and the nonces are passed in.
+ * Computes the proofs with which two nodes show each other that they know the cluster secret.
+ * proto/relevo/cluster/v1/membership.proto has the order of the messages. The functions are pure:
+ * the HMAC and the nonces are passed in.
  *
  * A proof is an HMAC of these texts, each prefixed with its length:
  *

@@ -1,7 +1,8 @@
 /**
- * The calling side of membership: a channel whose calls of cluster services begin with the proofs
- * of `handshake.ts`; other calls pass through. Messages are held back until the listener has proved
- * itself.
+ * The client side of the authentication between nodes. On this channel, each call of an internal
+ * service begins with a handshake in which both nodes prove that they know the cluster secret
+ * (`handshake.ts`); other calls pass through. Messages are held back until the called node (the
+ * listener) has proved itself.
  *
  *     greeting ──the listener is proved──▶ open
  *        └──it does not know the path, and proofs are not required yet──▶ open, without proofs

@@ -1,5 +1,6 @@
 /**
- * The listening side of membership: puts each cluster service behind the proofs of `handshake.ts`.
+ * The server side of the authentication between nodes. The caller of an internal service must first
+ * prove that it knows the cluster secret (`handshake.ts`). A call goes through these states:
  *
  *     hello ──MemberHello──▶ proof ──MemberProof──▶ request (unary, server stream) ──▶ open
  *                                       └─────────── bidi ─────────────────────────────▲

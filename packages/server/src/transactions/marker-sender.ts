@@ -24,7 +24,10 @@ import { MARKER_TIMEOUT_MS } from './marker-writer.ts';
  * leader still answers if its replicas are slow.
  */
 const CALL_TIMEOUT_MS = MARKER_TIMEOUT_MS + 1_000;
-/** A warning is logged after this many attempts, which take longer than a failover. */
+/**
+ * A warning is logged after this many failed attempts to deliver a transaction marker. Together
+ * they take longer than a failover.
+ */
 const WARN_AFTER_ATTEMPTS = 30;
 
 export interface MarkerSenderDeps extends Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics'> {
@@ -94,8 +97,8 @@ export class MarkerSender {
     );
     if (written.every(Boolean)) {
       this.#count(order);
-      // The job stays in `#jobs` until the coordinator has answered, so that `send` recognises a
-      // repeated order.
+      // Tell the coordinator that all markers are written. The transaction stays in `#jobs` until
+      // it answers, so that `send` ignores a repeated request for the same markers.
       await this.#repeat(job, () => this.#deps.report(shard, order));
     }
     if (this.#jobs.get(order.transactionalId) === job) this.#jobs.delete(order.transactionalId);

@@ -1,4 +1,4 @@
-/** What the calls of several services have in common. */
+/** Types and schemas that the inter-broker calls of several services share. */
 import type { Principal } from '@relevo/base/ports';
 import type { Arrival } from '../../lifecycle/change-order.ts';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';

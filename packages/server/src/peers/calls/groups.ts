@@ -211,8 +211,8 @@ export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('c
 } satisfies Kinds<PassedOnCalls>);
 
 /**
- * The declaration that `Coordinators` needs for `__consumer_offsets`. It lists no kinds of calls,
- * because brokers reach group coordinators through `CALL_GROUP`.
+ * Declares the calls to the coordinators of `__consumer_offsets`, because the class `Coordinators`
+ * requires that. It is empty: brokers reach group coordinators through `CALL_GROUP` instead.
  */
 export const GROUP_SHARDS: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
 

@@ -53,8 +53,8 @@ export interface ShareHead {
 export type Tags = readonly number[];
 
 /**
- * Messages that a shared subscription sends to a member; the first list is empty. The member
- * returns the tag of each message that it has finished.
+ * A batch of messages that an MQTT shared subscription sends to a member, each with a tag (a
+ * number) by which the member acknowledges it. The first batch on a stream is empty.
  */
 export type Tagged = readonly (readonly [tag: number, message: LoggedMessage])[];
 

@@ -97,7 +97,10 @@ export interface PeekedJob extends JobStatus {
   readonly offset: number;
 }
 
-/** Asks about the job at `offset`, or else about the first `limit` unfinished ones. */
+/**
+ * Asks a partition leader about a share group's jobs (records): the one at `offset` if that is
+ * given, or else the first `limit` unfinished ones.
+ */
 export interface ShareQuery extends SharePartitionId {
   readonly offset?: number;
   readonly limit?: number;
@@ -109,7 +112,10 @@ export interface LeaderView {
   readonly jobs: readonly PeekedJob[];
 }
 
-/** A request that the caller's broker has authorized. Brokers below `metadata.version` 7 name no caller. */
+/**
+ * A forwarded request with the identity of its client, whom the forwarding broker has already
+ * authorized. Brokers below `metadata.version` 7 do not send `caller`.
+ */
 export type OfCaller<Request> = Request & { readonly caller: Caller | undefined };
 
 export interface SharePartitionDescription extends PartitionAddress {

@@ -25,8 +25,8 @@ export interface Committed {
 }
 
 /**
- * The offset ranges of one take: an HTTP request that leases records of a group until they are
- * committed.
+ * The offset ranges that an HTTP consumer has received in one request (a "take"). Within its group,
+ * they are leased to that consumer until they are committed.
  */
 export interface Taken extends InGroup {
   readonly id: string;
