@@ -17,7 +17,8 @@ const INTERVAL_MS = 10_000;
 const FRESH_MS = 1_000;
 
 /**
- * Traffic counters for `$SYS`, which the MQTT door updates. `messages` are packets of all kinds.
+ * Traffic counters for `$SYS`, which the MQTT door updates. The `messages/…` counters count MQTT
+ * packets of all kinds.
  */
 export type Traffic = Record<
   `${'bytes' | 'messages' | 'publish/messages'}/${'received' | 'sent'}`,
@@ -126,7 +127,10 @@ export class BrokerStatus {
     });
   }
 
-  /** Adds up the counts of all coordinators. Returns undefined if one of them cannot answer. */
+  /**
+   * Adds up a count that each coordinator reports, such as its offline sessions. Returns undefined
+   * if one of them cannot answer.
+   */
   async #sum(ask: () => Promise<number>[]): Promise<number | undefined> {
     const counts = hasEpochs(this.#deps)
       ? await Promise.all(ask()).catch(() => undefined)

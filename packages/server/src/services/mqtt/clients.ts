@@ -1,4 +1,4 @@
-/** What operators see of MQTT clients and do with their sessions, through any broker. */
+/** Lets operators inspect MQTT clients and delete their sessions, through any broker. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { MQTT_PAGE_MAX } from '@relevo/base/mqtt-clients';
@@ -129,8 +129,8 @@ export class MqttClients {
   }
 
   /**
-   * Checks that the caller may describe MQTT clients. If the coordinators' topic is unknown, waits
-   * for current metadata: a read does not create that topic.
+   * Checks that the caller may describe MQTT clients. If the internal topic of MQTT sessions is
+   * unknown, waits for current metadata: a read does not create that topic.
    */
   async #admit(caller: Caller): Promise<void> {
     const { access, coordinators, freshness } = this.#deps;

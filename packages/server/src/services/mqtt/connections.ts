@@ -40,7 +40,10 @@ const HEARTBEAT_MS = 1_000;
  * session.
  */
 const HURRIED_MS = 200;
-/** A CONNECT that has waited at most this long counts as current: no device gives up sooner. */
+/**
+ * A CONNECT that has waited longer than this may be stale: its device may have given up and
+ * connected again. No device gives up sooner.
+ */
 const PROMPT_MS = 500;
 /** The time for sessions to store their state when the broker stops. */
 const STOP_MS = 2_000;
@@ -64,7 +67,10 @@ export interface OpenRequest extends ConnectRequest {
    * Whether the new connection may take over from the latest connection with the same client id.
    */
   readonly mayReplace: (previous: StoredClient & { readonly ageMs?: number }) => boolean;
-  /** Whether the new connection may proceed although this other client has the same will. */
+  /**
+   * Whether the new connection may proceed although `other` has the same will message, and so may
+   * be the same device under another client id.
+   */
   readonly mayFollow?: (other: StoredClient) => boolean;
 }
 
@@ -84,7 +90,7 @@ export class Connections {
   readonly inspect: BrokerCall<ConnectionId, SessionState | undefined>;
   readonly #deps: ConnectionsDeps;
   readonly #predecessors: Predecessors;
-  /** The MQTT connections of this broker, by serial number. */
+  /** The MQTT connections of this broker, by the number that each gets when it is opened. */
   readonly #slots = new Map<number, Slot>();
   #host = '';
   #lastSerial = 0;
@@ -229,12 +235,13 @@ export class Connections {
         will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
       };
       const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
-      // Do not try again with a will: an earlier attempt whose answer was lost may have held the
-      // session meanwhile, and then the will is already sent.
+      // If the coordinator refuses a CONNECT that has a will message, do not retry: an earlier
+      // attempt whose answer was lost may have held the session meanwhile, and then the will is
+      // already sent.
       if (state === null && will && !isMutated('mqtt-session-taken-twice')) break;
       if (state === null) continue;
-      // Flush the outbox first, so that the previous connection's will is written before the
-      // messages of this connection.
+      // First have the coordinator write the client's pending messages (its outbox), so that the
+      // previous connection's will is written before the messages of this connection.
       if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
       // Catch up on metadata if a stored position names an unknown partition, which would otherwise
       // count as deleted.
@@ -303,13 +310,13 @@ export class Connections {
   }
 
   /**
-   * Sends one heartbeat for `slots`, which must have the same coordinator. Confirms or fails their
-   * sessions by its answer.
+   * Sends one heartbeat for these connections, which must have the same coordinator. Fails the
+   * sessions that it reports as lost, and marks the others as confirmed.
    */
   async #beat(slots: ReadonlyMap<number, Slot>, nowMs: number): Promise<void> {
     const [{ clientId } = { clientId: '' }] = slots.values();
-    // List the sessions before the call: its answer says nothing about clients that are still
-    // connecting.
+    // List the sessions before the heartbeat is sent: its answer says nothing about clients that
+    // are still connecting.
     const sessions = [...slots.values()].flatMap(({ session }) => session ?? []);
     const request = { host: this.#host, serials: [...slots.keys()], lastSerial: this.#lastSerial };
     const lost = new Set(await this.#deps.coordinators.call(clientId, 'heartbeat', request));

@@ -1,5 +1,6 @@
 /**
- * Sends the messages of an inbox to the device, and keeps those that it has not acknowledged.
+ * Sends a session's queued messages to its device, and tracks those that are not acknowledged.
+ * "Stored" means that the delivery's state is saved at the session's coordinator:
  *
  *     QoS 1:  taken ──> stored ──> PUBLISH ──> PUBACK
  *     QoS 2:  taken ──> stored ──> PUBLISH ──> PUBREC ──> stored ──> PUBREL ──> PUBCOMP
@@ -91,7 +92,9 @@ export class Deliveries {
     return { flights, lastPacketId: this.#lastPacketId };
   }
 
-  /** Sends all that the device has room for. */
+  /**
+   * Sends waiting messages to the device, as far as back-pressure and its Receive Maximum allow.
+   */
   send(): void {
     const owner = this.#owner;
     while (owner.receiver?.hasRoom === true && !this.#isStoring && this.#reading === undefined) {
@@ -141,8 +144,9 @@ export class Deliveries {
       this.#add(this.#flightOf(item));
       bytes += item.message.size;
     }
-    // Packet ids are stored before sending, except for shared subscriptions: the ids of their
-    // internal session reach no device, and members do not resume shared messages.
+    // Store the packet ids before sending, so that a resumed session repeats messages under the
+    // same ids. Shared subscriptions need no such store: the ids of their internal session reach no
+    // device, and members do not resume shared messages.
     const mustStore =
       this.#owner.caller !== CLUSTER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
@@ -259,7 +263,8 @@ export class Deliveries {
       let page;
       do [page] = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
-      // If the retained message was replaced, none is found, and the new one follows from the log.
+      // The page is empty if the retained message was replaced meanwhile. The device then gets the
+      // newer message from the log.
       flight.message = page.messages[0];
     }
     if (signal.aborted) return;

@@ -15,7 +15,10 @@ export interface ConnectRequest {
   readonly will?: { readonly message: Message; readonly delaySeconds: number } | undefined;
 }
 
-/** Tells whether the device may have given up a CONNECT, and sent a newer one. */
+/**
+ * Describes the arrival of a CONNECT. It is used to detect a stale one, whose device may have given
+ * up and connected again.
+ */
 export interface Arrival {
   /** When the CONNECT was read from the socket, by the monotonic clock. */
   readonly readMs: number;
@@ -42,7 +45,10 @@ export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySecond
   readonly identifiers: readonly number[];
 }
 
-/** The door's side of a connection. It is called only between `start` and `close`. */
+/**
+ * A device's connection, as the MQTT protocol handler offers it to the session. It is called only
+ * between `DeviceSession.start` and `DeviceSession.close`.
+ */
 export interface Device {
   /**
    * Whether the connection has room for more. If not, deliver nothing until
@@ -66,9 +72,11 @@ export interface Farewell {
 }
 
 /**
- * The services' side of a connection. Requests take effect, and are answered, in the order of the calls; the door
- * limits how many wait. A refusal is final: TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED, MESSAGE_TOO_LARGE,
- * POLICY_VIOLATION for a limit, or what the log says. If another attempt may help, the session ends the connection instead.
+ * A connected device's session, as the MQTT protocol handler (door) uses it. Requests take effect,
+ * and are answered, in the order of the calls; the door limits how many wait. A refusal is final:
+ * TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED, MESSAGE_TOO_LARGE, POLICY_VIOLATION for a
+ * limit, or what the log says. If another attempt may help, the session ends the connection
+ * instead.
  */
 export interface DeviceSession {
   readonly isResumed: boolean;

@@ -3,8 +3,9 @@
  *
  *     live ──(its inbox refuses a message)──> behind ──(reaches the live reader)──> live
  *
- * The live reader waits for nobody, and a session costs it nothing until a message matches. The other one reads for
- * the sessions that are behind and have room again, and each chunk serves all whose position is in it.
+ * The live reader follows the log's end and waits for nobody, and a session costs it nothing until
+ * a message matches. The catch-up reader reads for the sessions that are behind and have room
+ * again, and each read serves all sessions whose position it covers.
  */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
@@ -34,7 +35,7 @@ interface Cursor {
   readonly subscriber: Subscriber;
   /**
    * The lowest offset that the subscriber may still get. It is not advanced while the subscriber
-   * keeps up with the live reader.
+   * keeps up with the shared reader at the log's end.
    */
   next: number;
   reader: 'live' | 'waiting' | 'catchingUp';
@@ -44,13 +45,16 @@ export class Feed {
   readonly partition: Partition;
   readonly #deps: FeedDeps;
   readonly #cursors = new Map<Subscriber, Cursor>();
-  /** The cursors that are behind the live reader. The one that has waited longest comes first. */
+  /**
+   * The positions of the subscribers that lag behind the shared reader at the log's end. The one
+   * that has waited longest comes first.
+   */
   readonly #behind = new Set<Cursor>();
   readonly #stop = new AbortController();
   #next: number;
   #isCatchingUp = false;
 
-  /** Starts the partition's live reader at the offset `end`. */
+  /** Starts reading the partition's new records, from its end offset `end`. */
   constructor(partition: Partition, end: number, deps: FeedDeps) {
     this.partition = partition;
     this.#next = end;
@@ -115,9 +119,9 @@ export class Feed {
     for (let turn = 0; ; turn++) {
       const wanted = this.#wanting().map(({ next }) => next);
       if (wanted[0] === undefined) break;
-      // Alternate between two starts. Reading from the lowest position picks up other sessions as
-      // it advances. Reading for the session that has waited longest keeps it from starving
-      // meanwhile.
+      // Catch-up reads for lagging sessions alternate between two start offsets. Reading from the
+      // lowest position picks up other sessions as it advances. Reading for the session that has
+      // waited longest keeps it from starving meanwhile.
       let from = turn % 2 === 0 ? wanted[0] : wanted.reduce((a, b) => Math.min(a, b));
       const chunk = await logs.read(this.partition, from, this.#stop.signal);
       if (chunk === undefined) break;
@@ -131,8 +135,8 @@ export class Feed {
   }
 
   /**
-   * Offers a chunk to the lagging subscribers whose position is in it. Returns the records that are
-   * left for the next turn of the event loop.
+   * Offers the records of one log read to the lagging subscribers whose position it covers. Returns
+   * the records that are left for the next turn of the event loop.
    */
   #serveBehind(chunk: Chunk, from: number): readonly ConsumedRecord[] {
     const served = this.#wanting().filter(({ next }) => next >= from && next < chunk.next);

@@ -1,4 +1,7 @@
-/** Finds the values whose filters match a name, in a time that does not grow with the other filters. */
+/**
+ * A trie of MQTT topic filters. It finds the values whose filters match a topic name, in a time
+ * that does not grow with the number of other filters.
+ */
 export class FilterTree<Value extends { readonly filter: string }> {
   #values: Set<Value> | undefined;
   #children: Map<string, FilterTree<Value>> | undefined;

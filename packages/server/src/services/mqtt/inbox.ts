@@ -1,8 +1,9 @@
 /**
  * A session's subscriptions, its position in each partition, and the messages that it has read there.
  *
- * A subscription starts at the ends of the logs. Its retained messages are the state at those very offsets, and come
- * after all earlier records and before all later ones of their names. So no old value follows a new one.
+ * A subscription starts at the ends of the logs. It gets the retained messages as of those offsets.
+ * Each is delivered after all earlier records, and before all later records with its MQTT topic
+ * name. So no old value follows a new one.
  */
 import { partitionName } from '@relevo/base/ids';
 import { covers } from '@relevo/base/mqtt-names';
@@ -64,7 +65,10 @@ export class Inbox implements Subscriber {
   readonly #queue: MessageQueue;
   readonly #retained = new RetainedBacklog();
   #isSendingRetained = false;
-  /** The log ends when the session was resumed. Earlier records came before this connection. */
+  /**
+   * The partitions' end offsets at the time when the session was resumed. Earlier records came
+   * before this connection.
+   */
   #resumedAt: Offsets = {};
   #missedRecords = 0;
   #topics: readonly string[] = [];
@@ -159,7 +163,10 @@ export class Inbox implements Subscriber {
     return this.subscriptions.delete(filter);
   }
 
-  /** Reads the partitions that the subscriptions need now. By default, a new one is read from its first record. */
+  /**
+   * Updates which partitions the session reads, to match its subscriptions. `startOf` gives the
+   * start offset in an added partition, by default 0.
+   */
   follow(ends: Offsets = {}, startOf: (feed: Feed) => number = () => 0): void {
     const { logs, feeds } = this.#deps;
     this.#topics = [...new Set([...this.subscriptions.values()].flatMap((one) => one.topics))];
@@ -213,8 +220,8 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Removes the next message from the queue, so that `progress` no longer covers it. Call `refill`
-   * afterwards.
+   * Removes the next message from the queue, so that the session's position moves past it. Call
+   * `refill` afterwards, to resume reading.
    */
   take(): Queued | undefined {
     const item = this.#queue.shift();
@@ -303,8 +310,9 @@ export class Inbox implements Subscriber {
     if (pages.some(({ messages }) => messages.length > 0)) {
       const hasReached = (): boolean =>
         [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
-      // Retained messages wait until all earlier records are read. Give way if such a record waits
-      // for another retained query, which must then be served first.
+      // Hold back the retained messages until the session has read all records from before the
+      // subscription. Stop waiting if such a record is blocked by the retained messages of another
+      // subscription, which must then be sent first.
       await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
       if (!hasReached() || this.#owner.isDetached) return;
       for (const { query, messages } of answered) {

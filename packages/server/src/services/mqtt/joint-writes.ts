@@ -1,9 +1,9 @@
 /**
- * Joins the records of all MQTT connections for one partition into batches, with one in flight.
- * Before each attempt, the session of every connection in the batch must have been confirmed since
- * the leader's fencing token arrived (the guard of `relay/writer-epochs.ts`). Otherwise the batch
- * is taken apart. A batch that may already be in the log cannot change: it waits, or all its
- * connections fail.
+ * Batches the records of all MQTT connections for one partition, with one batch in flight. Before
+ * each attempt, the coordinators must have confirmed that every connection in the batch still holds
+ * its session. That confirmation must be newer than the leader's fencing token (see
+ * `relay/writer-epochs.ts`). Otherwise the batch is taken apart. A batch that may already be in the
+ * log cannot change: it waits, or all its connections fail.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';

@@ -1,4 +1,7 @@
-/** The topics that store MQTT messages: creates and reads them, in the cluster's name. Callers authorize each message. */
+/**
+ * Creates and reads the topics that store MQTT messages. It acts with the cluster's own rights, so
+ * callers must authorize each message.
+ */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';

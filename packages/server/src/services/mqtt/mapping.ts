@@ -1,4 +1,4 @@
-/** Which topics store which MQTT names. */
+/** Maps MQTT topic names to the Relevo topics and partitions that store their messages. */
 import { utf8Encode, utf8Length } from '@relevo/base/bytes';
 import { covers, isMqttName, overlap } from '@relevo/base/mqtt-names';
 import { partitionForKey } from '@relevo/record/murmur2';

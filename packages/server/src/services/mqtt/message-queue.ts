@@ -15,11 +15,14 @@ export interface Queued {
   readonly message: LoggedMessage;
   readonly subscriptions: Pick<Subscription, 'options'>[];
   /**
-   * Where the message is from. The object stands for a shared subscription, whose `done` must be
-   * called when the delivery is finished.
+   * Where the message is from: the log, the retained messages, or a shared subscription. In the
+   * last case it is an object, whose `done` must be called when the delivery is finished.
    */
   readonly from: 'log' | 'retained' | { readonly done: () => void };
-  /** The query that found this retained message. Its `after` advances when the message is taken. */
+  /**
+   * For a retained message, the query that found it. `after` is the query's paging cursor, and
+   * moves to this message's topic name when the message leaves the queue.
+   */
   readonly query?: { after: string };
 }
 

@@ -1,4 +1,7 @@
-/** Writes the batches of the outboxes that this broker coordinates: see `coordination/src/mqtt/outbox.ts`. */
+/**
+ * Writes wills and QoS 2 messages to their topics, exactly once. Until then they wait in the
+ * outboxes of this broker's session coordinators: see `coordination/src/mqtt/outbox.ts`.
+ */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -40,8 +43,8 @@ export class OutboxWriter {
   }
 
   /**
-   * Starts writing a coordinator's outbox for one partition. The coordinator repeats the call while
-   * entries wait, so a writer that fails just ends.
+   * Starts writing the wills and QoS 2 messages that a coordinator holds for one partition. The
+   * coordinator repeats the call while entries wait, so a writer that fails just ends.
    */
   wake({ topic, partition }: Lane, shard: number): void {
     const name = partitionName(topic, partition);

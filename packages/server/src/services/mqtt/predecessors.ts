@@ -52,7 +52,10 @@ export class Predecessors {
       await this.#answer(broker, this.#evict(brokerId(broker), connection));
   }
 
-  /** The other clients with this will. They may be the same device under an earlier client id. */
+  /**
+   * Finds the other clients that have the same will message. They may be the same device under an
+   * earlier client id.
+   */
   async withWill(will: Will): Promise<StoredClient[]> {
     if (!hasEpochs(this.#deps) || isMutated('mqtt-same-will-ignored')) return [];
     const request = { key: willKey(will) };
@@ -62,7 +65,10 @@ export class Predecessors {
     return found.flat().filter(({ clientId }) => clientId !== will.clientId);
   }
 
-  /** If the connection has ended or its broker is gone, waits until a will that is due is in the log. */
+  /**
+   * Waits until the client's will message, if one is due, is in the log. Does nothing if the
+   * client's connection is still open.
+   */
   async settle(client: StoredClient): Promise<void> {
     const { clientId, connection, state } = client;
     if (state === 'connected') {

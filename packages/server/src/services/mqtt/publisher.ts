@@ -73,8 +73,8 @@ export class Publisher {
   }
 
   /**
-   * Whether the request goes through the coordinator's outbox, and not straight to the log. One
-   * call of `write` must not mix both kinds.
+   * Whether the request is first stored at the session's coordinator (QoS 2 of a persistent
+   * session), instead of going straight to the log. One call of `write` must not mix both kinds.
    */
   usesOutbox(request: Publish | Release): boolean {
     return this.#store !== undefined && (request.kind === 'release' || request.message.qos === 2);

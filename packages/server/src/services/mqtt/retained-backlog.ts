@@ -1,15 +1,16 @@
 /**
- * The retained messages that the new subscriptions of a session are still to get. A record from the
- * log waits only if the retained message of its own name may be among them. Such a record blocks
- * its partition, so the query that it waits for is served first.
+ * Tracks the retained messages that a session's new subscriptions are still to get, as pending
+ * queries. A newer record must not overtake the retained message of its MQTT topic name, so it
+ * waits if a query may still return that message. This blocks the record's partition, so that query
+ * is served first.
  */
 import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import { FilterTree } from './filter-tree.ts';
 
 /**
- * Limit for the filters whose retained messages are fetched in one round. Live messages queue up
- * behind those of a round.
+ * Limit for the topic filters whose retained messages are fetched together. Live messages queue up
+ * behind the fetched ones.
  */
 const ROUND_FILTERS = 100;
 /**
@@ -23,7 +24,8 @@ type Place = Pick<LoggedMessage, 'name' | 'partition' | 'offset'>;
 
 export class RetainedBacklog {
   /**
-   * The pending queries for retained messages. The oldest is first, so their `before` never falls.
+   * The pending queries for retained messages, oldest first. So the offsets at which their
+   * subscriptions began (`before`) never decrease.
    */
   readonly #queries = new Set<Query>();
   readonly #tree = new FilterTree<Query>();
@@ -31,8 +33,9 @@ export class RetainedBacklog {
   readonly #held = new Map<string, Place>();
 
   /**
-   * Returns the pending queries for storing. With `isCompact`, a query omits `before` if it shares
-   * that of the previous query; older brokers cannot read this form.
+   * Returns the pending queries for retained messages, to be stored with the session. With
+   * `isCompact`, a query omits its subscription's start offsets (`before`) if it shares them with
+   * the previous query. Older brokers cannot read that form.
    */
   stored(isCompact: boolean): Progress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
@@ -84,7 +87,10 @@ export class RetainedBacklog {
     return held?.offset === offset && this.#holders(held).length > 0;
   }
 
-  /** The queries to serve next. They have the same `before`, and only the first may have begun. */
+  /**
+   * Chooses the queries for retained messages that are fetched together next. Their subscriptions
+   * began at the same offsets, and only the first query may be partly served already.
+   */
   nextRound(): Query[] {
     const urgent = new Set([...this.#held.values()].flatMap((held) => this.#holders(held)));
     const all = [...this.#queries];

@@ -1,4 +1,7 @@
-/** Finds retained messages from any broker. On their coordinator's broker, it also reads the log for them. */
+/**
+ * Lets any broker look up retained MQTT messages at their coordinator. On the coordinator's own
+ * broker, it also scans the logs for new retained messages.
+ */
 import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';

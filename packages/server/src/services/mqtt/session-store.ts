@@ -1,4 +1,7 @@
-/** Stores the state of a session at its coordinator. One numbered write is in flight, and the next one has all later changes. */
+/**
+ * Stores the state of a session at its coordinator. Writes have sequence numbers, and only one is
+ * in flight. Changes made meanwhile are combined into the next write.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';

@@ -3,7 +3,8 @@
  *
  *     open ──(the connection ends)──> detached ──(earlier requests are done, the state is stored)──> closed
  *
- * Requests run one after the other, so a device can subscribe to an answer and publish its question at once.
+ * Requests run one after the other, so a device can subscribe to a response topic and then publish,
+ * without waiting for SUBACK.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { nextTurn, sleep } from '@relevo/base/sleep';
@@ -77,8 +78,8 @@ export class Session implements DeviceSession {
   readonly epoch: number;
   hasFailed = false;
   /**
-   * When the last request was sent for which the coordinator confirmed that this connection holds
-   * the session.
+   * The latest time at which this connection is known to have held the session. It is the send time
+   * of the last request that the coordinator has confirmed.
    */
   confirmedMs: number;
   receiver: Receiver | undefined;
@@ -285,7 +286,7 @@ export class Session implements DeviceSession {
     this.#isSubscribing = false;
     for (const { items, done } of group) done(outcomes.splice(0, items.length));
     this.wake();
-    // Waiting messages are sent before the next change begins.
+    // Yield, so that queued messages are sent before the next change of subscriptions begins.
     await nextTurn(this.#deps.timers);
   }
 

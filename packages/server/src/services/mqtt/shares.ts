@@ -35,7 +35,10 @@ interface Item {
 
 interface Member extends ShareHead {
   readonly stream: MessageStream<Tagged>;
-  /** The messages that this member has been given and has not acknowledged, by tag. */
+  /**
+   * The messages that this member has been given and has not acknowledged, by the sequence number
+   * (tag) that the shared subscription gave them.
+   */
   readonly held: Map<number, Item>;
   readonly unsent: Tagged[number][];
   bytes: number;
@@ -71,7 +74,7 @@ class Share implements Receiver {
   readonly #onEnded: () => void;
   /** The members of the shared subscription, in round-robin order: the next in turn comes first. */
   readonly #members = new Set<Member>();
-  /** The messages that wait for a member with room, in order of tag. */
+  /** The messages that wait until a member of the shared subscription has room, oldest first. */
   #waiting: Item[] = [];
   #lastTag = 0;
   #session: Session | undefined;
@@ -131,8 +134,8 @@ class Share implements Receiver {
   async #open(name: string): Promise<void> {
     const { coordinators, connections, expirySeconds, nodeId } = this.#deps;
     const before = await coordinators.call(name, 'read', { clientId: name });
-    // If no session has the shared subscription stored, it has ended. It then starts clean, so that
-    // the next member gets nothing from before.
+    // Ask whether any stored session still has this shared subscription. If none has, it starts
+    // clean, so that the next member gets no old messages.
     const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
     const session = await connections.open(CLUSTER, {
       clientId: name,

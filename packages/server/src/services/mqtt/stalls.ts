@@ -1,4 +1,7 @@
-/** Notices that this broker has stood still. Its devices may have gone on elsewhere meanwhile, and left packets in its sockets. */
+/**
+ * Detects pauses (stalls) of this broker's process. During one, devices may have reconnected to
+ * other brokers, and left stale packets in this broker's sockets.
+ */
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 

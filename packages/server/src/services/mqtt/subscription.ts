@@ -1,4 +1,4 @@
-/** What the readers of the log know of a session. */
+/** The interfaces through which partition readers pass messages to MQTT sessions. */
 import type { StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import type { Partition } from './mapped-logs.ts';

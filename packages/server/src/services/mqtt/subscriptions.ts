@@ -1,4 +1,7 @@
-/** Admits the subscriptions of a session. Ordinary ones live in its inbox, and each shared one is a member of a share. */
+/**
+ * Checks, adds and removes the subscriptions of an MQTT session. `Inbox` serves the ordinary ones,
+ * and a `ShareMember` serves each shared one.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { parseSubscription } from '@relevo/base/mqtt-names';
 import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';

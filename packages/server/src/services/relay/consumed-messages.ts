@@ -1,6 +1,6 @@
 /**
- * Splits plain records into messages of a suitable size: a compressed batch may hold far more than
- * one message can.
+ * Splits decoded records into response messages of a suitable size for the client: a compressed
+ * batch may hold far more than one message can.
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { ConsumedRecord } from '../../peers/calls/records.ts';

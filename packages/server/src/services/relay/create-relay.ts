@@ -1,4 +1,7 @@
-/** The relay of a broker, and what the broker does as a leader for the relays of all brokers. */
+/**
+ * Creates the relay, which produces and consumes for clients that know no partition leaders. Also
+ * defines the calls that this broker answers, as a leader, for the relays of all brokers.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { MetadataFreshness } from '../../lifecycle/metadata-freshness.ts';
 import type { BrokerCalls } from '../../peers/broker-calls.ts';
@@ -51,8 +54,8 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      // A short fetch must not wait for the object store, because the idle consumers of a whole
-      // broker wait for it to return.
+      // A fetch with the short long-poll time must not wait for the object store, because the idle
+      // consumers of a whole broker wait for it to return.
       const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
       fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
         // Fail if a lack of memory has left the response empty: a caller that does not wait would

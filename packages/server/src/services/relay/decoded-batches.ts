@@ -43,8 +43,9 @@ const SKIPPED_PER_TURN = 30_000;
 /** Decoding of a response stops when its batches have given this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
-/** The estimated memory of a decoded record or header, and its minimum size in a batch. */
+/** The estimated memory of a decoded record or header. */
 const OBJECT_BYTES = 256;
+/** The assumed minimum size of a record or header in a batch. */
 const ENCODED_BYTES_MIN = 8;
 /**
  * A decoded response above this size is not cached. Consumers share it only while it is decoded.
@@ -184,8 +185,8 @@ export function copyOf(record: ConsumedRecord): ConsumedRecord {
 }
 
 /**
- * Returns the record at the cursor. It leaves out headers only if the record is too large to be
- * sent even without them.
+ * Returns the record at the cursor. Its headers are cut off at `TOO_MANY_HEADERS`; a record with
+ * that many is too large to be sent anyway.
  */
 export function plainRecord(
   cursor: RecordCursor,

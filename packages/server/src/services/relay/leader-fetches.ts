@@ -40,7 +40,7 @@ const TURN_BYTES = 512 * 1024;
 const DELIVERY_BYTES = 16 * 1024;
 /**
  * No fetch is sent while this many bytes of responses wait to be passed to consumers. The memory
- * budget counts a response only from then on.
+ * budget counts a response only once a consumer has it.
  */
 const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -63,7 +63,7 @@ export interface FetchWaiter {
 interface Want {
   readonly at: FetchPosition;
   waiters: FetchWaiter[];
-  /** At least one waiter has not been part of a request yet. */
+  /** Whether this fetch has a waiting consumer for which no request was sent to the leader yet. */
   isNew: boolean;
 }
 
@@ -72,7 +72,7 @@ interface Delivery {
   readonly answer: Fetched;
 }
 
-/** The requests to one leader with one isolation. */
+/** The queued and in-flight fetches to one leader at one isolation level. */
 interface Lane {
   readonly key: string;
   readonly upTo: ReadEnd;
@@ -137,7 +137,8 @@ export class LeaderFetches {
 
   #send(lane: Lane): void {
     if (this.#arrivedBytes > UNDELIVERED_BYTES_MAX) return this.#schedule(lane);
-    // Without new entries, wait for the next short request to return, and send all together.
+    // If all queued fetches only repeat empty ones, wait until a request with the short long-poll
+    // time returns, and then send them together with its fetches.
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
     if (wants.size === 0) {
@@ -172,7 +173,8 @@ export class LeaderFetches {
           settled();
         },
       );
-    // The remaining entries need a partition that is already in this request, at another offset.
+    // Schedule another request for the fetches that are still queued, such as those for a second
+    // offset of the same partition.
     if (lane.queued.size > 0) this.#schedule(lane);
   }
 

@@ -48,7 +48,7 @@ export interface WriterOptions {
   readonly firstNumbers: () => Promise<BatchNumbers> | BatchNumbers | undefined;
 }
 
-/** The records of one call. */
+/** The records that one send request adds to a batch, with the callbacks for their outcome. */
 export type Part = Pick<Job, 'call' | 'records' | 'resolve' | 'reject'>;
 
 interface PlainBatch {
@@ -81,7 +81,10 @@ export class LeaderWriter {
     this.#producer = new PartitionProducer({ maxInFlight: 1, canRestart: !options.isNumbered });
   }
 
-  /** Writes the parts as one batch. Every part is settled when this resolves. */
+  /**
+   * Writes the records of one or more send requests as one batch. When this resolves, each part's
+   * `resolve` or `reject` has been called.
+   */
   async write(parts: readonly Part[]): Promise<void> {
     const { clock, random, timers } = this.#deps;
     let pending = this.#producer.add(batchOf(parts));
@@ -178,8 +181,8 @@ export class LeaderWriter {
     if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
     const { crc32c } = this.#deps;
     let records = parts.flatMap((part) => part.records);
-    // A repeated call without timestamps was given new ones by this broker. Make the tokens with
-    // those of the first call, which the log has.
+    // If the client repeated a send without timestamps, this broker has assigned new ones. Make the
+    // receipt tokens with the original timestamps, which are those in the log.
     const timestampMs = answer.logAppendTimeMs < 0 ? (answer.repeatedTimestampMs ?? -1) : -1;
     if (timestampMs >= 0 && new Set(records.map((each) => each.timestampMs)).size === 1) {
       records = records.map((record) => ({ ...record, timestampMs }));
@@ -221,7 +224,7 @@ export class LeaderWriter {
     return partitions[partition]?.leader ?? NO_BROKER;
   }
 
-  /** Adds to an error that the records may be in the log, if so. */
+  /** If the batch may have been written despite the error, says so in the error's message. */
   #outcome({ isInDoubt }: PendingBatch, error: ApiError): ApiError {
     if (!isInDoubt) return error;
     const advice = this.#options.isNumbered ? ' (to find out, repeat the same call)' : '';

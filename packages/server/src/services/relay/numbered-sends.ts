@@ -20,7 +20,10 @@ import type { LeaderWriterDeps, Part } from './leader-writer.ts';
 import type { Written } from './plain-jobs.ts';
 import type { SendRequest } from './records.ts';
 
-/** How long this broker may lag behind another one that knows of a new producer id. */
+/**
+ * How long a send waits for an unknown producer id to appear in this broker's metadata. Another
+ * broker may just have issued the id.
+ */
 const ISSUED_LAG_MS = 2_000;
 
 /** The producer id, epoch, sequence and partition that a client has set for a send. */
@@ -89,7 +92,10 @@ function checkRecords({ records }: SendRequest, partition: number): void {
 
 export class NumberedSends {
   readonly #deps: LeaderWriterDeps;
-  /** By partition and producer, the end of the last queued call. The next call waits for it. */
+  /**
+   * For each partition and producer, a promise that resolves when its last queued send is done. The
+   * next send waits for it.
+   */
   readonly #turns = new Map<string, Promise<void>>();
 
   constructor(deps: LeaderWriterDeps) {

@@ -34,7 +34,10 @@ const PARTITION_BYTES = 256 * 1024;
  * fills its sink for a moment.
  */
 const STALLED_AFTER_MS = 100;
-/** How long memory stays reserved for fetching a dropped response again, if no records arrive. */
+/**
+ * A fetch response that was dropped to free memory is fetched again. This is how long memory stays
+ * reserved for that fetch, if no records arrive.
+ */
 const ROOM_KEPT_MS = 2_000;
 /** The smallest amount that is decoded at once. It fits into one message to the client. */
 const DECODED_BYTES_MIN = 900 * 1024;
@@ -87,7 +90,7 @@ interface Position {
   failsSinceMs: number | undefined;
   /** How often the batch at this position was fetched again, because it had arrived damaged. */
   refetches: number;
-  /** Report the damage to the leader with the next fetch. */
+  /** Whether the next fetch must tell the leader that a batch has arrived corrupt. */
   mustReportDamage: boolean;
   /**
    * The size of the last fetch response, until it is sent to the client. If the response was
@@ -109,7 +112,10 @@ export class PlainConsumer {
   /** How much is decoded at once. While memory is short, it starts small, and grows as the sink keeps up. */
   #decodedBytes = DECODED_BYTES_MIN;
   #blocked = false;
-  /** Set while the sink is full, until it counts as stalled. */
+  /**
+   * Runs while the client accepts no more records. When it fires, the consumer counts as stalled,
+   * and its buffered fetch responses may be dropped.
+   */
   #stallTimer: TimerHandle | undefined;
   /** Called when the sink has room again, or the call has ended. */
   readonly #waiting: (() => void)[] = [];
@@ -240,8 +246,8 @@ export class PlainConsumer {
   }
 
   /**
-   * Waits before the next of several messages: for other work on the event loop, and for room in
-   * the sink.
+   * Pauses between two messages to the client: yields to the event loop, and then waits until the
+   * client accepts more records.
    */
   async #untilRoom(): Promise<void> {
     await nextTurn(this.#deps.timers);
@@ -431,7 +437,8 @@ export class PlainConsumer {
     if (this.#ended || !isSent) return;
     position.unsentBytes = 0;
     const { offset = 0, endOffset = Infinity, lastEpoch = -1 } = position;
-    // The fetch may have gone past the end, but those records were not sent.
+    // The fetch may have gone past the offset at which the consumer stops. Those records were not
+    // sent, so the reported position must not include them.
     const isPast = offset > endOffset && offset > before;
     const next = isPast
       ? { offset: Math.max(endOffset, before), leaderEpoch: -1 }
@@ -597,7 +604,7 @@ export class PlainConsumer {
   }
 }
 
-/** What ends the decoded records of a response early. */
+/** Why a fetch response was only partly decoded, if so: a corrupt batch or an oversized record. */
 interface Decoded {
   readonly damage: Damage | undefined;
   readonly tooLarge: ReadError | undefined;

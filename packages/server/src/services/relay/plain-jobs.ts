@@ -10,7 +10,7 @@ import type { BatchNumbers } from '@relevo/client-core/partition-producer';
 import type { Appended, Fence } from '../../peers/leaders.ts';
 import type { PlainRecord } from './records.ts';
 
-/** Target size of a batch made from several waiting jobs. */
+/** Target size of a batch that combines the records of several send requests. */
 const BATCH_BYTES = 64 * 1024;
 /**
  * Upper limit of the extra bytes of a record that is not the first of its batch: 2 for the offset
@@ -38,8 +38,8 @@ export interface Call {
   /** Whether the receipts need tokens. Default: false. */
   readonly receiptTokens?: boolean;
   /**
-   * The writers' epochs, by which the leader refuses replaced writers. Only for a call that has its
-   * batch to itself.
+   * The epochs of the records' writers (such as MQTT connections), by which the leader fences
+   * replaced writers. Set it only if the request shares its batch with no other.
    */
   readonly fence?: Fence | undefined;
   /**
@@ -49,7 +49,7 @@ export interface Call {
   readonly invalid?: string | undefined;
 }
 
-/** The leader's answer, for the records of one job. */
+/** The leader's answer to an append, for the records that one send request has in the batch. */
 export interface Written extends Appended {
   /** The receipt token of each record, if the call asked for tokens. */
   readonly tokens: readonly string[] | undefined;
@@ -137,8 +137,8 @@ export function runsOf(
 }
 
 /**
- * Takes the first job and all following ones that fit into the same batch. A large job is sent
- * alone.
+ * Removes the queued writes (jobs) for the next batch: the first, and the following ones as long as
+ * they fit and have the same `acks`. A large job is sent alone.
  */
 export function takeJobs(queue: Job[]): Job[] {
   const taken: Job[] = [];

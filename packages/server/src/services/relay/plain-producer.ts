@@ -175,8 +175,8 @@ export class PlainProducer {
   }
 
   /**
-   * Chooses the `Layout` for the next send. Each call moves on to the next partition for records
-   * without a key.
+   * Chooses how the next send is divided into partitions and batches. Each call moves on to the
+   * next partition for records without a key.
    */
   layoutOf(topic: LiveTopic): Layout {
     const partitions = topic.partitions.length;
@@ -278,7 +278,10 @@ export class PlainProducer {
     this.#forgetIfDeleted(lane);
   }
 
-  /** Removes the lanes of a deleted topic. Other lanes are kept, with their producer. */
+  /**
+   * Removes a partition's idle write queue (lane) if its topic is deleted. Otherwise it is kept,
+   * with its producer id.
+   */
   #forgetIfDeleted(lane: Lane): void {
     if (lane.busy || this.#deps.image().topicsById.has(lane.topicId)) return;
     this.#lanes.delete(lane.key);

@@ -66,14 +66,17 @@ export class JobQueue {
     this.hold(job);
   }
 
-  /** Counts records that are written without the queue, until `release`. */
+  /** Counts records against the queue's limits without queueing them, until `release` is called. */
   hold(weight: Weight): void {
     this.#jobs += 1;
     this.#bytes += costOf(weight);
     this.#all.bytes += costOf(weight);
   }
 
-  /** Takes the jobs for one batch. They must be released when settled. May be empty. */
+  /**
+   * Removes and returns the queued writes for the next batch, possibly none. Call `release` when
+   * they have succeeded or failed.
+   */
   take(): Job[] {
     const wanted: Job[] = [];
     for (const job of takeJobs(this.#queue)) {

@@ -6,8 +6,8 @@ import type { Job, JobRecord, Written } from './plain-jobs.ts';
 import type { PlainRecord, Receipt } from './records.ts';
 
 /**
- * All that a broker chooses when it divides a send into batches. The same records and layout always
- * give the same batches.
+ * The parameters by which a broker divides a send request into batches. The same records and layout
+ * always give the same batches.
  */
 export interface Layout {
   readonly partitions: number;

@@ -2,9 +2,11 @@
  * Fences writers that share batches, such as MQTT connections: once a leader has seen an epoch of a writer, it appends
  * nothing of a lower one.
  *
- * The epochs are only in memory. A guard names that memory and one leadership of the partition, as in KIP-890. The
- * sender gets the guard, then has its writers confirmed by their coordinators, and then appends. So a successor is
- * younger than the guard, and its records either pass this memory or go to a later leader.
+ * The epochs are only in memory. So an append carries a guard, as in KIP-890: a token that becomes
+ * invalid when the leader forgets the epochs or the leader epoch changes. The sending broker gets
+ * the guard, then has the coordinators confirm that its writers are not replaced, and then appends.
+ * A writer's replacement thus starts after the guard was issued. Once it has written, either the
+ * leader knows its epoch or the guard is invalid.
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -12,8 +14,9 @@ import type { Random } from '@relevo/base/ports';
 import type { Fence } from '../../peers/leaders.ts';
 
 /**
- * Limit for the memory of the writers' epochs. Above it all are forgotten, and each sender must
- * have its writers confirmed once more.
+ * Limit for the memory in which a leader keeps the fencing epochs of writers, such as MQTT
+ * connections. Above it all are forgotten, and sending brokers must ask the coordinators again
+ * whether their writers were replaced.
  */
 const BYTES_MAX = 32 * 1024 * 1024;
 const WRITER_BYTES = 80;

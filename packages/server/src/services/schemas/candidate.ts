@@ -1,4 +1,7 @@
-/** A schema that a client offers to a subject, as one image of the registry sees it. */
+/**
+ * Compares a schema that a client submits with its subject's versions, in one snapshot of the
+ * registry.
+ */
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Cryptography } from '@relevo/base/ports';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
@@ -42,7 +45,10 @@ export interface Search {
 
 export class Candidate {
   readonly state: SchemasState;
-  /** The request, with canonical texts and with numbers in place of "latest". */
+  /**
+   * The client's schema, with its texts in canonical form, and with references to "latest" resolved
+   * to version numbers.
+   */
   readonly #offer: NewSchema;
   readonly #schema: Schema;
   #equivalent: SchemaVersion | undefined;

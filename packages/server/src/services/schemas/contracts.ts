@@ -2,7 +2,10 @@
 import { messageOf } from '@relevo/base/errors';
 import { invalidSchema } from '@relevo/controller/schemas/registry-error';
 
-/** This property lets one schema be several versions of a subject, each with its own id. */
+/**
+ * The metadata property that lets the same schema text be registered as several versions of a
+ * subject, each with its own id.
+ */
 const VERSION = 'confluent:version';
 
 /** Rewrites a JSON object with sorted keys and without nulls, because clients differ in both. */

@@ -1,6 +1,7 @@
 /**
- * Checks records against the schemas of their topic. The leader does it for batches. For plain records the client's broker
- * does it, before it merges them with those of others. Records that brokers write or copy themselves are not checked.
+ * Checks records against the schemas of their topic. The leader checks batches that clients have
+ * built. Unbatched (plain) records are checked by the broker that receives them, before it batches
+ * them with those of other clients. Records that brokers write or copy themselves are not checked.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';

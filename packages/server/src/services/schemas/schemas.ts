@@ -36,7 +36,10 @@ export interface SchemasDeps extends Known {
   readonly slices: TimeSlices;
 }
 
-/** A version with its schema. The other types here are the messages of schemas.proto. */
+/**
+ * A version of a subject, together with its schema. The other types in this file mirror the
+ * messages of schemas.proto.
+ */
 export type VersionedSchema = StoredSchema & Pick<SchemaVersion, 'subject' | 'version' | 'deleted'>;
 
 export interface SubjectSummary {

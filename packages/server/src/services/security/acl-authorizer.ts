@@ -100,8 +100,8 @@ export class AclAuthorizer implements Authorizer {
       .flatMap((principal) => this.#index.byPrincipal.get(principal) ?? [])
       .filter((rule) => rule.type === type && applies(rule, action, caller));
     const denials = rules.filter(({ deny }) => deny);
-    // Look for a grant that no denial cancels. A prefix is denied as a whole only if a longer name
-    // is denied too, hence the added character.
+    // Look for an allow rule that no deny rule cancels. A prefix is tested with a character
+    // appended, so that denying only the literal name does not cancel the whole prefix.
     return rules.some(
       ({ deny, name, prefixed }) =>
         !deny && !denials.some((denial) => coversName(denial, prefixed ? `${name}\0` : name)),
@@ -153,8 +153,8 @@ export class AclAuthorizer implements Authorizer {
       allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
       [];
     if (rule !== undefined) return { allowed: true, rule };
-    // A topic without ACLs may be open to everybody, but not those of its MQTT names that have
-    // ACLs.
+    // A topic without ACLs may be open to everybody. That does not extend to MQTT topic names that
+    // have ACLs of their own.
     return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
   }
 
@@ -233,8 +233,8 @@ class RuleIndex {
   }
 
   /**
-   * Returns the principals' MQTT rules that match some name of the filter, and possibly further
-   * ones.
+   * Returns the principals' MQTT ACLs that may overlap the topic filter. The result can include
+   * ACLs that do not, so the caller must still match each.
    */
   mqttRules(principals: readonly string[], filter: string): Acl[] {
     const sources = isMqttName(filter)
@@ -249,8 +249,8 @@ class RuleIndex {
   }
 
   /**
-   * Whether any principal has an MQTT rule for exactly this filter, or a wildcard rule that matches
-   * it by the test `names`.
+   * Whether any principal has an MQTT rule for exactly this filter, or a wildcard rule for which
+   * `names(rule, filter)` is true.
    */
   hasMqttRule(filter: string, names: typeof namesAll): boolean {
     for (const rule of this.#mqttFilters) if (names(rule, filter)) return true;

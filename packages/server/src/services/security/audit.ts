@@ -1,7 +1,8 @@
 /**
- * Makes the events of the audit log. Every change is an event of its own. Of other equal events the first is
- * written at once, and the rest as one with their count, when a window ends. A user that causes too many
- * different events in a window gets one count for the rest, so its flood hides nobody else.
+ * Makes the events of the audit log. Every change gets its own event. Other events are deduplicated
+ * in time windows: the first is written at once, and its repeats as one event with a count when the
+ * window ends. If a user causes too many distinct events in a window, the excess is only counted,
+ * so that it cannot crowd out the events of other users.
  */
 import type { AuditEvent } from '@relevo/base/audit-event';
 import { ApiError } from '@relevo/base/errors';

@@ -1,6 +1,7 @@
 /**
- * Finds out who a client is, for every protocol. Each attempt is audited. A failed one is answered late, and
- * delays the next attempt for that user from that address, so that guessing is slow even without waiting.
+ * Authenticates clients, for every protocol. Each attempt is audited. A failed one is answered
+ * late, and delays the next attempt for that user from that address. So guessing passwords is slow
+ * even for a client that does not wait for the answers.
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
@@ -24,8 +25,8 @@ export const LOGIN_BYTES_MAX: number = 64 * 1024;
 /** The time that a new client has to complete its login. */
 export const LOGIN_TIMEOUT_MS = 30_000;
 /**
- * Limit for how many failed logins of the same user and address an attempt waits out. Then it is
- * refused.
+ * A login waits for the delays caused by failed logins of the same user and address. If it would
+ * have to wait for more than this many, it is refused.
  */
 const WAITS_MAX = 50;
 const TICKET_PREFIX = 'relevo.';
@@ -303,7 +304,10 @@ export class Logins {
     return { principal: { kind: 'user', name, roles }, expiresMs: claims.exp * 1000 };
   }
 
-  /** Whether this client may send a password or a token as it is. */
+  /**
+   * Whether this client may send an unhashed password or a token. That needs TLS, or
+   * `sasl.plaintext.secrets.allowed`.
+   */
   acceptsSecrets({ tls }: Applicant): boolean {
     return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
   }

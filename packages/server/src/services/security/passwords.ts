@@ -1,7 +1,7 @@
 /**
- * The credentials of users, and the check of a password that a client has sent as it is. That needs PBKDF2,
- * which shares its threads with the syncs of logs. So one hash runs at a time, and a correct password
- * is remembered as a digest for as long as its credential is current.
+ * Looks up users' credentials, and verifies plaintext passwords. That needs PBKDF2, which shares
+ * its thread pool with the fsyncs of logs. So one hash runs at a time, and a correct password is
+ * remembered as a digest for as long as its credential is current.
  */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';

@@ -1,7 +1,7 @@
 /**
- * What a client may use of this broker per second. Each account knows until when its use is paid for (the
- * generic cell rate algorithm). Work is counted when it is done, and the client then waits until that time.
- * The door decides how its protocol makes a client wait.
+ * Enforces clients' rate quotas on this broker, with the generic cell rate algorithm. Finished work
+ * advances a timestamp for the client by the amount divided by the rate, and the client is
+ * throttled until that time. Each protocol handler decides how it makes a client wait.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Counter, Ports } from '@relevo/base/ports';

@@ -94,8 +94,8 @@ export class SecurityAdmin {
       records.filter(({ kind }) => kind !== 'userDeletion').length,
       CHANGES_MAX,
     );
-    // Whether the change takes a claim (an optimistic lock). A revocation that finds nothing still
-    // takes one, to fence a grant that is on its way.
+    // Whether the change takes a claim (an optimistic lock). A revocation that finds nothing to
+    // remove still takes one, so that a delayed grant cannot be applied after it.
     const claims =
       records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
     // With a change id, ask the controller even if nothing is left to do: an earlier attempt may
@@ -168,8 +168,8 @@ export class SecurityAdmin {
   }
 
   /**
-   * Tells for each queue with a dead-letter topic whether the user in whose name it writes there
-   * has that right. The list is sorted by queue.
+   * A queue (share group) writes to its dead-letter topic on behalf of a user. Lists for each such
+   * queue whether that user may produce to the topic, sorted by queue.
    */
   async deadLetterRights(caller: Caller): Promise<DeadLetterRight[]> {
     const { access, freshness, image } = this.#deps;

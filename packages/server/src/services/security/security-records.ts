@@ -79,7 +79,10 @@ function mechanismNamed(name: string): ScramMechanism {
   );
 }
 
-/** Throws for a user whose password cannot be in the metadata. */
+/**
+ * Throws if the user's password cannot be managed through the API: the admin's password comes from
+ * a file, and some names are reserved.
+ */
 export function checkManaged(passwords: Passwords, user: string): void {
   if (passwords.isAdmin(user)) {
     throw new ApiError(

@@ -1,12 +1,14 @@
 /**
- * The connections and streams that a login keeps open. A session is ended when
+ * Tracks the open connections and streams (sessions) of authenticated clients. The table shows why
+ * a session is ended, and when:
  *
  *     its password is deleted or changed     with the change of the metadata
  *     a right that it has read with is lost  the same, so waiting fetches and locks of jobs end too
  *     its token expires                      at the next sweep
  *     this node may have missed a change     after `security.stale.metadata.max.ms` without proof that it is current
  *
- * A lease is no such proof, because heartbeats and metadata come on different streams (A1).
+ * The broker's lease is no such proof, because heartbeats and metadata come on different streams
+ * (invariant A1).
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';

@@ -68,8 +68,8 @@ export function createStateless(
 
 function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<KeyCalls> {
   const replicationSetting = 'transaction.state.log.replication.factor';
-  // Keys must not outlive producer ids: an unfinished request relies on the logs to remember its
-  // producer.
+  // Idempotency keys must not outlive producer ids: an unfinished request relies on the logs to
+  // remember its producer.
   const retentionMs = Math.min(
     config['http.idempotency.retention.ms'],
     config['producer.id.expiration.ms'],

@@ -66,8 +66,9 @@ export class GroupLeases {
   }
 
   /**
-   * Commits the offsets after the taken records, all or none. Returns false if another caller has
-   * leased some of the records, or the group's offsets have changed.
+   * Commits the group's offsets past the records that were handed to a caller (`taken`),
+   * atomically. Returns false if another caller has leased some of the records, or the group's
+   * offsets have changed.
    */
   async commit(taken: Taken): Promise<boolean> {
     const { id, group, topic, topicId, spans } = taken;

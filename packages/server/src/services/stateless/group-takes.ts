@@ -1,5 +1,6 @@
 /**
- * A group for callers that are not members. Each step can go through another broker:
+ * Lets stateless clients consume with a group's offsets without joining the group. They lease
+ * partitions instead, and each step can go through a different broker:
  *
  *     read the free partitions from their committed offsets ──> lease those with records ──> commit
  */

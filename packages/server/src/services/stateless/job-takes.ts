@@ -1,6 +1,7 @@
 /**
- * Queues for workers without a connection. Each take is a holder of its own, and its locks are at the leaders of
- * the partitions, so any broker can acknowledge its jobs. A broker is one member of the queue for all its takes.
+ * Serves queues (share groups) to workers that keep no connection. Each request for jobs (a take)
+ * holds its own record locks. The partition leaders keep those locks, so the jobs can be
+ * acknowledged through any broker. A broker joins the group as one member for all its requests.
  */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';

@@ -41,22 +41,26 @@ import type { SchemaIds } from './record-codec.ts';
 
 const DIGEST_BYTES = 18;
 /**
- * The fractions of a batch that records may fill. They are tried in turn, until the rest of each
- * batch has room for the trace headers.
+ * The fractions of the batch size limit that records may fill before trace headers are added. They
+ * are tried in turn, until every batch fits the limit with those headers.
  */
 const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 
 export interface KeyedSend extends Pick<SendRequest, 'topic' | 'records' | 'receiptTokens'> {
   readonly key: string;
   /**
-   * The request's bytes that the records were made from. A repeat with this key must have the same.
+   * The raw bytes of the request that the records were made from. A retry with the same idempotency
+   * key is refused if these bytes differ.
    */
   readonly source: readonly Uint8Array[];
   /**
    * The trace context. It may differ in a repeat of the request; that of the first attempt counts.
    */
   readonly trace?: Trace | undefined;
-  /** Gives the records that are written in place of `records`. A repeat passes the schemas of the first attempt. */
+  /**
+   * Encodes the records by their schemas; the result is written in place of `records`. On a retry,
+   * `schemaIds` names the schemas that the first attempt used.
+   */
   readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
 }
 
@@ -68,8 +72,8 @@ export interface Encoded extends Pick<SendRequest, 'records'> {
 export class KeyReused extends ApiError {}
 
 /**
- * All that decides the batches of a send with an idempotency key, so that any broker can repeat
- * them. It is stored as JSON in `__relevo_idempotency`.
+ * The parameters from which any broker can rebuild the same batches for a send with an idempotency
+ * key. They are stored as JSON in `__relevo_idempotency`.
  */
 interface Plan extends Layout, NewProducer {
   readonly digest: string;
@@ -134,8 +138,8 @@ export class KeyedSends {
       ? await request.encode((await this.#storedPlan(key, digest))?.schemaIds)
       : request;
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
-    // A request whose plan is already stored was valid then, and must be finished even if its
-    // records no longer fit the schemas.
+    // If an earlier attempt is stored under the idempotency key, the records were valid then. The
+    // send must be finished even if they no longer fit the schemas.
     if (refusal !== undefined && (await this.#storedPlan(key, digest)) === undefined) throw refusal;
     const own = this.#idle.pop() ?? (await withRetries(this.#deps, () => producerIds.take()));
     const wanted = withTrace(
@@ -143,14 +147,15 @@ export class KeyedSends {
       { ...request, records },
       { digest, schemaIds, ...own, ...relay.producer.layoutOf(topic) },
     );
-    // Build the batches before the plan is stored, so that invalid records do not use up the key.
+    // Build the batches before anything is stored, so that invalid records do not use up the
+    // idempotency key.
     let batches = batchesOf(topic, records, wanted);
     let plan = await this.#swap(key, wanted);
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
     if (!isOwn) this.#recycle(own);
     checkDigest(plan, digest);
-    // Another attempt has stored a plan with other schemas meanwhile. Start again, with those
-    // schemas.
+    // A concurrent attempt with the same idempotency key was stored first, and used other schemas.
+    // Start again, with those schemas.
     if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
       return this.send(caller, request);
     if (!isOwn && !isMutated('http-keys-forgotten')) batches = batchesOf(topic, records, plan);
@@ -160,7 +165,8 @@ export class KeyedSends {
   }
 
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
-    // Below this feature level, a coordinator may not know the call `get`, and no plan has schemas.
+    // Below this feature level, a coordinator may not know the call `get`, and no send that it
+    // stores uses schemas.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
     const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
     if (stored === '') return undefined;
@@ -187,7 +193,7 @@ export class KeyedSends {
       return await this.#swap(key, { ...plan, written }, plan);
     } catch (error) {
       // The write can fail because another attempt has finished, and the producer id has moved on
-      // to its next epoch. The stored plan then has the offsets.
+      // to its next epoch. The offsets are then stored under the idempotency key.
       const latest = await this.#swap(key, plan);
       if (latest.written === undefined) throw error;
       return latest;

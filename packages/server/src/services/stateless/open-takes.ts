@@ -37,7 +37,10 @@ export class OpenTakes<Take extends OpenTake> {
   /** The answered requests that may still hold leases or locks, by id, oldest first. */
   readonly #entries = new Map<string, Entry<Take>>();
 
-  /** `giveBack` releases the leases or locks of a take. It must be harmless if they have ended. */
+  /**
+   * `giveBack` releases the leases or locks on the records that one request has received. It must
+   * be harmless if they have ended.
+   */
   constructor(deps: OpenTakesDeps, giveBack: (take: Take) => void) {
     this.#deps = deps;
     this.#giveBack = giveBack;

@@ -126,7 +126,10 @@ export class Pages {
     );
   }
 
-  /** Like `ranges`, but it names what cannot be read now, and a partition that fails does not fail the others. */
+  /**
+   * Returns each partition's readable offsets from `start` on. Unlike `ranges`, it lists what
+   * cannot be read now in `skipped`, and a partition that fails does not fail the others.
+   */
   async readable(
     topic: LiveTopic,
     start: Start,

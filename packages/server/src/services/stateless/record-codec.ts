@@ -182,7 +182,8 @@ export class RecordCodec {
         const data = record[part];
         const header = record.headers.findLast(({ key }) => key === SCHEMA_ID_HEADERS[part])?.value;
         const id = data && schemaIdOf(data, header);
-        // Small binary integers begin like the id 0, which no schema has.
+        // Skip data without a schema id. No schema has the id 0, but the leading zero bytes of a
+        // small binary integer look like it.
         if (data === undefined || id === undefined || id === 0) continue;
         const writer = page.writers[part].get(id);
         if (writer === undefined && (!page.isCurrent || usesOf(image(), id).length > 0))
@@ -300,7 +301,7 @@ function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined
 
 /**
  * Encodes JSON or a string with the schema. A string that the schema does not accept is read as
- * JSON text, which is how keys and `values=text` are shown.
+ * JSON text, because readers get decoded keys in that form, and also values with `values=text`.
  */
 function fromJson(
   schema: Schema,
