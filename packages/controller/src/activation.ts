@@ -72,15 +72,17 @@ const EPOCHS_PASSED = 1_000_000;
 
 /**
  * Whether the partition has been through `--force-new-cluster` since leader epoch `sinceEpoch`, and
- * so may have lost metadata changes. That shows as a jump of its epoch. Half a jump counts, because
- * the jump starts from the last epoch that was not lost.
+ * so may have lost metadata changes. That option raises the leader epoch by `EPOCHS_PASSED`. Half
+ * of that rise is enough here, because it starts from the last surviving epoch, which may be below
+ * `sinceEpoch`.
  */
 export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
   leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;
 
 /**
- * Elects the leader again, far above all epochs that can have been used. Otherwise two leaders could
- * use the same epoch for different records (P2).
+ * Re-elects the leader after `--force-new-cluster`, with a leader epoch far above any that the lost
+ * metadata may have used. Otherwise two leaders could write different records in the same epoch
+ * (invariant P2).
  */
 function laterEpoch(
   { leader, leaderEpoch }: PartitionImage,
@@ -90,7 +92,7 @@ function laterEpoch(
   return { leader: change?.leader ?? leader, epochStep };
 }
 
-/** A change of a partition that changes no field yet. */
+/** An empty partition change record, to which callers add the fields that they change. */
 export const unchanged = (topicId: Uuid, partition: number): PartitionChangeRecord => ({
   kind: 'partitionChange',
   topicId,

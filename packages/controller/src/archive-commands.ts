@@ -1,7 +1,7 @@
 /**
  * Commands that change the metadata about the object store: the pointers to uploaded records, the
- * restore points, and the round of garbage collection. Each is based on a state that its sender has
- * seen, and is refused in any other.
+ * restore points, and the counter of garbage collections. Each is a compare-and-set: it is refused
+ * if the state has changed since its sender read it.
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';

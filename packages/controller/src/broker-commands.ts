@@ -154,9 +154,9 @@ function doubts(
 }
 
 /**
- * Throws if the broker's data directory lacks the start that last registered. Then it is an old
- * copy, and everything that the broker has synced and promised since is missing. A start that never
- * registered is no problem, because the directory lists the earlier starts too.
+ * Throws if the broker's data directory is an old copy, which lacks what the broker has synced and
+ * acknowledged since. The directory lists the id of each start of the broker, and an old copy lacks
+ * the id that last registered. Later starts that never registered do no harm.
  */
 function checkNewest(known: BrokerImage, command: RegisterBroker): void {
   const { brokerId, directoryId, incarnations } = command;
@@ -192,8 +192,8 @@ export function decideFence(
     known.map(({ id }) => id),
     'gone',
   );
-  // A broker that is already fenced needs no state record. It has registered and was not heard
-  // since; the partition changes make the other replicas stop waiting for it.
+  // A broker that is already fenced needs no state record. Such a broker has registered and then
+  // gone silent, so it only has to leave the in-sync sets.
   const states = known
     .filter(({ fenced }) => !fenced)
     .map(({ id, epoch }): BrokerStateRecord => ({
@@ -336,9 +336,9 @@ function returned(
 }
 
 /**
- * Changes each partition for which `wanted` returns an in-sync set, if that has any effect. Skips
- * partitions that never had a leader: they have nothing to lose, and get a leader later
- * (`first-elections.ts`).
+ * Returns the change records for all partitions for which the callback `wanted` returns an in-sync
+ * set, except changes without effect. Skips partitions that never had a leader: they have no
+ * records to lose, and get a leader later (`first-elections.ts`).
  */
 function changeWhere(
   image: ClusterImage,

@@ -16,8 +16,8 @@ import type { ChangeClaim } from './parts/claims.ts';
 import { validateRecord } from './records.ts';
 
 /**
- * The most paths that one admin change claims (locks optimistically). A change with more claims
- * their common prefix.
+ * The most resource paths, such as `replicas/orders/3/`, that one admin change locks
+ * optimistically. A change that touches more locks their common prefix instead.
  */
 const SUBJECTS_MAX = 100;
 const SUBJECT_LENGTH_MAX = 300;
@@ -25,8 +25,9 @@ const SUBJECT_LENGTH_MAX = 300;
 export type SubjectPath = readonly (string | number)[];
 
 /**
- * Turns the paths that an admin change touches into the subjects that it claims (locks
- * optimistically). The subjects may cover more than the paths do, but never less.
+ * Turns the resource paths that an admin change touches into the keys of its optimistic locks
+ * (subjects), such as `replicas/orders/3/`. The locks may cover more than the paths, but never
+ * less.
  */
 export function subjectsOf(paths: readonly SubjectPath[]): string[] {
   const subjects = new Set(
@@ -65,8 +66,8 @@ export function decideClaim(
 
 function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
   const [oldest] = claims.values();
-  // Claims that were dropped from a full list may have had any subject, so everything up to the
-  // oldest kept claim counts as a conflict.
+  // Only the latest claims (optimistic locks) are kept. A forgotten one may have locked anything,
+  // so if the list is full, assume a conflict at the oldest claim that is left.
   let last = claims.size < CLAIMS_KEPT ? 0 : (oldest?.sequence ?? 0);
   for (const claim of claims.values())
     if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;

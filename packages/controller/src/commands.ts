@@ -72,8 +72,8 @@ export interface Activate {
   readonly kind: 'activate';
   readonly clusterId: string;
   /**
-   * The metadata log may be an old one, continued with --force-new-cluster: brokers may know later leader
-   * epochs than it does. Default: false.
+   * Whether the node was started with --force-new-cluster. Its metadata log may then be outdated,
+   * and brokers may know later leader epochs than the log does. Default: false.
    */
   readonly mayLackEpochs?: boolean;
   /** The feature levels that a new cluster starts with. Default: 0. */
@@ -164,8 +164,8 @@ export interface AlterBalancer {
   readonly kind: 'alterBalancer';
   readonly change: Partial<BalancerImage>;
   /**
-   * The command takes effect only if `BalancerImage.rebalance` still has this value. Default:
-   * always.
+   * A precondition: the command takes effect only if the kind of rebalance that is running
+   * (`BalancerImage.rebalance`) is still this one. Default: no precondition.
    */
   readonly ifRebalance?: BalancerImage['rebalance'];
 }
@@ -214,7 +214,10 @@ export interface DeleteTopic {
   readonly hideAtMs?: number;
 }
 
-/** One deletion of a topic. A command for it is refused once the topic was restored and deleted again. */
+/**
+ * Identifies one deletion of a topic, by its time. A restore or purge that names it is refused if
+ * the topic has since been restored and deleted again.
+ */
 export interface DeletionRef {
   readonly topicId: Uuid;
   readonly deletedMs: number;
@@ -269,8 +272,8 @@ export interface PartitionProposal {
   readonly partitionEpoch: PartitionEpoch;
   readonly isr: readonly { readonly brokerId: BrokerId; readonly brokerEpoch: BrokerEpoch }[];
   /**
-   * If true, this proposal is not the leader's consent to end a running move: an in-sync replica
-   * that the move removes may not know of this leader yet. Default: false.
+   * If true, the leader does not yet agree to complete the partition's reassignment, because an
+   * in-sync replica that would be removed may not know of this leader yet. Default: false.
    */
   readonly keepsMove?: boolean;
 }
@@ -298,11 +301,14 @@ export interface ReportReplicas extends OfBroker {
     readonly topicId: Uuid;
     readonly partition: number;
     readonly offline: boolean;
-    /** Recovery has cut the log, so synced records may be missing (`partition-commands.ts`). */
+    /**
+     * Whether recovery at start-up has truncated the replica's log, so that synced records may be
+     * missing (`partition-commands.ts`).
+     */
     readonly mayLack: boolean;
     /**
-     * The leader epoch that a report with `mayLack` is about; the report is ignored in any other.
-     * Older brokers do not send it.
+     * For a report of a truncated log (`mayLack`), the leader epoch in which the broker made it.
+     * The report is ignored if the epoch has changed since. Older brokers do not send this field.
      */
     readonly leaderEpoch?: LeaderEpoch | undefined;
   }[];
@@ -491,10 +497,14 @@ export interface ClaimChange {
 }
 
 export interface ClaimChangeAnswer {
-  /** The sequence number of the last conflicting claim; 0 if the claim has succeeded. */
+  /**
+   * The sequence number of the last admin change that has locked the same resources; 0 if there is
+   * no conflict, and the optimistic lock was taken.
+   */
   readonly conflict: number;
   /**
-   * The sequence number of the cluster's latest claim. Without a conflict, that is the new claim.
+   * The sequence number of the latest optimistic lock (claim) of any admin change. Without a
+   * conflict, that is the lock that was just taken.
    */
   readonly sequence: number;
 }

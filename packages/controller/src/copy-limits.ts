@@ -1,8 +1,8 @@
 /**
- * The new replicas that a leader fills, and the limits that users have set on them: that of the
- * move, and Kafka's throttles. A limit may cover copies of several leaders. Each leader computes
- * its share from how many of these copies it leads in the image, so the leaders need not talk to
- * each other.
+ * Computes the rate limits for a leader's copying to the new replicas of reassignments: the
+ * reassignment's own limit, and Kafka's replication throttles. Several leaders may share one limit.
+ * Each takes a part in proportion to the copies that it leads according to the metadata, so the
+ * leaders need not coordinate.
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';

@@ -13,8 +13,8 @@ const RECENT_MAX = 256;
 
 interface Contents {
   /**
-   * The older ids, each with its position in the order of deletion. Those with a position below
-   * `from` count as forgotten.
+   * The ids of deleted topics, except the most recent ones, each with its position in the order of
+   * deletion. Entries with a position below `from` have expired, and are ignored.
    */
   readonly older: ReadonlyMap<Uuid, number>;
   readonly from: number;

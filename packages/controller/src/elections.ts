@@ -125,8 +125,8 @@ export interface ElectionRules {
   minIsr(partition: Assignment): number;
   readonly racks: RackPolicy;
   /**
-   * Whether a move that removes a present or former leader ends only when the leader proposes that.
-   * It needs a feature level at which all brokers can do so.
+   * Whether a reassignment that removes a present or former leader needs the current leader's
+   * consent to complete. True from the feature level at which all brokers can give that consent.
    */
   readonly handsOver: boolean;
 }
@@ -245,8 +245,9 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
 type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
 
 /**
- * Whether an in-sync replica may believe that it leads. Then only the leader's proposal may remove
- * it: if records were committed without it, it could report an outdated end of the log (P7).
+ * Whether a reassignment needs the leader's consent to remove this in-sync replica, because the
+ * replica may believe that it leads. If records were committed without it, it could report a stale
+ * end offset to clients (invariant P7).
  */
 export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
   rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);

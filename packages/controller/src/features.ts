@@ -89,10 +89,16 @@ export const JOURNAL_LEVEL = 10;
 /** From this level on, brokers coordinate idempotency keys, and know the calls behind the HTTP API. */
 export const HTTP_LEVEL = 10;
 
-/** From this level on, the leader of a partition proposes the end of a move that removes a present or former leader. */
+/**
+ * From this level on, a reassignment that removes a present or former leader completes only with
+ * the current leader's consent.
+ */
 export const HAND_OVER_LEVEL = 12;
 
-/** From this level on, the quorum remembers the votes that a decommission could give to no node. */
+/**
+ * From this level on, the quorum remembers decommissioned voters that no node could replace, so
+ * that it can replace them later.
+ */
 export const VACANT_VOTES_LEVEL = 12;
 
 /**
@@ -107,13 +113,22 @@ export const MQTT_LEVEL = 11;
 /** From this level on, the metadata has deleted users and the owners of dead-letter topics, and MQTT sessions can be deleted. */
 export const OWNERS_LEVEL = 12;
 
-/** From this level on, the position of a redrive can mark single dead letters as retried or discarded. */
+/**
+ * From this level on, a redrive (the retry of a dead-letter topic's records) can mark single
+ * records as retried or discarded.
+ */
 export const REDRIVE_MARKS_LEVEL = 12;
 
-/** From this level on, leaders delete records for other brokers. */
+/**
+ * From this level on, a broker can ask the leaders of a topic to delete records, in order to empty
+ * it.
+ */
 export const PURGE_LEVEL = 12;
 
-/** From this level on, MQTT connections have epochs, and coordinators find wills, count, and answer many filters at once. */
+/**
+ * From this level on, MQTT connections have epochs for fencing. MQTT coordinators can also look up
+ * clients by their will message, report counts, and answer for many topic filters in one call.
+ */
 export const MQTT_EPOCHS_LEVEL = 12;
 
 /** From this level on, a deleted topic can be kept and restored. */

@@ -21,9 +21,9 @@ import type { TopicSettings } from './topic-config.ts';
 export interface HandBackOptions {
   /** How long the preferred replica must be in sync before it leads again. Default: 2,000 ms. */
   readonly delayMs: number;
-  /** Maximum number of partitions per round. Default: 250. */
+  /** The most partitions whose preferred leaders are elected in one batch. Default: 250. */
   readonly roundSize: number;
-  /** Pause between two rounds. Default: 100 ms. */
+  /** The pause between two batches of preferred-leader elections. Default: 100 ms. */
   readonly roundGapMs: number;
 }
 
@@ -60,7 +60,10 @@ export class HandBackSchedule {
     this.#options = options;
   }
 
-  /** Called on a new controller: checks all partitions and starts their delays now. */
+  /**
+   * Called on a new controller. Finds all partitions that could return to their preferred leader,
+   * and starts the delay before each of those elections.
+   */
   takeOver(image: ClusterImage, nowMs: number): void {
     this.#candidates.clear();
     this.#nextRoundMs = Number.NEGATIVE_INFINITY;
@@ -101,7 +104,8 @@ export class HandBackSchedule {
   ): void {
     const key = `${topicId} ${partition}`;
     const { leader, replicas, isr, offline } = state;
-    // The preferred replica counts even while its log is offline, so that its delay keeps running.
+    // The preferred replica stays a candidate even while its log is offline, so that the delay
+    // before its election does not restart.
     const mayLead = (id: BrokerId): boolean =>
       isr.includes(id) && isEligible(image, id) && (id === replicas[0] || !offline.includes(id));
     const isCandidate =
@@ -115,7 +119,10 @@ export class HandBackSchedule {
     }
   }
 
-  /** Partitions to hand back now. Returns nothing until the gap between rounds has passed. */
+  /**
+   * The partitions whose preferred leader should be elected now. Empty during the pause after the
+   * previous batch of elections.
+   */
   due(nowMs: number): Waiting[] {
     if (nowMs < this.#nextRoundMs) return [];
     const found: Waiting[] = [];

@@ -23,7 +23,10 @@ export interface MirrorChange {
 
 type MirrorUpdate = Pick<MirrorEntry, 'sourceClusterId' | 'definition' | 'isPaused'>;
 
-/** Creates a topic, or gives it the partitions and settings of its source. */
+/**
+ * A mirror's request to create a local topic, or to update its partition count and settings to
+ * match the topic in the source cluster.
+ */
 export interface FollowedTopic {
   readonly name: string;
   readonly topicId: string;
@@ -67,7 +70,8 @@ export interface CheckpointProposal {
   readonly leaderEpoch: number;
   readonly checkpoint: MirrorCheckpoint | undefined;
   /**
-   * An upper bound for the producer ids in the partition's log. Used only with a sealed checkpoint.
+   * An upper bound for the producer ids in the mirrored partition's log, so that this cluster does
+   * not assign them again. Used only once the partition is ready for promotion (sealed).
    */
   readonly lastProducerId: number;
 }

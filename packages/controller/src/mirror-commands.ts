@@ -30,8 +30,9 @@ import { restorationOf } from './undo-commands.ts';
 
 const MIRRORS_MAX = 100;
 /**
- * At a promotion, the producer id counter skips the serial numbers in the mirrored logs, but only
- * those below this limit. Otherwise a source could use up this cluster's ids.
+ * When a mirrored topic becomes writable, this cluster's producer id counter jumps past the
+ * producer ids in its logs. Ids whose counter part (`serialOf`) reaches this limit are ignored, so
+ * that a source cluster cannot exhaust the counter.
  */
 const PASSED_SERIAL_MAX = 2 ** 31;
 
@@ -199,9 +200,9 @@ export function decideCommitCheckpoints(
 }
 
 /**
- * The records that make a mirrored topic writable, once all its partitions are sealed. It gets new
- * leader epochs like a restored topic, because its logs have sequence numbers of producers that
- * this cluster never had.
+ * The records that make a mirrored topic writable, once copying has ended for good in all its
+ * partitions. Like a restored topic, it gets new leader epochs. They set apart the copied batches,
+ * whose sequence numbers belong to producers of the source cluster.
  */
 function promotion(image: ClusterImage, topicId: Uuid): MetadataRecord[] {
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];

@@ -1,4 +1,7 @@
-/** What a mirror decides about its topics, and clients therefore cannot. */
+/**
+ * The restrictions on mirrored topics: which settings come from the source cluster, and the checks
+ * that keep clients from changing such a topic.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import { METADATA_VERSION, MIRRORS_LEVEL, levelOf } from './features.ts';

@@ -129,7 +129,8 @@ function stallOf(
     return `the target spans ${describeRackShortage(move.to, racks)}: choose another, ${OR_CANCEL}`;
   const adding = addingOf(placement);
   const isServing = (id: BrokerId): boolean => isr.includes(id) && isEligible(image, id);
-  // When the new replicas are in sync, the move waits for old ones that stay.
+  // Find the replicas that hold the move up: new ones that are not in sync yet or, if there are
+  // none, existing ones that are part of the target and not in sync.
   const lacking = (adding.every(isServing) ? move.to : adding).filter((id) => !isServing(id));
   for (const id of lacking) {
     if (!isEligible(image, id)) return `broker ${id} is down: start it, ${OR_CANCEL}`;

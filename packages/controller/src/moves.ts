@@ -50,8 +50,9 @@ export const minInSyncOf = (settings: TopicSettings, partition: Assignment): num
   minInSync(settings, replicationFactorOf(partition));
 
 /**
- * Starts a move, or gives it another target. Replicas of the earlier target stay until the end if
- * they have all acknowledged records.
+ * The assignment that starts a move, or redirects a running one. Replicas that only the earlier
+ * target had are dropped at once, unless they have all acknowledged records: then they stay until
+ * the move ends.
  */
 export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): Assignment {
   const { replicas, isr, elr, placedByHand } = partition;
@@ -71,10 +72,10 @@ export interface Copies {
 }
 
 /**
- * Whether a move can remove its old replicas. All new replicas must serve, and the target must have
- * as many healthy replicas as the partition has without the new ones, as far as its size allows. So
- * replicas that were out of sync anyway do not hold the move up. `minIsr` is the minimum in-sync
- * count of the target.
+ * Whether a reassignment can complete by removing its old replicas. All new replicas must be in
+ * sync and live. Also, the partition must end up with no fewer healthy replicas than it has without
+ * the new ones, unless the target is too small for that. So replicas that were out of sync anyway
+ * do not delay it. `minIsr` is the target's minimum in-sync count.
  */
 export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
   const adding = addingOf(assignment);

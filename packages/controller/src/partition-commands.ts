@@ -72,8 +72,8 @@ export function decideAlterPartitions(
       partition: proposal.partition,
       image: known,
       isr: proposal.isr.map((member) => member.brokerId),
-      // An offline member was only in the set because nobody else was, so it does not become an
-      // eligible leader.
+      // An offline replica was only kept in the in-sync set as its last member, so it must not
+      // become an eligible leader replica (ELR) when it leaves.
       lost: known.offline,
       isHandOver: proposal.keepsMove !== true,
       conditions,
@@ -213,8 +213,8 @@ const othersMayServe = ({ isr, elr, offline }: PartitionImage, replica: BrokerId
   [...isr, ...elr].some((id) => id !== replica && !offline.includes(id));
 
 /**
- * The in-sync set without a replica that may have lost records, unless no other replica has
- * everything.
+ * Removes a replica that may have lost records from the in-sync set. It stays if no other replica
+ * is in sync or an eligible leader.
  */
 export function withoutReplica(
   partition: PartitionImage,

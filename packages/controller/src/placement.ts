@@ -52,7 +52,10 @@ interface Load {
   topicReplicas: number;
   leaders: number;
   replicas: number;
-  /** Number of partitions of the topic that this broker leads, by their second replica. */
+  /**
+   * For the topic's partitions that this broker leads: how often each other broker is the second
+   * replica, and so would take over.
+   */
   readonly successors: Map<BrokerId, number>;
 }
 
@@ -104,9 +107,10 @@ const onRackOf = ({ rack }: Load, chosen: readonly Load[]): number =>
   chosen.reduce((count, other) => count + Number(other.rack === rack), 0);
 
 /**
- * The replicas of each existing partition with another replication factor. Replicas are added like
- * the followers of a new partition. They are removed in this order: those that are not in sync, those
- * that share a rack, those of the brokers with the most; the preferred leader stays if it can.
+ * Chooses the replicas of each existing partition for a new replication factor. Replicas are added
+ * like the followers of a new partition. They are removed in this order: those that are out of
+ * sync, those that share a rack, those on the brokers with the most replicas. The preferred leader
+ * stays if it can.
  */
 export function resizeReplicas(
   image: ClusterImage,

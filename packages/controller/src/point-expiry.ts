@@ -1,4 +1,8 @@
-/** Restore points are thinned out with age: of each period, the first stays. */
+/**
+ * Decides which restore points expire. As they age, only the first of each hour is kept, then of
+ * each six hours, then of each day. Points that a user requested are kept for the whole retention
+ * time.
+ */
 import type { PointChange } from './parts/archive.ts';
 
 const HOUR_MS = 3_600_000;

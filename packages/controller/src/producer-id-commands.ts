@@ -20,19 +20,28 @@ export const PRODUCER_ID_BLOCK = 1000;
 export const FIRST_PRODUCER_ID: ProducerId = producerId(1);
 
 /**
- * The number of values of a producer id's 21 random bits. This leaves 2³² serial numbers whose ids
- * are exact as JavaScript numbers.
+ * A producer id is a counter value followed by 21 random bits, which have this many values. That
+ * leaves 2³² counter values whose ids are exact as JavaScript numbers.
  */
 const SALTS = 2 ** 21;
 
-/** Builds a producer id from a serial number and `salt`, a random number in [0, 1). */
+/**
+ * Builds a producer id. Its high bits are `serial`, a value of the controller's counter. Its low
+ * bits come from `salt`, a random number in [0, 1).
+ */
 export const producerIdOf = (serial: number, salt: number): ProducerId =>
   producerId(serial * SALTS + Math.floor(salt * SALTS));
 
-/** The serial number in a producer id. Small ids come from versions that added no random bits. */
+/**
+ * The counter value in a producer id, without the random low bits. Small ids come from versions
+ * that added no random bits.
+ */
 export const serialOf = (id: number): number => (id < SALTS ? id : Math.floor(id / SALTS));
 
-/** True if some broker has received the id's serial number, so a producer may use the id. */
+/**
+ * Whether the producer id is in a range that the controller has allocated to some broker, so that a
+ * producer may use it.
+ */
 export const isProducerIdIssued = (image: ClusterImage, id: number): boolean =>
   id >= FIRST_PRODUCER_ID && serialOf(id) < image.nextProducerId;
 

@@ -1,4 +1,7 @@
-/** Decides when hidden topics are purged: the oldest first, when their time is up, they are too many, or a disk fills. */
+/**
+ * Decides when deleted topics that are kept for undo are purged for good: when their retention
+ * ends, when too many are kept, or when a disk fills up. The oldest go first.
+ */
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterLoad } from './cluster-load.ts';
 import { METADATA_VERSION, UNDO_LEVEL, levelOf } from './features.ts';
@@ -7,15 +10,19 @@ import type { ClusterState } from './parts/cluster.ts';
 
 const RETENTION_DEFAULT_MS = 24 * 3_600_000;
 /**
- * Deleted topics are purged when a disk's free space falls below this many times its reserve. Below
- * two reserves, retention also stops waiting for groups.
+ * Deleted topics are purged early when a disk's free space falls below this multiple of its reserve
+ * (the free space below which appends are refused). Below twice the reserve, retention also stops
+ * keeping unread records for consumer groups.
  */
 const RESERVES_FREE_MIN = 3;
 /**
  * Deleted topics are purged below this much free space even if the disk has little or no reserve.
  */
 const FREE_BYTES_MIN = 2 * 2 ** 20;
-/** A purge shows in a broker's reports within this time. */
+/**
+ * The disk space that purging a deleted topic frees shows in a broker's load reports within this
+ * time.
+ */
 const SETTLE_MS = 10_000;
 
 /** How long deleted topics are kept, given `deleted.topic.retention.ms`. */
@@ -32,8 +39,8 @@ export type PurgeCause = 'time' | 'partitions' | 'disk';
 export class PurgePolicy {
   readonly #load: ClusterLoad;
   /**
-   * The free space that brokers will have after recent purges. Without it, a late report would get
-   * further topics purged.
+   * The free disk space that each broker is expected to have after recent purges of deleted topics.
+   * Without it, a stale disk report would cause more topics to be purged.
    */
   readonly #expected = new Map<
     BrokerId,

@@ -18,9 +18,9 @@ import { logIndex } from '@relevo/base/ids';
 import type { BrokerImage } from './image.ts';
 
 /**
- * The broker in the controller's own process cannot be dead, and is most likely only slow. It is
- * still fenced after this many session timeouts, because it may be unable to connect to its own
- * address.
+ * The broker in the controller's own process is fenced only after this many session timeouts of
+ * silence. It cannot be dead and is most likely just slow, but it may be unable to connect to its
+ * own address.
  */
 const OWN_SESSIONS = 4;
 

@@ -24,7 +24,7 @@ export type SettingKind =
 /** Numbers as Java reads them: +5, 007, 1.0E-4, 0.5d. */
 const INTEGER = /^[+-]?0*\d{1,19}$/;
 const FRACTION = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?[df]?$/i;
-/** Kafka's largest numbers, up to 2^63 - 1, mean "no limit", as this one does here. */
+/** The value that means "no limit". Kafka's larger numbers, up to 2^63 - 1, are treated like it. */
 const NO_LIMIT = Number.MAX_SAFE_INTEGER;
 
 /**

@@ -443,7 +443,7 @@ export function checkedSettings(
   return new Map(
     [...given].map(([name, text]) => {
       const checked = checkTopicSetting(name, text);
-      // Older brokers know the two policies in one order only.
+      // Older brokers accept `cleanup.policy=compact,delete`, but not `delete,compact`.
       const isReordered = level < ALL_SETTINGS_LEVEL && checked === 'delete,compact';
       const value = isReordered ? 'compact,delete' : checked;
       const needed = levelNeeded(name, value);

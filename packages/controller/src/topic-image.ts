@@ -43,7 +43,10 @@ interface TopicFields {
   readonly partitions: readonly PartitionImage[];
 }
 
-/** A label shortens the topic's name to this length, so that the label fits wherever a name does. */
+/**
+ * In the display label of a deleted topic, the name is cut to this length, so that the label fits
+ * wherever a topic name does.
+ */
 const LABELLED_NAME_MAX = 200;
 
 export const isLiveTopic = (topic: StoredTopic): topic is LiveTopic => topic.deletion === undefined;

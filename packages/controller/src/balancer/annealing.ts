@@ -14,15 +14,16 @@ const TRIES = 100_000;
 /** Annealing is skipped in clusters with more partitions, where `TRIES` swaps find nothing. */
 const PARTITIONS_MAX = 1000;
 /**
- * An even layout is good enough if it copies at most this many times the minimum number of
- * replicas. Then the spread of topics over brokers matters more, which random swaps ignore.
+ * Annealing stops once the brokers' bytes are even and the plan copies at most this many times the
+ * minimum number of replicas. Further random swaps would harm the spread of topics over brokers,
+ * which by then matters more.
  */
 const COPIES_ENOUGH = 1.1;
 /** A swap that adds one replica to copy is accepted with probability e^(-1 / TEMPERATURE). */
 const TEMPERATURE = 0.25;
 /**
- * The penalty for uneven bytes, which grows from the first try to the last. Being outside the
- * tolerance by an average broker's bytes costs as much as copying this many replicas.
+ * The weight of uneven bytes in the annealing's cost function, at the first and at the last swap.
+ * Exceeding the tolerance by an average broker's bytes costs as much as copying this many replicas.
  */
 const WEIGHT = { first: 2, last: 200 } as const;
 

@@ -28,8 +28,9 @@ const STRIDE = 1_000_000_007;
 /** A swap must improve the balance by more than this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
 /**
- * Swaps that copy nothing extra are tried if a broker's bytes are off the mean by this share. Such
- * brokers may be more than 10 % apart.
+ * If a broker's bytes differ from the mean by more than this fraction, the planner tries replica
+ * swaps that add no copying to the plan. Beyond this fraction, two brokers may be more than 10 %
+ * apart.
  */
 const OFF_MEAN = 0.04;
 
@@ -79,8 +80,8 @@ export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
       give(heavy, light) {
         const before = layout.moves;
         const pair = { heavy, light, mean, isFree, isApart };
-        // If a single replica is larger than the mean bytes per broker, only such replicas are
-        // offered: giving away all smaller ones would not be enough.
+        // If the fuller broker has a replica that alone exceeds the mean bytes per broker, only
+        // such replicas are candidates to move: moving all smaller ones would not be enough.
         const isHuge = ({ partition }: Replica): boolean => partition.bytes > mean;
         const offer = offerOf(layout, heavy, light, isFree);
         const large = heavy.movable.some(isHuge) ? offer.filter(isHuge) : offer;
@@ -118,8 +119,8 @@ interface Measure {
 function* giveAndTake(layout: Layout, measure: Measure): Steps {
   const { serving } = layout;
   /**
-   * The brokers that may still have replicas to give, each with the brokers and racks that can
-   * accept none of those replicas.
+   * Maps each broker that may still give replicas away to its dead ends: the brokers and racks that
+   * can accept none of its replicas.
    */
   const sources = new Map(serving.map((broker) => [broker, new Set<Broker | string>()]));
   for (;;) {
@@ -171,8 +172,8 @@ function swap(
 ): void {
   const { heavy, light, mean, isFree } = pair;
   const bytesOf = (replica: Replica | undefined): number => replica?.partition.bytes ?? 0;
-  // The least improvement that justifies a swap, in bytes. Smaller swaps would not close the gap
-  // between the brokers, and changing sizes would offer new ones for ever.
+  // The least improvement that justifies a swap of replicas, in bytes. Smaller swaps would not
+  // close the gap between the brokers, and would never end, because partition sizes keep changing.
   const gainLeast = isFree ? 0 : (heavy.bytes - light.bytes) / (4 * heavy.replicas);
   /**
    * Whether swapping `out` for `back` improves the balance enough. Without `back` the move is

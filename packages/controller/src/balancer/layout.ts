@@ -69,11 +69,13 @@ export interface Replica {
  * replicas from going back and forth.
  */
 export const DISK_USE = {
-  /** Balancing fills a disk up to here, and empties a filling one down to here. */
+  /**
+   * Balancing may fill a disk up to this fraction. A disk that is too full is drained down to it.
+   */
   balanced: 0.75,
   /** Above this share, a disk counts as filling up, and the balancer moves replicas off it. */
   filling: 0.8,
-  /** Replicas of brokers that leave may fill a disk up to here. */
+  /** Moves off decommissioned or lost brokers may fill the target's disk up to this fraction. */
   max: 0.9,
 } as const;
 
@@ -81,7 +83,7 @@ export class Layout {
   /** The brokers that can accept replicas. The planner sorts this list in place. */
   readonly serving: Broker[];
   readonly partitions: Partition[] = [];
-  /** Calls of `move` so far. */
+  /** How many times the planner has moved a replica in this layout. */
   moves = 0;
   /** The number of replicas that all brokers together have yet to copy. */
   copies = 0;
@@ -179,7 +181,8 @@ export class Layout {
   }
 
   /**
-   * Returns the number of work steps since the last call, plus `more` steps that the caller took.
+   * Returns the planner's work since the last call, in steps, plus `more` steps of the caller. The
+   * count decides when planning yields to the event loop.
    */
   steps(more = 0): number {
     const steps = this.#steps + more;
@@ -222,10 +225,10 @@ export function leavesPreferredRack(
 }
 
 /**
- * The bytes that a broker can add until the share `diskUse` of its disk is used; negative if more
- * is used already. On a disk that other programs have filled, like a laptop's, replicas may take
- * half of what those leave. That half grows with `diskUse`, so that the thresholds are apart there
- * too.
+ * The bytes that a broker can add until the fraction `diskUse` of its disk is used; negative if
+ * more is used already. If other programs have filled most of the disk, as on a laptop, replicas
+ * may still take about half of the space that those programs leave. That portion grows with
+ * `diskUse`, so that different thresholds still give different results.
  */
 export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
   if (disk === undefined) return Infinity;

@@ -65,8 +65,8 @@ export function* evenLeaders(
     partition.reason ??= 'balance';
   };
 
-  // Partitions that the plan changes anyway also even out the leaders within their topics, so that
-  // a new broker leads its share of each topic.
+  // Where the plan changes a partition anyway, choose its preferred leader so that the topic's
+  // leaders even out. A new broker then leads its share of each topic.
   for (const partition of layout.partitions) {
     yield 1;
     if (partition.reason === undefined || !mayReorder(partition)) continue;

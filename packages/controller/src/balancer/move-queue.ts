@@ -12,8 +12,8 @@ import { canCopy, emptiesBroker, isBalancers } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
 
 /**
- * The most moves that start in one round. This limits the size of a log entry, and how many clients
- * look for new leaders at once.
+ * The most partition moves that the balancer starts at once. This limits the size of the metadata
+ * log entry, and how many clients look for new leaders at the same time.
  */
 const ROUND_MAX = 250;
 
@@ -51,11 +51,14 @@ export class MoveQueue {
     }
   }
 
-  /** Takes the moves that can start now. Drops those that no longer fit the cluster: the next plan replaces them. */
+  /**
+   * Dequeues and returns the planned moves that can start now. Moves that the cluster's changes
+   * have made obsolete are dropped; the next plan replaces them.
+   */
   take(image: ClusterImage, load: ClusterLoad, perBroker: number): PlannedMove[] {
     const all = new Map<BrokerId, number>();
-    // Moves that empty a broker wait only for each other, so they are also counted separately. The
-    // moves of a rebalance can take hours.
+    // Counts, per broker, the running moves that empty a decommissioned or lost broker. They have
+    // their own concurrency limit, so that they need not wait hours for the moves of a rebalance.
     const urgent = new Map<BrokerId, number>();
     const occupy = (ids: readonly BrokerId[], isUrgent: boolean): void => {
       for (const busy of isUrgent ? [all, urgent] : [all]) {
@@ -66,7 +69,8 @@ export class MoveQueue {
       const targets = addingOf(state).filter(
         (id) => isEligible(image, id) && !state.isr.includes(id),
       );
-      // A move that waits for an absent broker occupies no slot, so other moves can start.
+      // A move that waits for an absent broker does not count against the limit of moves per
+      // broker.
       if (targets.length === 0 || !canCopy(state)) continue;
       occupy([state.leader, ...targets], state.move !== undefined && emptiesBroker(state.move));
     }

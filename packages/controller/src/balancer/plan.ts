@@ -115,7 +115,7 @@ export interface Plan {
 export function* plan(request: PlanRequest): Steps<Plan> {
   const { layout, leaving } = yield* layoutOf(request);
   const obstacles = yield* emptyBrokers(layout, leaving, request);
-  // The replicas that move anyway go where they help most, before any other is touched.
+  // First balance with only the replicas that must leave their brokers anyway.
   yield* evenReplicas(layout, EVEN.count);
   const { tolerances } = request;
   for (const { isFixed, replicas } of tolerances === undefined ? [] : layout.partitions) {

@@ -1,7 +1,7 @@
 /**
- * Which brokers are there, away or lost, as the active controller has seen it. Only brokers with
- * replicas count as away. A new controller starts the delays again, except for brokers that the
- * metadata lists as lost.
+ * Tracks, on the active controller, which brokers are live, away (down, but expected back) or lost
+ * (down for `balancer.lost.broker.delay.ms`). Only brokers with replicas count as away. A new
+ * controller restarts that delay, except for brokers that the metadata already lists as lost.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { isEligible } from '../image.ts';

@@ -41,8 +41,8 @@ export interface PointChange {
   readonly timeMs: number;
   readonly isRequested: boolean;
   /**
-   * Where the restore point's `PointHead` is in the object store. A copy of the head is published
-   * there once this record is committed.
+   * Where the restore point's top-level description (`PointHead`) is in the object store. A copy of
+   * it is published there once this record is committed.
    */
   readonly head: Extent | undefined;
   readonly removed: boolean;

@@ -1,4 +1,7 @@
-/** A large map in the image. A change copies one bucket, where a plain map would be copied whole. */
+/**
+ * A large immutable map in the cluster image, split into hash buckets so that a change copies only
+ * one bucket.
+ */
 import { sortedByKey } from './part.ts';
 import type { Draft } from './part.ts';
 

@@ -6,8 +6,8 @@ import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /**
- * How many deleted users are remembered. Coordinators act on a deletion within a second, so the
- * oldest ones can be forgotten.
+ * How many deleted users are remembered. Coordinators act on a deletion within a second, for
+ * example on the user's MQTT sessions, so the oldest deletions can be forgotten.
  */
 const KEPT = 50_000;
 const NAME_MAX = 1024;

@@ -51,8 +51,8 @@ export interface MirroredTopic {
   readonly kind: 'mirroredTopic';
   readonly topicId: Uuid;
   /**
-   * The name of the topic's mirror. Empty if the mirror has deleted the topic, which must then be
-   * sealed if it is ever restored.
+   * The name of the topic's mirror. Empty if the mirror has deleted the topic. If such a topic is
+   * restored, it is not copied any more, and must be prepared for promotion (sealed).
    */
   readonly mirror: string;
   /** The topic has this name at the source. */
@@ -87,11 +87,17 @@ export interface MirrorCheckpoint {
   readonly startOffset: number;
   /** The source has deleted this many offsets before they were read. */
   readonly skipped: number;
-  /** The source's leader epochs of the last records. An entry is committed before its records are appended. */
+  /**
+   * The source cluster's leader epochs for the most recently copied records, each with its first
+   * offset. An epoch is committed here before its records are appended.
+   */
   readonly epochs: readonly { readonly epoch: number; readonly startOffset: number }[];
   /** A wall time at which the mirrored partition was empty, or had all records of the source. */
   readonly caughtUpMs: number;
-  /** Until this wall time, the source keeps each tombstone and marker that the copy needs. */
+  /**
+   * Until this wall time, compaction in the source cluster keeps every tombstone and transaction
+   * marker that the mirror has yet to copy.
+   */
   readonly tombstonesUntilMs: number;
   readonly sourceEndOffset: number;
   readonly sourceSeenMs: number;

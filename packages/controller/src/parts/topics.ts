@@ -360,13 +360,19 @@ export class TopicsDraft {
   }
 }
 
-/** The live ones of `topics` that are not live under the same name in `other`. */
+/**
+ * Returns those of `topics` that are live (not deleted), but are not live under the same name in
+ * the state `other`.
+ */
 export const missingIn = (other: TopicsState, topics: Iterable<StoredTopic>): LiveTopic[] =>
   [...topics]
     .filter(isLiveTopic)
     .filter((topic) => other.topicsById.get(topic.id)?.name !== topic.name);
 
-/** The maps of `base`, with the topics `added` in place of the `dropped` ones. */
+/**
+ * Returns the topic indexes of `base`, with the `dropped` topics removed and the `added` ones
+ * inserted.
+ */
 function reindexed(
   base: TopicsState,
   dropped: readonly StoredTopic[],
@@ -381,7 +387,8 @@ function reindexed(
     dropped.filter(isHiddenTopic),
     added.filter(isHiddenTopic),
   );
-  // Equal maps are shared, so that a cluster without hidden topics copies only two maps per change.
+  // If all topics are live and stored under their own names, the indexes by name and by storage
+  // name are one map. A change then copies only two maps: by id and by name.
   const areNamesSame =
     (base.topicsByStorageName === base.topicsByName || base.storedTopics.size === 0) &&
     added.every((topic) => isLiveTopic(topic) && topic.name === topic.storageName);

@@ -1,7 +1,9 @@
 /**
- * Changes the schema registry. The controller parses nothing. A broker compares the schemas, tries the change on its own
- * image, and sends it with its basis: all that the comparison has depended on. If the basis has changed or the change is
- * refused here, the broker is told to catch up and begin again. A change that has been made already succeeds.
+ * Changes the schema registry, with optimistic concurrency. The controller parses no schemas. A
+ * broker checks compatibility and tries the change on its own image. It then sends the change with
+ * its basis, the registry state that the check depended on. If that state has changed, or the
+ * controller refuses the change, the broker must catch up and start again. Repeating a change
+ * succeeds.
  */
 import { ApiError } from '@relevo/base/errors';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../features.ts';

@@ -209,7 +209,9 @@ export class BalancerCalls implements Duty {
     );
   }
 
-  /** Gives the running moves the rate limit that they would start with now. */
+  /**
+   * Applies the rebalance's current rate limit to the balancer's moves that are already running.
+   */
   async #renewLimits(balancer: Balancer): Promise<void> {
     const renewed = [...balancer.queue.running.values()].map(
       async ({ topic, partition, state: { move } }) => {

@@ -1,4 +1,7 @@
-/** Commits changes of users, rights and quotas. A call succeeds when all brokers that are not fenced have its change (A2). */
+/**
+ * Commits changes of users, rights and quotas. A call succeeds only once all unfenced brokers have
+ * applied its change (invariant A2).
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';

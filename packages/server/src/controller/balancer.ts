@@ -37,8 +37,8 @@ import type { ControllerService } from './controller-service.ts';
 
 const ROUND_GAP_MS = 500;
 /**
- * The delay before the balancer's next round after a move has finished. Moves that finish together
- * share a round.
+ * How soon the balancer runs again after a move has finished. The delay lets one run handle all
+ * moves that finish together.
  */
 const NEXT_ROUND_MS = 20;
 /**
@@ -99,7 +99,7 @@ export class Balancer {
   readonly #said = new Map<string, string>();
   readonly #emptySinceMs = new Map<BrokerId, number>();
   #isChangingVoters = false;
-  /** The timer for the next round; undefined while a round runs. */
+  /** The timer for the balancer's next run; undefined during a run. */
   #timer: TimerHandle | undefined;
   #gapMs = ROUND_GAP_MS;
   #isStopped = false;
@@ -174,8 +174,8 @@ export class Balancer {
   }
 
   /**
-   * The rate limit for a move with this reason, which is that of the rebalance. Undefined for moves
-   * that would also run without a rebalance.
+   * Returns the rebalance's rate limit if it applies to moves with this reason. Moves that would
+   * also run without a rebalance, such as those of a decommission, have no limit.
    */
   limitFor(reason: MoveReason): MoveLimit | undefined {
     if (reason === 'decommission' || (reason === 'lost-broker' && this.mode === 'auto')) return;
@@ -304,7 +304,8 @@ export class Balancer {
     const taken = this.queue.take(image, load, settings.current['balancer.moves.per.broker']);
     const started = taken.map(async ({ topicId, topic, partition, to, reason }) => {
       const move = image.storedTopics.get(topicId)?.partitions[partition]?.move;
-      // A user's move that gets another target stays the user's, and keeps its limit.
+      // If the balancer redirects a move that a user started, the move keeps its reason and rate
+      // limit.
       const users = move !== undefined && !isBalancers(move) ? move : undefined;
       await execute({
         kind: 'alterMoves',

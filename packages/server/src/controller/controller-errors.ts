@@ -1,4 +1,6 @@
-/** NOT_CONTROLLER on the wire, with the active controller if it is known. */
+/**
+ * Creates and recognizes NOT_CONTROLLER errors, which name the active controller if it is known.
+ */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';

@@ -113,7 +113,10 @@ export interface ControllerServiceOptions {
    */
   readonly handBackDelayMs: number;
   readonly defaults: ClusterDefaults;
-  /** This start was told to --force-new-cluster: see `Activate.mayLackEpochs`. Default: false. */
+  /**
+   * Whether the node was started with --force-new-cluster, so that its metadata log may lack leader
+   * epochs that brokers know (`Activate.mayLackEpochs`). Default: false.
+   */
   readonly isForcedCluster?: boolean;
   /** The feature levels that this node supports. */
   readonly supported: SupportedFeatures;
@@ -247,8 +250,8 @@ export class ControllerService {
       this.#stepDown('another node leads the quorum');
     }
     if (!isLeader || this.#state.name !== 'standby' || this.#closed) return;
-    // No empty entry is needed as a barrier if an entry of this term is already applied, and with
-    // it all earlier ones.
+    // A new leader commits an empty entry (a barrier), to be sure that it has applied all earlier
+    // ones. That is not needed if it has already applied an entry of this term.
     this.#activate(term, { barrier: this.#deps.publisher.image().term !== term });
   }
 
@@ -260,8 +263,8 @@ export class ControllerService {
   }
 
   /**
-   * Carries out a command; resolves when the decision is committed. Rejects with the refusal, or
-   * with NOT_CONTROLLER.
+   * Carries out a command, and resolves when the decision is committed. Rejects with an ApiError if
+   * the command is refused, or with NOT_CONTROLLER.
    */
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
@@ -434,8 +437,8 @@ export class ControllerService {
   }
 
   /**
-   * A proposal was lost. If this node still leads, it activates again, starting from the committed
-   * image.
+   * Handles a metadata log entry that was proposed but may not have been committed. If this node
+   * still leads the quorum, it activates again, starting from the committed image.
    */
   #lost(reason: string): void {
     if (this.#state.name === 'standby') return;

@@ -28,7 +28,7 @@ interface Follower {
   readonly stream: MessageStream<MetadataLogPart>;
   /** The last index that was sent. */
   sentIndex: LogIndex;
-  /** The pieces of the snapshot at `sentIndex` that have yet to be sent. */
+  /** The remaining messages of a metadata snapshot that is being sent to this follower. */
   unsent?: Content[];
   /** The send buffer is full. */
   full: boolean;
@@ -204,8 +204,9 @@ export class MetadataStreams {
 }
 
 /**
- * Splits a snapshot into messages. Only records of the schema registry count towards their size. So
- * older nodes, which know neither the registry nor split snapshots, get one message.
+ * Splits a metadata snapshot into messages of limited size. Only schema registry records count
+ * towards the limit, so a snapshot without them stays one message. Older nodes need that: they know
+ * neither the registry nor split snapshots.
  */
 function piecesOf(snapshot: NonNullable<MetadataLogPart['snapshot']>): Content[] {
   const pieces: Content[] = [];

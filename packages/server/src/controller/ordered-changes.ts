@@ -37,8 +37,8 @@ export function orderedChangeRoute(
   }
 
   return route(methods.changeInOrder, (change, context) => {
-    // Wait for running calls about the same subjects. After its claim, a call may still wait for a
-    // plan or for the quorum, and a later call must not overtake it there.
+    // Wait for running admin calls that have locked the same resources. Such a call may still be
+    // waiting for the planner or the quorum, and this later call must not overtake it.
     const earlier = [...running].flatMap(([done, { subjects, digest }]) =>
       digest !== change.digest && subjects.some((one) => overlaps(change.subjects, one))
         ? [done]

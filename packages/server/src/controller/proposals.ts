@@ -123,7 +123,7 @@ export class Proposals {
 
   /**
    * Decides a command, and resolves with its answer once the decision is committed. Rejects with an
-   * ApiError: the refusal, or NOT_CONTROLLER.
+   * ApiError that says why the command was refused, or with NOT_CONTROLLER.
    */
   async execute<Kind extends CommandKind>(
     command: CommandOf<Kind> & { readonly kind: Kind },
@@ -175,8 +175,9 @@ export class Proposals {
 
   /** Resolves when all decisions so far are committed and leadership is confirmed from now on. */
   async #settled(): Promise<void> {
-    // An entry that is yet to be proposed also confirms leadership when it is committed. One in
-    // progress does not: it may have been acknowledged before the request arrived.
+    // If decisions are waiting to be proposed, their commit also proves that this node still leads.
+    // An entry that is already in flight does not: a majority may have acknowledged it before the
+    // request arrived.
     if (this.#open.units.length > 0) return this.#join(this.#open);
     const last = [...this.#inFlight].at(-1);
     await Promise.all([
@@ -256,8 +257,9 @@ const outcomeUnknown = (reason: string): ApiError =>
   );
 
 /**
- * Encodes decisions into as few log entries as the size limit allows. Every prefix of a decision
- * that may be split keeps the invariants.
+ * Encodes the controller's decisions into as few log entries as the size limit allows. A decision
+ * that is not atomic may span entries, because every prefix of its records leaves the metadata
+ * valid.
  */
 function entriesOf(units: readonly Unit[]): Uint8Array[] {
   const whole = encodeRecords(units.flatMap((unit) => [...unit.records]));
@@ -265,7 +267,8 @@ function entriesOf(units: readonly Unit[]): Uint8Array[] {
   const entries: Uint8Array[][] = [];
   let room = 0;
   for (const { records, atomic } of units) {
-    // Each part is encoded once: encoded batches can be concatenated.
+    // Encode an atomic decision as a whole, and any other record by record. The encoded bytes can
+    // simply be concatenated into log entries.
     const parts = atomic
       ? [encodeRecords(records)]
       : records.map((record) => encodeRecords([record]));

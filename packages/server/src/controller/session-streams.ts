@@ -54,18 +54,24 @@ const PROBE_AGAIN_MS = 25;
  */
 const ACCEPTED_PROBES = 3;
 /**
- * A broker is gone if nothing has answered connection attempts for this fraction of a session
- * (1/3).
+ * A broker counts as dead if connection attempts get no answer for the session timeout divided by
+ * this number.
  */
 export const SILENT_PART = 3;
-/** A new controller waits at most this fraction of a session (1/2) to hear from all brokers. */
+/**
+ * A new controller waits to hear from all brokers for at most the session timeout divided by this
+ * number.
+ */
 const TAKING_STOCK_PART = 2;
 /**
  * The least number of checks for expired sessions per session timeout. The time between two checks
  * must be well below half the timeout.
  */
 const TICKS_PER_SESSION = 6;
-/** How many arrival times of heartbeats are kept until the broker acknowledges a reply. */
+/**
+ * Limit for the heartbeat arrival times that are remembered per broker. They pile up while the
+ * broker acknowledges none of the controller's replies.
+ */
 const UNHEARD_MAX = 64;
 
 export interface SessionStreamsDeps extends DistanceDeps, LocalHealthDeps {
@@ -91,8 +97,8 @@ interface Connection {
   brokerEpoch: BrokerEpoch;
   lastSequence: number;
   /**
-   * The sequence number of the last heartbeat that renewed the session, and after which a majority
-   * has confirmed that this controller leads.
+   * The sequence number of the last heartbeat that extends the broker's lease: it renewed the
+   * session, and a majority has since confirmed that this controller leads.
    */
   lastCounted: number;
   /**
@@ -129,7 +135,10 @@ export class SessionStreams {
   readonly #options: SessionStreamsOptions;
   readonly #sessions: BrokerSessions;
   readonly #connections = new Map<BrokerId, Connection>();
-  /** Streams that will be refused once leadership is confirmed. */
+  /**
+   * Heartbeat streams of unknown or stale brokers. They are refused once a majority has confirmed
+   * that this controller still leads.
+   */
   readonly #refusing = new Set<MessageStream<HeartbeatReply>>();
   #timer: TimerHandle | undefined;
   #active = false;
@@ -411,7 +420,8 @@ export class SessionStreams {
           const code = this.#refusalOf(connection, epoch);
           if (code !== undefined) this.#refuse(connection, code);
         },
-        // This controller was deposed, or cannot tell: the stream ends when it steps down.
+        // Leadership could not be confirmed. The broker's stream ends when this controller steps
+        // down.
         () => undefined,
       )
       .finally(() => this.#refusing.delete(stream));
@@ -447,15 +457,18 @@ export class SessionStreams {
     }
   }
 
-  /** Fences those of the brokers that have no new stream by now. */
+  /**
+   * Fences the brokers that were found dead, except those that have since opened a new heartbeat
+   * stream.
+   */
   #fenceSilent(gone: readonly Gone[]): void {
     if (this.#active) this.#fence(gone.filter(({ broker }) => !this.#connections.has(broker.id)));
   }
 
   /**
-   * Checks whether a broker without a stream is gone, and returns why; undefined: it is not. The
-   * kernel accepts connections even for a slow process, so no answer at all for a third of a
-   * session means as much as a refusal.
+   * Checks by connecting to it whether a broker without a heartbeat stream is dead. Returns the
+   * reason if so, and else undefined. The kernel accepts connections even for a slow process, so
+   * silence for a third of the session timeout counts like a refused connection.
    */
   async #probe(broker: BrokerImage): Promise<string | undefined> {
     const { clock, timers, transport, logger } = this.#deps;
@@ -484,8 +497,8 @@ export class SessionStreams {
 
   /**
    * Fences brokers in one decision, and skips those that have another epoch by now. A broker that
-   * is already fenced is included: it has registered and was not heard from since, so nobody must
-   * wait for it.
+   * is already fenced is included: it has registered and then gone silent, and must leave the
+   * in-sync sets so that leaders do not wait for it.
    */
   #fence(gone: readonly Gone[]): void {
     const { proposals, events } = this.#deps;

@@ -1,7 +1,8 @@
 /**
- * Changes of the voters on request (KIP-853), on the leader. Each is one entry of the log, which also
- * records the intent: a removed voter is not added again, and `member-upkeep.ts` completes a
- * hand-over under any leader. A vote that no node can take stays vacant until one can.
+ * Adds, removes and replaces quorum voters on request (KIP-853), on the quorum's leader. Each
+ * change is one log entry that also records the operator's intent. So a removed voter is not added
+ * back automatically, and any later leader can complete a replacement (`member-upkeep.ts`). If no
+ * node can replace a voter, its seat stays vacant until one can.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -128,7 +129,10 @@ export class VoterChanges {
     this.#deps.logger.info('a voter was removed on request', { peer: id });
   }
 
-  /** Why `handOver` cannot work now, and what to do; undefined: it can. */
+  /**
+   * Why the node's seat as a quorum voter cannot pass to another node now, and what to do;
+   * undefined if it can.
+   */
   problemWithHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
     const step = this.#handOverStep(this.#deps.quorum.status(), id, leaving);
     return typeof step === 'string' ? step : undefined;
@@ -228,7 +232,8 @@ export class VoterChanges {
     const image = this.#deps.image();
     const { voters, learners } = status.configuration;
     const { removed, returning, vacant = [] } = intentsOf(status.configuration);
-    // A broker gets its own vote back if its decommission was cancelled, or it has joined again.
+    // A removed voter is no candidate, unless its seat is still vacant and it is a live broker
+    // again: its decommission was cancelled, or it has rejoined.
     const isFit = (id: BrokerId): boolean =>
       image.brokers.has(id)
         ? isEligible(image, id) && (!removed.includes(id) || vacant.includes(id))

@@ -66,7 +66,7 @@ export interface ClusterDescription {
   readonly voters: readonly VoterDescription[];
   /** Controllers without a vote. */
   readonly observers: readonly VoterDescription[];
-  /** Decommissioned voters whose votes no node has taken yet. */
+  /** The ids of decommissioned quorum voters that no other node has replaced yet. */
   readonly vacantVotes: readonly number[];
   readonly brokers: readonly BrokerDescription[];
   readonly topics: number;

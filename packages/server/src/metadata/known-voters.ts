@@ -27,7 +27,10 @@ const LINE = /^(voter|other) (\d+) (\S+)$/;
 const OTHERS_MAX = 100;
 const SEARCH_EVERY_MS = 1000;
 const ANSWER_MS = 1000;
-/** Every this many searches without any answer, a warning says who was asked. */
+/**
+ * A warning is logged each time this many searches for the controllers have gone unanswered. It
+ * lists the nodes that were asked.
+ */
 const WARN_EVERY = 5;
 
 export interface KnownVotersDeps extends DistanceDeps, Pick<Ports, 'disk' | 'timers' | 'logger'> {
@@ -185,8 +188,9 @@ export class KnownVoters {
         request,
         options,
       );
-      // Ignore a quorum with another history: original voters that have left and were wiped may
-      // have founded another cluster with our cluster id.
+      // Ignore a quorum that was bootstrapped separately from ours, as its `history` id shows.
+      // Original voters that have left and were wiped may have founded another cluster with our
+      // cluster id.
       if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {

@@ -30,7 +30,10 @@ import type { KnownVoters } from './known-voters.ts';
 import type { MetadataPublisher } from './metadata-publisher.ts';
 import { imageOf } from './record-codec.ts';
 
-/** Another controller is followed after this much silence. */
+/**
+ * A broker fetches metadata from another controller if its current one has sent nothing for this
+ * long.
+ */
 const SILENCE_MS = 1000;
 
 export interface MetadataFollowerDeps extends DistanceDeps, LocalHealthDeps {
