@@ -55,7 +55,7 @@ export interface OpenedBatch {
 
 export interface CompactionRules {
   readonly map: OffsetMap;
-  /** The first offset of the records whose keys are in `map`. */
+  /** The offset from which this compaction pass has collected record keys in `map`. */
   readonly from: number;
   /** The offset after the last record whose key is in `map`. It may be within a batch. */
   readonly upTo: number;
@@ -63,7 +63,10 @@ export interface CompactionRules {
   readonly deleteRetentionMs: number;
   /** Whether tombstones may be removed once their delete horizon has passed. */
   readonly dropsTombstones: boolean;
-  /** Called for each batch with tombstones that a pass from `horizonMs` on can remove. */
+  /**
+   * Called for each batch whose tombstones are kept for now. `horizonMs` is the time from which a
+   * later compaction pass may remove them.
+   */
   readonly onTombstonesKept: (horizonMs: number) => void;
   /** Called for each tombstone that is removed because its delete horizon has passed. */
   readonly onTombstoneExpired: (offset: number) => void;
@@ -222,7 +225,10 @@ function outcomeOf(cursor: RecordCursor, { map, upTo }: CompactionRules, isOver:
   return isOver && !cursor.hasValue ? 'expired' : 'stays';
 }
 
-/** How much of a key is compared with other keys: all of it. */
+/**
+ * How many bytes of a record key are compared with other keys. That is all of them, unless the
+ * simulator has switched on the bug `keys-cut-short`.
+ */
 const compared = (keyLength: number): number =>
   isMutated('keys-cut-short') ? Math.min(keyLength, 2) : keyLength;
 

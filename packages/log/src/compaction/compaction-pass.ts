@@ -98,12 +98,15 @@ export type PassEnd =
    * the keys did not all fit into the map.
    */
   | { readonly kind: 'done'; readonly upTo: Offset; readonly bytes: number; readonly left: number }
-  /** The log was truncated, closed or shortened. Segments that were replaced already stay so. */
+  /**
+   * Compaction has stopped because the log was truncated, closed or shortened. Segments that it had
+   * already replaced remain compacted.
+   */
   | { readonly kind: 'interrupted' }
   /** The pass has failed. The failure itself has not changed the log. */
   | { readonly kind: 'failed'; readonly why: string };
 
-/** How a pass hands over its results. */
+/** The callbacks through which a compaction pass hands its results to the log. */
 interface PassResults {
   /**
    * Replaces the `old` segments with the compacted file. Returns the log's new generation, or
@@ -175,7 +178,8 @@ export class CompactionPass {
   }
 
   #endAfter(error: unknown): PassEnd {
-    // What looks like damage may be a truncated segment.
+    // If the log has changed during compaction, the error is not reported: a segment that was
+    // truncated meanwhile would look damaged.
     if (error instanceof Interruption || !this.#isCurrent()) return { kind: 'interrupted' };
     if (error instanceof ReadFault) {
       const damage = this.#host.damaged(
@@ -275,8 +279,8 @@ export class CompactionPass {
               const work = noteKeys(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
-              // The map is full, so the pass ends before this batch. If it is the first batch, it
-              // is compacted as far as its keys fit.
+              // The map of keys is full, so this compaction pass ends before this batch. If it is
+              // the first batch, it is compacted as far as its keys fit.
               if (next.value !== undefined) return end > from ? end : next.value;
             }
             end = header.nextOffset;
@@ -359,7 +363,8 @@ export class CompactionPass {
         let records = 0;
         for (const [at, { header, bytes }] of piece.entries()) {
           const { partitionLeaderEpoch: epoch } = header;
-          // The last batch of an epoch stays.
+          // Keep the last batch of each leader epoch even if it is empty, so that the logs of
+          // replicas can still be compared.
           if (dropped !== undefined && dropped.header.partitionLeaderEpoch !== epoch) keep(dropped);
           dropped = undefined;
           if (!isCompacted(header)) {
@@ -391,7 +396,8 @@ export class CompactionPass {
         await file.syncSome();
         yield { bytesRead: stored.pieceBytes, bytesWritten: file.sizeBytes - before };
       }
-      // The last batch of a segment stays.
+      // Keep the segment's last batch even if it is empty, so that the segment still ends where the
+      // next one starts.
       if (dropped !== undefined && !isMutated('compacted-ends-dropped')) keep(dropped);
     } finally {
       stored.close();

@@ -24,11 +24,14 @@ export interface Dirt {
   readonly dirtyShare: number;
   /** The timestamp of the first batch that waits for compaction; undefined if there is none. */
   readonly oldestMs: number | undefined;
-  /** The oldest new records have waited for `max.compaction.lag.ms`. */
+  /** Whether the oldest uncompacted records have waited for `max.compaction.lag.ms`. */
   readonly isOverdue: boolean;
   /** The log should be compacted now. */
   readonly isDue: boolean;
-  /** A pass that may remove tombstones is worth it, even if nothing is new. */
+  /**
+   * Whether tombstones in the compacted part may have expired, so that compaction is worthwhile
+   * even without new records.
+   */
   readonly areTombstonesDue: boolean;
 }
 
@@ -38,7 +41,7 @@ export interface CompactionLimits {
   readonly compactedTo: Offset;
   /** Segments that end above this offset are not compacted. */
   readonly end: Offset;
-  /** When the first tombstone in the compacted part can go. */
+  /** The earliest time at which a tombstone in the compacted part may be removed. */
   readonly horizonMs: number;
   readonly nowMs: number;
 }

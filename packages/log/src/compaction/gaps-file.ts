@@ -1,4 +1,7 @@
-/** Keeps the file `compaction-checkpoint` ahead of the gaps in a log: see `gaps.ts`. */
+/**
+ * Writes a log's `compaction-checkpoint`, which says where compaction may have left gaps in the
+ * offsets. The file is durable before such a gap exists; see `gaps.ts`.
+ */
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { replaceFileDurably, replaceFileNow } from '../files/checkpoint-file.ts';
@@ -38,8 +41,9 @@ export class GapsFile {
   }
 
   /**
-   * Call it before everything from `end` on is removed. If that was compacted, the next pass must
-   * begin again, because a leader's records replace it. Blocking, but rare. Throws a DiskError.
+   * Call it before the log is truncated to `end`. If that removes compacted records, the next
+   * compaction starts from the beginning of the log, because a leader's records will replace them.
+   * Blocking, but rare. Throws a DiskError.
    */
   beforeTruncatingTo(end: Offset): void {
     if (end >= this.gaps.compactedTo) return;
@@ -48,14 +52,18 @@ export class GapsFile {
     replaceFileNow(disk, `${directory}/${COMPACTION_FILE}`, encodeGaps(this.#wanted, 0 as Offset));
   }
 
-  /** Raises the limits. They are durable when it resolves. Rejects like `PartitionLog.make`. */
+  /**
+   * Raises the offsets below which the log may lack batches, markers and tombstones. The change is
+   * durable when this resolves. Rejects like `PartitionLog.make`.
+   */
   async allow(limits: Partial<GapLimits>): Promise<void> {
     if (this.gaps.covers(limits)) return;
     const { files, health } = this.#host;
     health.assertOnline();
     await files.make('urgent');
     health.assertOnline();
-    // A truncation in the meantime may have kept a journal-backed log from getting its own files.
+    // Make sure that the log's files exist: `make` gives up if a journal-backed log is truncated
+    // while it runs.
     files.makeNow();
     this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();

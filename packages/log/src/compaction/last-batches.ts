@@ -1,7 +1,8 @@
 /**
- * The batches whose headers compaction keeps for the producer state: the last five of each producer,
- * and its last marker (`producer-state.ts`). The state is rebuilt from the batches, on followers too, and at any offset
- * from the end of the compacted part on, because the log may be truncated to there.
+ * Finds the batches whose headers compaction must keep, so that the producer state can be rebuilt
+ * from the log: each producer's last five batches and its last marker (`producer-state.ts`).
+ * Rebuilding must work on followers too, and for any offset from the end of the compacted part on,
+ * because the log may be truncated to there.
  */
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
@@ -15,7 +16,7 @@ type Batch = Pick<BatchHeader, 'producerId' | 'isControl' | 'lastOffset' | 'base
 export class LastBatches {
   readonly #producers: ProducerState;
   readonly #end: Offset;
-  /** The last offsets of the last batches that were noted, by producer. */
+  /** For each producer, the last offset of each of its latest batches that `note` has seen. */
   readonly #noted: Map<ProducerId, Offset[]> = new Map();
   /** The offset of the last marker that was noted, by producer. */
   readonly #markers: Map<ProducerId, Offset> = new Map();
@@ -32,7 +33,8 @@ export class LastBatches {
    */
   note(batch: Batch): void {
     const { producerId, isControl, lastOffset } = batch;
-    // Bounds the maps: the state has a limited number of producers.
+    // Track only producers that the producer state knows. Their number is limited, which bounds the
+    // memory used here.
     if (producerId === NO_PRODUCER_ID || !this.#producers.knows(producerId)) return;
     if (isControl) this.#markers.set(producerId, lastOffset);
     if (!hasSequence(batch)) return;

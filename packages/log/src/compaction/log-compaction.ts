@@ -31,7 +31,10 @@ export class LogCompaction {
   readonly #host: CompactionHost;
   /** Segments that were merged into a compacted one, but whose files still exist. */
   #leftover: Segment[] = [];
-  /** When the first tombstone can go. Undefined: there was no pass since the log was opened. */
+  /**
+   * The earliest time at which a remaining tombstone may be removed. Undefined if no compaction
+   * pass has completed since the log was opened.
+   */
   #horizonMs: number | undefined;
   #firstLookMs: number | undefined;
   #isReplacing = false;
@@ -54,8 +57,8 @@ export class LogCompaction {
   }
 
   /**
-   * Only segments that end at or below this offset may be rewritten with other batches. After a
-   * crash, later ones must look as they were synced.
+   * Compaction and repair may only change the batches of segments that end at or below this offset.
+   * Crash recovery expects later segments to be exactly as they were synced.
    */
   get changeableBelow(): Offset {
     const { syncedSegment, recoveryPoint } = this.#host;
@@ -110,9 +113,9 @@ export class LogCompaction {
   }
 
   /**
-   * Call it before everything from `end` on is removed: files that compaction has yet to delete must
-   * not undo that. Blocking, but only if compaction is just replacing segments, or if it has handled
-   * what is removed. Throws a DiskError.
+   * Prepares for a truncation to `end`: finishes deleting the segments that compaction has
+   * replaced, so that their files cannot bring truncated records back. It blocks only if there are
+   * such segments, or if the truncation reaches into the compacted part. Throws a DiskError.
    */
   beforeTruncatingTo(end: Offset): void {
     const { deps, directory, durability, gapsFile } = this.#host;

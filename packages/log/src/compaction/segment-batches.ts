@@ -1,4 +1,7 @@
-/** Reads all batches of a sealed segment in order, with the checks of every other read (L5). */
+/**
+ * Reads all batches of a sealed segment in order, for compaction. Each batch is checked for damage,
+ * as in every other read (invariant L5).
+ */
 import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
 import type { Disk, DiskFile } from '@relevo/base/ports';
@@ -44,7 +47,10 @@ export class SegmentBatches {
   #position = 0;
   #expected: Offset;
   #atLeast = BATCH_OVERHEAD;
-  /** Two buffers: one has the last piece, and the next is read into the other. */
+  /**
+   * Two alternating read buffers. One holds the batches that `next` has last returned, while the
+   * following part of the segment is read into the other.
+   */
   #memory: [Uint8Array, Uint8Array] = [new Uint8Array(PIECE_BYTES), new Uint8Array(PIECE_BYTES)];
   #reading: { readonly length: number; readonly bytes: Promise<Uint8Array> } | undefined;
   #piece: readonly StoredBatchView[] = [];
@@ -106,8 +112,8 @@ export class SegmentBatches {
     if (batch.header.compression === 'none') return { ...batch, decompressed: undefined };
     this.#opened = ahead ?? this.#decompress(at, batch);
     return this.#opened.batch.then((opened) => {
-      // Start on the next batch only now. Earlier, it could take the memory for which this one
-      // waits.
+      // Decompress the next batch only after this one is done. Started earlier, it could take the
+      // memory that this batch is waiting for.
       const next = this.#piece[at + 1];
       if (next !== undefined && next.header.compression !== 'none') {
         if (this.#options.isOpened(next.header)) this.#ahead = this.#decompress(at + 1, next);
@@ -148,14 +154,14 @@ export class SegmentBatches {
     return this.#next();
   }
 
-  /** Starts to read the next piece. */
+  /** Starts reading the next part of the segment's file in the background. */
   #read(): { readonly length: number; readonly bytes: Promise<Uint8Array> } {
     const length = Math.min(Math.max(PIECE_BYTES, this.#atLeast), this.#end - this.#position);
     const [free, last] = this.#memory;
     const next = free.length < length ? new Uint8Array(length) : free;
     this.#memory = [last, next];
     const bytes = this.#file.read(this.#position, length, next.subarray(0, length));
-    // If nobody asks for the piece, an error does not matter.
+    // A read-ahead may never be awaited; then its error does not matter.
     bytes.catch(() => undefined);
     return { length, bytes };
   }

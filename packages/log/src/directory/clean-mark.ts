@@ -1,6 +1,7 @@
 /**
- * The clean-shutdown file. That it exists says that all logs were closed properly. Its content may add where the logs
- * ended that had lost nothing: `{"version":0,"ends":{"TOPICID-3":1200}}`. Older versions do not read the content.
+ * The clean-shutdown file, whose existence shows that all logs were closed properly. It may also
+ * list the end offsets of the logs that are known to have lost no records:
+ * `{"version":0,"ends":{"TOPICID-3":1200}}`. Older versions do not read the content.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Offset, Uuid } from '@relevo/base/ids';
@@ -38,8 +39,8 @@ export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
 }
 
 /**
- * Reads the log end offsets in the clean-shutdown file. A damaged file counts as having none, which
- * is safe because they only shorten a wait.
+ * Reads the log end offsets in the clean-shutdown file. A damaged file counts as having none. That
+ * is safe: the offsets are only an optimisation, which saves replicas a wait after a restart.
  */
 function endsIn(path: string, disk: Disk): ReadonlyMap<string, unknown> {
   try {

@@ -17,7 +17,10 @@ export class DirectoryOffsets {
   readonly highWatermarks: OffsetCheckpoint;
   readonly logStarts: OffsetCheckpoint;
 
-  /** `names`: the logs that the directory has or had. Lines of others are dropped. */
+  /**
+   * Reads the three offset checkpoints. `names`: the logs that the data directory has or had. The
+   * offsets of any other log are dropped.
+   */
   constructor(disk: Disk, root: string, names: ReadonlySet<string>, logger: Logger) {
     const stored = (file: string): OffsetCheckpoint =>
       new OffsetCheckpoint(disk, `${root}/${file}`, names, logger);
@@ -34,7 +37,8 @@ export class DirectoryOffsets {
     const noted = log.checkpoint();
     this.recoveryPoints.set(name, noted.recoveryPoint);
     this.logStarts.set(name, noted.localLogStartOffset);
-    // The stored high watermark proves what must exist, so it must not exceed what was synced.
+    // Recovery expects all records below the stored high watermark to exist, so it must not exceed
+    // what was synced.
     const reported = highWatermark ?? this.highWatermarks.get(name) ?? ZERO;
     this.highWatermarks.set(name, Math.min(reported, noted.recoveryPoint) as Offset);
     return noted;

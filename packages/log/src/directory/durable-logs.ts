@@ -74,11 +74,17 @@ interface Note {
   readonly topicId: Uuid | undefined;
   /** The line in the file. */
   readonly line: string;
-  /** The entry is durable once `#durableChanges` reaches this number. */
+  /**
+   * The sequence number of the change that added this log to `durable-logs`. It tells whether the
+   * entry has been synced yet.
+   */
   readonly change: number;
 }
 
-/** The list is rewritten when the changes file has more lines than this and than the list. */
+/**
+ * `durable-logs` is rewritten when `durable-logs.changes` has more lines than this, and also more
+ * lines than there are listed logs.
+ */
 const CHANGES_MIN = 1_000;
 const CHANGES_SUFFIX = '.changes';
 

@@ -58,7 +58,7 @@ export function readFailedLogs(disk: Disk, root: string): Map<string, FailedLog>
   return logs && new Map([...logs, ...draftedFailures(disk, root)]);
 }
 
-/** Replaces the list durably, blocking. Throws a DiskError. */
+/** Replaces the file `failed-logs` durably, blocking. Throws a DiskError. */
 export function writeFailedLogs(
   disk: Disk,
   root: string,
@@ -71,8 +71,9 @@ export function writeFailedLogs(
 const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
 
 /**
- * The `failed` entries in the temporary file of an unfinished write of `failed-logs`. A torn one is
- * ignored: the power cut has also emptied the page cache that it warns of.
+ * The `failed` entries in the temporary file that an unfinished write of `failed-logs` has left.
+ * They warn that the page cache may hold data that the disk lacks. A torn file is ignored, because
+ * the power cut that tore it has also emptied the page cache.
  */
 function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
   const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
@@ -272,7 +273,10 @@ export class FailedLogs {
     this.#durableChanges = this.#changes;
   }
 
-  /** `write` as a step of opening a log, so that the list is durable before the log is changed. */
+  /**
+   * Returns a step that writes `failed-logs`. Opening a log runs it, so that the file is durable
+   * before the log is changed.
+   */
   writeStep(): Step {
     return { isShort: false, now: () => this.writeNow(), later: () => this.write() };
   }

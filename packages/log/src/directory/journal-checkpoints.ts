@@ -1,4 +1,7 @@
-/** Decides when the records in the journal are synced in their logs' own files, so that journal files can go. */
+/**
+ * Decides when logs sync their journaled records in their own files, so that old files of the
+ * write-ahead journal can be deleted.
+ */
 import { DiskError } from '@relevo/base/ports';
 import { runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
@@ -8,8 +11,8 @@ import { inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * How many journal-backed logs get their own files per step (one per second). Unused turns add up
- * to at most `AT_ONCE`.
+ * How many journal-backed logs get their own files per second. It is the rate of a token bucket,
+ * which allows bursts of up to `AT_ONCE` logs.
  */
 const PER_STEP = 5;
 const AT_ONCE = 100;
@@ -39,7 +42,7 @@ export class JournalCheckpoints {
   readonly #parts: DirectoryParts;
   /** The journal-backed logs, oldest first, with the first step that may create their files. */
   readonly #journalBacked: Map<string, number> = new Map();
-  /** Logs from before the start whose replay has failed. */
+  /** Logs that were found in the journal at start-up, and whose replay has failed. */
   readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
   #steps = 0;
   #allowance: number = AT_ONCE;
@@ -124,7 +127,8 @@ export class JournalCheckpoints {
 
   #trim(isUrgent: boolean): Promise<void> {
     const { journal, failedLogs } = this.#parts;
-    // Until `failed-logs` is durable, a torn file may be the only sign that a log lacks records.
+    // Do not rewrite journal files while `failed-logs` has unwritten changes: a torn journal file
+    // may be the only sign that a log lacks records.
     if (!isUrgent || failedLogs.isChanged) return journal.files.trim();
     const offline: JournalAccount[] = [];
     let neededFrom = Infinity;

@@ -449,7 +449,10 @@ export class LogDirectory {
     return this.#offsets.logStarts.proof(name) ?? ZERO;
   }
 
-  /** Durably records where the log starts now. Otherwise the next checkpoint does, and a crash may bring records back. */
+  /**
+   * Durably records the log's current start offset. Without this call it is only saved by the next
+   * checkpoint, and a crash before that may bring deleted records back.
+   */
   saveStart(name: string): Promise<void> {
     const log = this.#logs.get(name);
     if (log !== undefined) this.#offsets.logStarts.set(name, log.localLogStartOffset);
@@ -488,9 +491,9 @@ export class LogDirectory {
 
   /**
    * Writes appends that have been buffered for some seconds, flushes some logs in the background,
-   * and deletes the journal files that no log needs. Call it every second. About a hundred
-   * journal-backed logs get files soon, thousands only gradually, because that costs more than
-   * writing their records.
+   * and deletes the journal files that no log needs. Call it every second. Creating files for
+   * journal-backed logs costs more than writing their records, so it is rate-limited after a burst
+   * of about a hundred logs.
    */
   flushSome(pace?: Pace): void {
     void this.#journal.tails.step(this.space.isLow, pace);

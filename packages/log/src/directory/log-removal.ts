@@ -69,7 +69,8 @@ export class LogRemoval {
 
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
     const { disk, durableLogs, journal, pathOf, root } = this.#parts;
-    // If `durable-logs` has the log with this topic id, another id in its directory is damage.
+    // Leave another topic's directory alone. But if `durable-logs` lists the log with this topic
+    // id, the directory is the log's own, and a different id in it is damage.
     if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
     if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
@@ -143,8 +144,9 @@ export class LogRemoval {
     unclean.delete(name);
     if (log !== undefined) {
       logs.delete(name);
-      // Remove the log from `durable-logs` only when no sync is running that could add it again.
-      // While it is listed, the name of the directory must show that the log was deleted, not lost.
+      // Remove the log from `durable-logs` only when no running sync could add it again. Until then
+      // the directory must remain, renamed for deletion, so that a restart does not take the log
+      // for lost.
       try {
         await log.delete(forget);
       } finally {

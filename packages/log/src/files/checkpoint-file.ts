@@ -148,7 +148,10 @@ export function decodeCheckpoint(bytes: Uint8Array): string[] | undefined {
   return entries.length === Number(count) ? entries : undefined;
 }
 
-/** Whether Relevo wrote the checkpoint (version 1), so that its guarantees hold. */
+/**
+ * Whether the checkpoint has Relevo's own format (version 1, with a CRC), so that its content can
+ * be relied on.
+ */
 export const isOurCheckpoint = (bytes: Uint8Array): boolean =>
   utf8Decode(bytes.subarray(0, 2)) === `${VERSION}\n`;
 

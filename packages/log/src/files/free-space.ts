@@ -59,7 +59,7 @@ export class FreeSpace implements Fullness {
   /** Bytes that may still be appended before free space is measured again. */
   #allowanceBytes = 0;
   #freeBytes = 0;
-  /** Size of the largest rejected append. Undefined if the disk is not short. */
+  /** Size of the largest rejected append. Undefined if there is no shortage of disk space. */
   #neededBytes: number | undefined;
   #hasRefused = false;
 
@@ -114,7 +114,7 @@ export class FreeSpace implements Fullness {
       // Free space is unknown: the write itself will show the error.
       if (spare === undefined) return true;
       if (bytes > spare) {
-        // Within the reserve, free space is measured again for every append.
+        // Only the disk's reserve is left, so measure the free space again for every append.
         this.#allowanceBytes = 0;
         if (usesReserve && bytes <= spare + USABLE_SHARE * this.reserveBytes) return true;
         this.exhausted(bytes);
@@ -151,7 +151,8 @@ export class FreeSpace implements Fullness {
   check(): void {
     const spare = this.#tryMeasure();
     if (spare === undefined) return;
-    // Other programs write to the disk too, so less may be free than the allowance assumed.
+    // Other programs write to the disk too. So limit the bytes that may be appended before the next
+    // measurement to what is free now.
     this.#allowanceBytes = Math.max(0, Math.min(this.#allowanceBytes, spare));
     const hasRefused = this.#hasRefused;
     this.#hasRefused = false;

@@ -7,7 +7,10 @@ import type { Offset } from '@relevo/base/ids';
 
 /** Data counts as recent until this many more bytes are written to all logs. */
 const RECENT_BYTES = 128 * 2 ** 20;
-/** A log notes its current offset at most once per this many bytes written to all logs. */
+/**
+ * How often a log samples its current offset, to tell later which records are still in the page
+ * cache: at most once per this many bytes written to all logs.
+ */
 const MARK_BYTES = 4 * 2 ** 20;
 
 export class WriteCount {

@@ -26,8 +26,8 @@ export class SyncedSegment {
   }
 
   /**
-   * The end offset that the log must have for its `N.synced` file to be true: N + 1. It is 0 if
-   * there is no such file.
+   * The lowest offset to which the log can be truncated without invalidating its `N.synced` file,
+   * which says that segment N exists. That is N + 1, or 0 if there is no such file.
    */
   get needs(): number {
     return this.#offset === undefined ? 0 : this.#offset + 1;

@@ -206,7 +206,10 @@ function nextEntry(file: Uint8Array, from: number, crc32c: Crc32c): number | und
   return undefined;
 }
 
-/** Whether the file ends within the entry at `from`, or within the first one after lost entries. */
+/**
+ * Whether the journal file ends in the middle of the entry at `from`. Zeros at `from`, which lost
+ * writes leave, are skipped first.
+ */
 function endsWithin(file: Uint8Array, from: number): boolean {
   let at = from;
   while (file[at] === 0) at++;

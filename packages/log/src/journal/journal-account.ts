@@ -1,6 +1,7 @@
 /**
- * What one log has in the journal. An entry is *needed* until the log's own files durably have its
- * records. It is *live*, so that a start would replay it, until it is released or its file is deleted.
+ * Tracks one log's entries in the shared write-ahead journal. An entry is *needed* until its
+ * records are durable in the log's own files. It is *live* as long as a restart would replay it:
+ * until it is released (cancelled by a later entry) or its journal file is deleted.
  */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
@@ -26,15 +27,19 @@ export class JournalAccount {
   readonly #accounts: Map<string, JournalAccount>;
   #key: EncodedKey | undefined;
   /**
-   * The number of the journal file with the log's oldest needed entry. The next two fields are the
-   * files of its first entry since `flushBegins`, and of its last entry.
+   * The number of the oldest journal file with records that are not durable in the log's own files
+   * yet. `#neededAfterFlush` is the file with the log's first entry since `flushBegins`, and
+   * `#lastFile` the one with its last entry.
    */
   #neededFrom = Infinity;
   #neededAfterFlush = Infinity;
   #lastFile = 0;
   #entries = 0;
   #lastAppend: AppendEnd | undefined;
-  /** Where the entries since the last `sync` end, by file. */
+  /**
+   * The journal files that the next `sync` must cover, each with the byte position at which this
+   * log's entries end.
+   */
   #unsynced: { readonly file: JournalFile; end: number }[] = [];
 
   constructor(log: LogKey, files: JournalFiles, accounts: Map<string, JournalAccount>) {
@@ -65,8 +70,8 @@ export class JournalAccount {
   }
 
   /**
-   * Takes over what the journal had for this log at start-up. Released entries still count as
-   * replayable, because their release may be only in the page cache.
+   * Initialises the account from the log's journal entries that were found at start-up. Cancelled
+   * entries still count as replayable, because their cancellation may be only in the page cache.
    */
   adopt({ neededFrom, lastFile, lastAppend }: FoundLog): void {
     this.#neededFrom = neededFrom;

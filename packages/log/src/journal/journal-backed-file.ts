@@ -15,7 +15,7 @@ import type { JournalFiles } from './journal-files.ts';
 const FIRST_BYTES_MAX = 64 * 2 ** 10;
 /** Above this size a journal-backed log gets its own files soon. */
 export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
-/** Maximum size of a log until its own files exist. */
+/** The size that a journal-backed log may reach while it waits for its own files. */
 const LOG_BYTES_MAX = 2 ** 20;
 const NOTHING = new Uint8Array(0);
 
@@ -130,7 +130,8 @@ export class JournalBackedFile implements DiskFile {
       this.#real.truncate(size);
       return;
     }
-    // Nothing to do after a failed write: it did not change the memory.
+    // The size is already right if the caller is undoing a failed write, because such a write
+    // leaves the content in memory unchanged.
     if (size === this.#size) return;
     this.#account.write(this.#bytes.subarray(0, size), NOTHING);
     this.#resize(size);

@@ -6,9 +6,9 @@
 import type { WriteCount } from '../files/recent-writes.ts';
 
 /**
- * The limit for the average batch that goes through the journal, and for all appends between two
- * syncs while no other log is written to. Writing this much twice costs about as much as a write or
- * a sync of the segment.
+ * Appends go through the journal only if their average batch is at most this large. If no other log
+ * is being written to, this also limits their total size between two syncs. Writing this much twice
+ * (journal and segment) costs about as much as a separate write or sync of the segment.
  */
 const SMALL_BYTES = 48 * 2 ** 10;
 /**

@@ -1,6 +1,7 @@
 /**
- * The files of the journal. Each start begins a new one. They are deleted oldest first, so that no
- * entry outlives the one that releases it. `RetainedFiles` handles those that offline logs hold up.
+ * The files of the write-ahead journal. Each broker start begins a new one. They are deleted oldest
+ * first, so that a cancelled entry never outlives the entry that cancels it. `RetainedFiles`
+ * shrinks the files that cannot be deleted because offline logs still need them.
  */
 import { isMutated } from '@relevo/base/mutations';
 import { DiskError } from '@relevo/base/ports';

@@ -39,7 +39,10 @@ export interface FoundLog extends LogKey {
   isJournalBacked: boolean;
   /** Entries are missing, not because of a power cut, and the log's own files lack their records too. */
   isDamaged: boolean;
-  /** For each range of records that damaged entries may have held: where it ends in its segment. */
+  /**
+   * The places where the log may lack records because journal entries are damaged. Each is given by
+   * the segment and byte position at which the missing range ends.
+   */
   gaps: AppendEnd[];
   /** Entries may be missing, because of a power cut or because the disk lost synced data. */
   mayLack: boolean;
@@ -170,8 +173,9 @@ export class JournalReader {
     const isJournalBacked = kind === 'journalBacked';
     const isWholeLog = isJournalBacked && position === 0;
     if (log?.topicId !== key.topicId || log.isJournalBacked !== isJournalBacked || isWholeLog) {
-      // The first entry of a journal-backed log is missing, and damage that may belong to any log
-      // explains it. If the damaged entry's log is known, `durable-logs` shows that it is missing.
+      // A journal-backed log whose first entry is missing counts as damaged if the journal has
+      // damage that cannot be attributed to one log. If it can be attributed, `durable-logs`
+      // reveals the loss instead.
       const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
       const numbers = {
         neededFrom: Math.min(file, log?.neededFrom ?? file),
@@ -201,15 +205,17 @@ export class JournalReader {
     )
       log.gaps.push({ segment, end: position });
     if (isJournalBacked && position > endOf(last)) {
-      // If a power cut caused the gap, the entries after it were not synced either.
+      // Earlier entries of this log are missing. That is damage unless a power cut caused it, in
+      // which case this entry was never synced either.
       log.mayLack = true;
       log.isDamaged ||= !this.#isTorn;
     } else replaceFrom(log.entries, entry);
   }
 
   /**
-   * Adds an empty entry where a damaged append seems to end, because there may be no later entry
-   * that reveals the missing records. The empty entry must not replace a valid one.
+   * Handles a damaged journal entry that still looks like an append. Adds an empty entry where the
+   * append seems to end, so that the missing records are noticed even if the log has no later
+   * entry. The empty entry must not replace a valid one.
    */
   #remains({ isTorn, remains }: BadPlace, file: number): void {
     if (isTorn || remains === undefined) return;

@@ -1,4 +1,7 @@
-/** Brings what the journal has of a log into the log's own files, durably. Recovery runs afterwards. */
+/**
+ * Replays a log's entries from the write-ahead journal into the log's own files, and syncs them.
+ * Recovery runs afterwards.
+ */
 import { concatBytes } from '@relevo/base/bytes';
 import { isMutated } from '@relevo/base/mutations';
 import type { Disk, DiskFile } from '@relevo/base/ports';

@@ -1,9 +1,10 @@
 /**
- * An offline log cannot move its entries into its own files, so they must stay in the journal. The
- * rest of their files need not: each file is rewritten with only what must stay, oldest first.
+ * Shrinks the journal files that only offline logs still need. An offline log cannot move its
+ * entries into its own files, so they must stay in the journal. Each file is rewritten with only
+ * the entries that must stay, oldest file first.
  *
- * A file with a bad place may stay whole, because the next start must judge it again. So entries of
- * other logs can stay too, and then the release that cancels them is kept as well.
+ * A torn or damaged file may be kept whole, because the next start must examine it again. It then
+ * still has entries of other logs, so the later releases that cancel those are kept as well.
  */
 import type { Crc32c, Disk } from '@relevo/base/ports';
 import { parentOf, readFile, replaceFileDurably } from '../files/checkpoint-file.ts';
@@ -29,8 +30,8 @@ export class RetainedFiles {
   readonly #offline: ReadonlySet<string>;
   readonly #lastFile: number;
   /**
-   * The logs that are not offline, but have entries in files that were kept whole. The next release
-   * of each must be kept too, to cancel those entries.
+   * The logs that are not offline, but have entries in journal files that were kept whole. For each
+   * of them, the later release entry that cancels those entries must be kept too.
    */
   #unreleased: ReadonlySet<string> = new Set();
 
@@ -69,8 +70,8 @@ export class RetainedFiles {
   #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
     const writer = new EntryWriter(this.#crc32c);
     const unreleased = new Set(this.#unreleased);
-    // The outcome if the file is kept whole. Its releases do not count then, because the file may
-    // not be synced.
+    // Tracks whether this journal file must be kept whole, and which logs would then have entries
+    // that are not cancelled. Cancellations in the file itself do not count, as it may be unsynced.
     const whole = { stays: false, unreleased: new Set(unreleased) };
     scanEntries(bytes, this.#crc32c, {
       entry: (log, entry) => {
@@ -81,8 +82,9 @@ export class RetainedFiles {
         if (!isOffline) whole.unreleased.add(id);
       },
       bad: ({ isTorn, remains }) => {
-        // A torn file after the last entry of the offline logs is not kept whole, or each later
-        // power cut would add a file. `failed-logs` lists the logs that the power cut may have hit.
+        // Keep a damaged journal file whole. Keep a torn one whole only if offline logs have
+        // entries in it or after it, or each later power cut would add a file. `failed-logs` lists
+        // the logs that the power cut may have hit.
         whole.stays ||= !isTorn || number <= this.#lastFile;
         if (remains !== undefined) whole.unreleased.add(idOf(remains.log));
       },

@@ -87,7 +87,8 @@ export class TailedFile implements DiskFile, Tail {
     const stored = this.#storedOf(position, length);
     if (stored === length) return this.#file.read(position, length, into);
     const bytes = into ?? new Uint8Array(length);
-    // The tail is copied first, because its buffer may be reused during the read.
+    // Copy the buffered appends before reading the file, because their buffer may be reused during
+    // the read.
     const end = stored + this.#copyTail(bytes.subarray(stored), position + stored);
     if (stored === 0) return Promise.resolve(bytes.subarray(0, end));
     return this.#file.read(position, stored, bytes.subarray(0, stored)).then((read) => {

@@ -29,7 +29,10 @@ export class Tails {
     this.#spareBytes = bytesMax;
   }
 
-  /** Raises the memory of a tail to `bytes`. Returns false if the budget has no room. */
+  /**
+   * Raises the memory reserved for one log's buffered appends to `bytes`. Returns false if the
+   * budget that all logs share has no room.
+   */
   reserve(tail: Tail, bytes: number): boolean {
     const more = bytes - (this.#reserved.get(tail) ?? 0);
     if (more > this.#spareBytes) return false;

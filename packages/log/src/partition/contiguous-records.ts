@@ -1,6 +1,7 @@
 /**
- * The last run of appended offsets that are all records outside of transactions. Within it, a difference of offsets is a
- * count of records. It is kept in memory only, so it starts anew when the log is opened.
+ * Tracks the range at the end of a log in which every offset is a non-transactional record, so that
+ * records can be counted by subtracting offsets. It is kept in memory only, so the range starts
+ * anew when the log is opened.
  */
 import type { BatchHeader } from '@relevo/record/batch-header';
 

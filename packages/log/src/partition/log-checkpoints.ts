@@ -12,8 +12,9 @@ import type { LogParts } from './log-parts.ts';
 
 const ZERO = 0 as Offset;
 /**
- * A new `.recovery` file is written when the segment has grown by this much, or by an eighth of its
- * maximum size if that is less, and at least by an eighth of its current size.
+ * How much the active segment must grow before the next `.recovery` file (a starting point for
+ * crash recovery) is written. An eighth of `segment.bytes` applies if that is less. The growth must
+ * also be at least an eighth of the segment's current size.
  */
 const START_BYTES = 8 * 2 ** 20;
 const START_SHARE = 1 / 8;
@@ -38,8 +39,8 @@ export class LogCheckpoints {
     const { health, recoveryPoint, durability, commit, segments, epochFile } = this.#log;
     health.assertOnline();
     this.noteHighWatermark(highWatermark);
-    // Fix the target before waiting: later appends may have epochs that are not in the epoch file
-    // yet.
+    // Choose the new recovery point before waiting: later appends may have leader epochs that are
+    // not in the epoch file yet.
     const upTo = Math.min(highWatermark, this.#log.endOffset) as Offset;
     const generation = this.#log.generation;
     if (upTo <= recoveryPoint.offset) return;
@@ -47,8 +48,8 @@ export class LogCheckpoints {
     // A log with one segment needs no epoch file: after a crash, its epochs come from the batches
     // or a `.recovery` file.
     if (segments.all.length > 1) await epochFile.write();
-    // The log was truncated in the meantime: what replaced the removed part is neither synced nor
-    // in the epoch file.
+    // Do not raise the recovery point if the log was truncated in the meantime: records appended
+    // since then are not synced, and their epochs are not in the epoch file.
     if (generation !== this.#log.generation) return;
     recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
     if (this.#isStartDue()) await this.#writeStart();

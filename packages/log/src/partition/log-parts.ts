@@ -168,7 +168,8 @@ export class LogParts {
       if (error instanceof LogError && error.kind === 'diskFull') throw error;
       throw this.health.fail('a sync failed', error, 'sync');
     }
-    // The first segment needs no `N.synced` file: its loss only matters if records are missing too.
+    // Record in an `N.synced` file that the active segment exists, so that its loss would be
+    // noticed. The first segment needs none: its loss only matters if records are missing too.
     if (active !== first && generation === this.generation) {
       this.syncedSegment.reached(active.baseOffset);
     }

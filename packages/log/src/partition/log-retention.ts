@@ -111,8 +111,8 @@ export class LogRetention {
 
   async #removeWhenKnown(start: Offset, beginsAt: (start: Offset) => Promise<void>): Promise<void> {
     const { directory, deps, health, generation } = this.#log;
-    // Keep the current active segment. One that is started during the wait may not be durable, so a
-    // power cut could otherwise leave no segment at all.
+    // Delete nothing from the currently active segment on. A segment that is started during the
+    // waits below may not be durable, so a power cut could otherwise leave no segment at all.
     const durable = this.#log.segments.active.baseOffset;
     this.#isWaiting = true;
     try {

@@ -1,4 +1,7 @@
-/** Moves the end of a log back, or empties it. `PartitionLog` documents both. */
+/**
+ * Truncates a log to an offset, or empties it. See `PartitionLog.truncateTo` and
+ * `PartitionLog.truncateFullyAndStartAt`.
+ */
 import type { Offset } from '@relevo/base/ids';
 import { LogError } from '../files/log-error.ts';
 import { decodeSnapshot } from '../producers/producer-snapshot.ts';

@@ -206,7 +206,10 @@ export class PartitionLog {
   get offlineReason(): LogError | undefined {
     return this.#parts.health.reason;
   }
-  /** Damage that was found while the owner wanted the log to stay online. */
+  /**
+   * The first damage that was found without taking the log offline, because `continuesAfterDamage`
+   * kept it online.
+   */
   get damage(): LogError | undefined {
     return this.#parts.health.damage;
   }
@@ -226,7 +229,10 @@ export class PartitionLog {
     return Math.max(this.gapsBelow, this.#writer.contiguous.startFor(this.#parts.endOffset));
   }
 
-  /** Takes the log offline if it is damaged. Call it when the owner no longer needs it. */
+  /**
+   * Takes a damaged log offline that was kept online for its intact records. Call it when those are
+   * no longer needed. Does nothing if the log is not damaged.
+   */
   giveUp(): void {
     this.#parts.health.giveUp();
   }
@@ -399,9 +405,9 @@ export class PartitionLog {
   }
 
   /**
-   * Reads the batch with `offset`, or the one after its gap. It opens the file by name, so it
-   * notices a removed or replaced one. A journal-backed log must `flush` first. Rejects like
-   * `read`.
+   * Reads the batch that contains `offset`, or the next one if compaction has removed it. Opens the
+   * segment's file anew, and so notices if it was removed or replaced. A journal-backed log must
+   * `flush` first. Rejects like `read`.
    */
   readStored(offset: Offset): Promise<Uint8Array> {
     return this.#reads.readStored(offset);
@@ -535,8 +541,9 @@ export class PartitionLog {
 }
 
 /**
- * Settles a log's journal entries while it is opened. Afterwards no record relies on the journal,
- * and no entry can be replayed at a position that the log may still write to.
+ * While a log is being opened, syncs its journaled records and cancels their journal entries if
+ * necessary. Afterwards no record relies on the journal, and no entry can be replayed at a position
+ * that the log may still write to.
  */
 function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
   const last = account.lastAppend;

@@ -63,9 +63,9 @@ function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): b
 }
 
 /**
- * Whether the segment ends more than `ageMs` ago. The time index is only a hint. Before records are
- * deleted because of it, it is compared with the last batch, which usually has the latest
- * timestamp. If damage hides that batch, the timestamps of the next segment decide.
+ * Whether the segment's newest record is more than `ageMs` old. The time index may be wrong, so its
+ * answer is confirmed with the last batch, which usually has the latest timestamp. If damage hides
+ * that batch, the timestamps of the next segment decide.
  */
 function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
   const limit = nowMs - ageMs;

@@ -103,8 +103,8 @@ export class SegmentWriter {
   }
 
   /**
-   * The log start must be recorded as soon as there are two segments: then the loss of the first
-   * one could go unnoticed.
+   * Saves the log start offset in the background. That is needed as soon as the log has two
+   * segments, because the loss of the first one could otherwise go unnoticed.
    */
   #saveStart(): void {
     const { beginsAt, logger } = this.#log.deps;
@@ -130,8 +130,8 @@ export class SegmentWriter {
       first > NO_TIMESTAMP
         ? timestamp - first
         : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
-    // A journal-backed log may grow before its truncation is durable: journal entries are checked
-    // in order, so old data cannot be mistaken for new.
+    // A segment must not grow until its truncation is durable, or a power cut could mix old and new
+    // data. A journal-backed log is exempt, because journal entries are checked in order.
     const mayGrow = files.isJournalBacked || !durability.isTruncationPending(segment);
     if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
   }
@@ -140,12 +140,13 @@ export class SegmentWriter {
     const { health, durability, deps } = this.#log;
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
     deps.space?.exhausted(bytes);
-    // The write of earlier, buffered appends failed, so the file has no part of this append to
-    // remove.
+    // If appends are still buffered, it was their write that failed. The new append never reached
+    // the file, so there is no partial write to remove.
     if (this.#log.hasTail) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();
-      // The next append uses this file too, so the truncation must be durable first.
+      // An empty segment is not rolled, so the next append uses this file again. The removal of the
+      // partial write must be durable before that.
       if (segment.sizeBytes === 0) segment.file().datasyncNow();
     } catch (cause) {
       return health.fail('could not remove a partial write', cause);

@@ -77,7 +77,10 @@ export interface RestoreHistory {
     /** Returns the leader epoch of a local record, and -1 for an offset below the local log. */
     epochAt(offset: number): number;
   };
-  /** The first offset after the restore. The caller loads it only for `needsRestoreOffset`. */
+  /**
+   * The first offset that was written after the restore. The caller looks it up only if
+   * `decideBatch` has answered `needsRestoreOffset`.
+   */
   readonly offset?: number;
 }
 
@@ -93,7 +96,10 @@ export type RefusalReason =
 
 export type BatchDecision =
   | { readonly kind: 'new' }
-  /** The batch is new, but an earlier one may still be on its way. The leader must rule that out. */
+  /**
+   * The batch is new, but its sequence cannot show whether an earlier batch of the producer is
+   * still on its way. The leader must rule that out before it appends this one.
+   */
   | { readonly kind: 'resumed' }
   | { readonly kind: 'repeat'; readonly original: ProducerBatch }
   | { readonly kind: 'refused'; readonly reason: RefusalReason }
@@ -139,7 +145,8 @@ export const isRepeated = (decision: BatchDecision): boolean =>
 function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts): boolean {
   if (!isKafkaClient(kind) || batch.baseSequence <= 0) return false;
   if (entry === undefined) return true;
-  // The producer may have expired just before a marker made the log remember its epoch again.
+  // A producer with an epoch but no batches may have been forgotten too: it can expire just before
+  // a transaction marker creates its entry again.
   const hasOnlyMarker = entry.epoch === batch.producerEpoch && entry.batches.length === 0;
   return kind === 'kafkaTransactionsV1' && hasOnlyMarker;
 }
@@ -191,7 +198,8 @@ function decideAfterRestore(
     const wasUsedSince = since.some(({ firstSequence }) => firstSequence === baseSequence);
     return wasUsed && !wasUsedSince ? refused('repeatAcrossRestore') : usual;
   }
-  // Even the next sequence is not simply new: it may fit by chance, behind a batch that was refused.
+  // After a restore, even the expected sequence may match by chance, while an earlier batch of the
+  // producer was refused. `RESUMED` makes the leader rule that out.
   if (baseSequence === sequenceAfter(before.lastSequence, 1)) return RESUMED;
   if (isKafkaClient(kind) && !isTransactional) return RESUMED;
   return refused(wasUsed ? 'repeatAcrossRestore' : 'gapAcrossRestore');

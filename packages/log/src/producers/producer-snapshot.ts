@@ -65,7 +65,10 @@ export interface Snapshot {
 export const encodeSnapshot = (entries: readonly SnapshotEntry[], crc32c: Crc32c): Uint8Array =>
   runNow(encodeSnapshotSteps({ entries, ended: [], indexes: [] }, crc32c));
 
-/** At most this many producers are in `snapshotBelow`: a few megabytes, which fit into one message. */
+/**
+ * The most producers in a snapshot that is sent to another replica (`snapshotBelow`). They take a
+ * few megabytes, which fit into one message.
+ */
 const HANDED_ON_MAX = 20_000;
 
 /** An encoded snapshot of the producers with batches below `offset`. Empty if there are none. */

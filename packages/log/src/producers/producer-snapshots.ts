@@ -49,7 +49,8 @@ export class ProducerSnapshots {
   }
 
   /**
-   * `load` has deleted files. They may come back after a power cut until the directory is synced.
+   * Whether `load` has deleted snapshot files. A power cut may bring them back until the directory
+   * is synced.
    */
   get hasDropped(): boolean {
     return this.#hasDropped;
@@ -88,8 +89,8 @@ export class ProducerSnapshots {
 
   /**
    * Deletes old snapshots. Keeps the latest snapshot below `safe`, which `load` may need after a
-   * crash, and all later ones. One at `safe` may not be synced yet: it is written after everything
-   * below it was.
+   * crash, and all later ones. A snapshot exactly at `safe` is not enough, because it may not be
+   * synced yet even though the records below it are.
    */
   prune(safe: Offset): void {
     for (;;) {
@@ -127,8 +128,8 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        // Below the snapshot only transactions are replayed, possibly for the whole log, so only
-        // the CRCs of markers are checked there.
+        // Segments that the snapshot covers are read only to rebuild the transactions. That may be
+        // the whole log, so only the CRCs of markers are checked in them.
         segment.nextOffset > replay.producers ? { crc32c } : { markerCrc32c: crc32c },
       );
     }

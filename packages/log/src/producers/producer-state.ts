@@ -98,7 +98,10 @@ export class ProducerState {
     return [...this.#entries.values()].filter((entry) => !this.#isExpired(entry, nowMs));
   }
 
-  /** Like `entries`, for a snapshot: only with what is below `offset`. */
+  /**
+   * The unexpired producers for a snapshot at `offset`, each with only its batches, marker and open
+   * transaction below that offset.
+   */
   entriesBelow(offset: number): SnapshotEntry[] {
     return this.entries().flatMap(({ producerId, epoch, batches: all, marker: last }) => {
       const batches = all.filter(({ lastOffset }) => lastOffset < offset);
@@ -196,12 +199,13 @@ export class ProducerState {
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
     if (marker.transactionVersion >= EPOCH_BUMP_VERSION && !isMutated('late-marker-ends-next')) {
-      // This marker has bumped the epoch. So an open transaction at the marker's epoch is the
-      // producer's next transaction, and must stay open.
+      // Such a marker bumps the producer's epoch (KIP-890), and the producer already has that
+      // epoch. So the marker is a repeat or late, and must not end the producer's next transaction.
       if (isSame) return repeatOf(last);
       throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
     }
-    // A new coordinator's marker is appended, so that the old one cannot end the next transaction.
+    // Even a repeated marker is appended if a transaction is open or the coordinator is new. The
+    // latter fences the old coordinator, so that it cannot end the next transaction.
     const isNeeded = this.transactions.open.has(entry.producerId) || coordinatorEpoch > latest;
     return isSame && !isNeeded ? repeatOf(last) : undefined;
   }

@@ -90,7 +90,10 @@ export class TransactionState {
     if (count > 0) this.#ended.splice(0, count);
   }
 
-  /** Where the first transaction without a committed marker begins, or else the high watermark (T2). */
+  /**
+   * The first offset of the earliest transaction that has no marker below the high watermark, or
+   * the high watermark if there is no such transaction (invariant T2).
+   */
   lastStableOffset(highWatermark: Offset): Offset {
     this.noteHighWatermark(highWatermark);
     const firstEnded = this.#ended[0]?.firstOffset ?? highWatermark;

@@ -43,8 +43,8 @@ export class RecoveryPoint {
     this.#offset = found.recoveryPoint;
     this.#isLowered = found.truncation !== undefined;
     this.#isEmptied = found.truncation?.isEmptied === true;
-    // `truncation-checkpoint` is ignored after a clean shutdown, but not after a crash. So while it
-    // exists, the recovery point that was found does not count as durable.
+    // While `truncation-checkpoint` exists, the recovery point that was found does not count as
+    // durable: a start after a clean shutdown ignores that file, but one after a crash applies it.
     this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
   }
 
@@ -55,7 +55,7 @@ export class RecoveryPoint {
     return this.#lowerings;
   }
 
-  /** The recovery point that a crash would leave now. */
+  /** The recovery point that the log would have after a restart if the broker crashed now. */
   get durableOffset(): Offset {
     return Math.min(this.#written, this.#offset) as Offset;
   }
@@ -65,9 +65,9 @@ export class RecoveryPoint {
   }
 
   /**
-   * Lowers the recovery point for a truncation. Call it before everything from `offset` on is
-   * removed. Durable on return. `known`: the end of the log according to files other than the
-   * checkpoints. Throws a LogError `diskFull` and changes nothing, or a DiskError.
+   * Durably lowers the recovery point. Call it before the log is truncated to `offset`. `known`:
+   * the offset that the log must reach according to its `N.synced` file; a truncation below that is
+   * recorded too. Throws a LogError `diskFull` and changes nothing, or a DiskError.
    */
   lower(offset: Offset, known: number): void {
     if (offset < Math.max(this.#offset, known)) this.#lower(offset, this.#isEmptied);
@@ -79,7 +79,7 @@ export class RecoveryPoint {
   }
 
   #lower(offset: Offset, isEmptied: boolean): void {
-    // An earlier truncation may have gone further, and the checkpoints may still be older than it.
+    // Keep the lower offset of an earlier truncation, which the checkpoints may not include yet.
     const to = Math.min(offset, this.#offset) as Offset;
     const lines = [`to ${to}`, ...(isEmptied ? ['anew'] : [])];
     try {
@@ -95,8 +95,9 @@ export class RecoveryPoint {
   }
 
   /**
-   * Call it when the checkpoints durably contain `offset`, as of the given `lowerings`. Deletes the
-   * truncation file, unless there was another truncation since.
+   * Call it when the checkpoints durably contain the recovery point `offset`. Deletes
+   * `truncation-checkpoint`, unless the log was truncated again meanwhile. To detect that, pass the
+   * value that the counter `lowerings` had when `offset` was read.
    */
   written(offset: Offset, lowerings: number): void {
     if (lowerings !== this.#lowerings) return;

@@ -96,9 +96,9 @@ export const recoverLog = (options: RecoveryOptions, deps: RecoveryDeps): Steps<
   new Recovery(options, deps).run();
 
 /**
- * Producer snapshots up to this offset are certain to match the log, and are not from before a
- * truncation. That is the recovery point, or the start of the first segment: everything before it
- * was below the high watermark when it was deleted.
+ * The offset up to which producer snapshots certainly match the log, and cannot be left over from
+ * before a truncation. It is the recovery point or, if higher, the start of the first segment,
+ * because earlier segments were below the high watermark when they were deleted.
  */
 export const safeSnapshotOffset = (recoveryPoint: Offset, firstBase: Offset): Offset =>
   Math.max(recoveryPoint, firstBase) as Offset;
@@ -319,7 +319,8 @@ class Recovery {
     const end = active.nextOffset;
     if (!whole || end !== (recoveryPoint ?? end)) {
       const facts = { directory, logEndOffset: end, recoveryPoint };
-      // A log that has just left the journal has no indexes yet.
+      // Missing indexes are no reason to warn: a journal-backed log that has just got its own files
+      // has none yet.
       const hasIndex = this.#names.has(offsetFileName(active.baseOffset, OFFSET_INDEX_SUFFIX));
       this.#deps.logger[whole || hasIndex ? 'warn' : 'info'](
         'log does not match its clean-shutdown checkpoint; scanning it',
@@ -589,9 +590,9 @@ class Recovery {
 const ascending = (a: number, b: number): number => a - b;
 
 /**
- * Index of the segment with the last record below the recovery point. A segment that starts exactly
- * at the recovery point is not enough: the one before may have been the only one when the point was
- * raised, and then its epochs may not be in the file (`epoch-file.ts`).
+ * The index of the first segment that crash recovery reads: the one with the last record below the
+ * recovery point. That holds even if the next segment starts exactly at the recovery point, because
+ * the epoch file may lack the epochs from when the log had only one segment (`epoch-file.ts`).
  */
 export function firstToScan(bases: readonly Offset[], recoveryPoint: Offset): number {
   const mayBeginThere = isMutated('only-segment-not-read') ? 1 : 0;

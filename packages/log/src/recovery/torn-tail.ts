@@ -111,7 +111,7 @@ function* findNextBatch(bad: BadBatch, window: FileWindow): Steps<number | undef
   const last = bad.fileBytes - BATCH_OVERHEAD;
   for (let from = bad.position + 1; from <= last;) {
     const bytes = yield* viewOf(window, from, SEARCHED_BYTES);
-    // Skip candidates whose header is cut off here: the next round checks them.
+    // Try only positions with a whole batch header in `bytes`. The next iteration tries the rest.
     const candidates = bytes.length - BATCH_OVERHEAD + 1;
     let at = bytes.indexOf(MAGIC, MAGIC_AT) - MAGIC_AT;
     for (; at >= 0 && at < candidates; at = bytes.indexOf(MAGIC, at + 1 + MAGIC_AT) - MAGIC_AT) {

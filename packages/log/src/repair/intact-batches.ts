@@ -18,7 +18,7 @@ import { validateStoredBatch, mayFollow } from '../segment/stored-batch.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
 const WINDOW_BYTES = 2 ** 18;
-/** After a failed read, pieces of this size are read one by one. */
+/** After a failed read, the same range of the file is read again in pages of this size. */
 const PAGE_BYTES = 4096;
 
 /** A batch boundary: the position in the file, and the offset at which the log continues there. */

@@ -57,7 +57,7 @@ const FAILURES: Readonly<Record<Exclude<CopyEnd, 'done'>, RepairOutcome>> = {
 
 type Found = Pick<ReplicaBatches, 'batches' | 'damagedTo'>;
 
-/** What the last attempt could not get for a segment. */
+/** The damaged records of a segment that the last repair could not get from any peer. */
 interface Missing {
   readonly generation: number;
   readonly stop: CopyStop;
@@ -176,7 +176,8 @@ export class LogRepair {
       if (end.offset <= from) continue;
       const baseOffset = baseOffsetAt(batch, 0);
       const isFirst = end.position - batch.length === start.position;
-      // Only after an intact batch is it certain that a gap was left by compaction.
+      // Missing offsets before this batch count as damage if invalid bytes precede it. After an
+      // intact batch, they are a gap that compaction has left.
       const isDamaged = baseOffset > from && (isFirst ? start.position > position : followsDamage);
       return isDamaged
         ? { batches: NO_BYTES, damagedTo: baseOffset }
@@ -240,7 +241,8 @@ export class LogRepair {
       if (end !== 'done') return FAILURES[end];
       await file.sync();
       if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
-      // A compaction that has ended meanwhile has not seen the new batches.
+      // If a compaction has ended meanwhile, the peers' batches would count as compacted although
+      // it never saw them. Then the repair must start again.
       const isStale = range !== undefined && segment.gaps.compactedTo > range.compactedToMax;
       if (!isCurrent() || isStale) return INTERRUPTED;
       if ((await this.#compaction.replace([segment], file)) === undefined) return INTERRUPTED;

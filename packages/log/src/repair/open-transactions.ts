@@ -1,11 +1,17 @@
-/** The transactions that are open where the new file of a repair ends. See `peer-range.ts` for why they matter. */
+/**
+ * While a repair copies a damaged segment, tracks which transactions are open at the end of the
+ * copy. Batches from peers must not leave one of them without its marker; see `peer-range.ts`.
+ */
 import type { Offset } from '@relevo/base/ids';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { IntactBatches } from './intact-batches.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
-/** The base offset of each producer's latest transactional batch; undefined: that was a marker. */
+/**
+ * By producer id, the base offset of the producer's latest transactional batch. The value is
+ * undefined if that batch was a marker, so that no transaction is open.
+ */
 type Latest = Map<number, Offset | undefined>;
 
 export class OpenTransactions {

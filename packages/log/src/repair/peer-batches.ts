@@ -153,7 +153,10 @@ export function* agreeingBatches(
   }
 }
 
-/** Whether the bytes, which may be damaged, were this batch. */
+/**
+ * Whether `damaged` is a possibly damaged copy of `batch`: it has the same base offset, and the
+ * same CRC or the same content.
+ */
 export const isSame = (batch: Uint8Array, damaged: Uint8Array): boolean =>
   baseOffsetAt(batch, 0) === baseOffsetAt(damaged, 0) &&
   (uint32At(batch, CRC_AT) === uint32At(damaged, CRC_AT) ||

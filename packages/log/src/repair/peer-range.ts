@@ -25,7 +25,10 @@ import type { CompactionState, RepairPeer } from './peer-batches.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
-/** An answer of a peer. Its batches from `start` up to `offset` have been taken. */
+/**
+ * A peer's answer to a repair's request for the batches from `start` on. The repair has used those
+ * below `offset`; `rest` holds the others.
+ */
 interface Answer {
   readonly peer: RepairPeer;
   readonly gaps: Gaps;
@@ -33,7 +36,10 @@ interface Answer {
   readonly start: Offset;
   offset: Offset;
   rest: Uint8Array;
-  /** The base offsets of earlier batches that the peer is known to have. */
+  /**
+   * The base offsets of open transactions' batches below `start` that the peer is known to have, so
+   * that it is not asked for them again.
+   */
   readonly kept: Set<Offset>;
 }
 
@@ -121,7 +127,10 @@ export class PeerRange {
     return !mayBeAborted || to > own.below;
   }
 
-  /** Whether the peer has a batch of each open transaction, and so its marker. */
+  /**
+   * Whether the peer still has a batch of each open transaction. If so, its compaction cannot have
+   * removed the markers that end them.
+   */
   async #hasMarkers({ peer, start, kept }: Answer): Promise<boolean> {
     const offsets = await this.#open.latestBatches();
     if (offsets === undefined) return false;

@@ -1,4 +1,7 @@
-/** Step 2 of a repair (`log-repair.ts`): fills the new file with intact batches, from here and from peers. */
+/**
+ * The copying step of a segment's repair (`log-repair.ts`): fills the replacement file with the
+ * segment's intact batches, and with batches from peers in place of the damaged ones.
+ */
 import type { Offset } from '@relevo/base/ids';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import { SIZE_MAX } from '../segment/compacted-file.ts';
@@ -25,7 +28,10 @@ export interface SegmentCopyOptions {
   readonly space: FreeSpace | undefined;
   /** Returns false if the log has changed since the repair began. */
   readonly isCurrent: () => boolean;
-  /** Whether the segment may get other batches than it had. */
+  /**
+   * Whether the repair may fill the segment with batches that differ from its original ones, from
+   * peers that have compacted differently.
+   */
   readonly isChangeable: () => boolean;
 }
 
@@ -35,7 +41,10 @@ export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLa
 export interface CopyStop {
   /** The first damaged batch that was not replaced. */
   readonly place: Boundary;
-  /** Set if peers gave other batches than this log had from `place` on, but only up to `offset`. */
+  /**
+   * Set if the repair stopped while it was filling the damage at `place` from peers that have
+   * compacted differently. `offset` is the first offset that none of them could supply.
+   */
   readonly inRange?: { readonly range: PeerRange; readonly offset: Offset };
 }
 
@@ -93,8 +102,9 @@ export class SegmentCopy {
   }
 
   /**
-   * Takes batches from peers until one of them equals an intact batch behind the damage. That confirms
-   * its base offset, which the CRC does not cover. Returns where the damaged file continues.
+   * Fills a damaged range with batches from peers, until one of them equals an intact local batch
+   * after the damage. The match confirms the local batch's base offset, which the CRC does not
+   * cover. Returns the place from which the local file can be copied again.
    */
   async #copyRange(damage: Boundary): Promise<Boundary | CopyEnd> {
     const { segment, peers, check, isCurrent, isChangeable } = this.#options;
@@ -111,7 +121,8 @@ export class SegmentCopy {
       if (!isCurrent()) return 'interrupted';
       if (batch === 'differs') return 'differs';
       if (batch === 'none') {
-        // The peers may be damaged here. A batch that follows without a gap has the right base offset.
+        // No peer has this batch; their logs may be damaged too. Continue with a local batch if one
+        // starts exactly at `offset`, which confirms its base offset.
         const next =
           offset === damage.offset || this.#needsMarker(offset) ? undefined : await ownAt(offset);
         if (next !== undefined) return { position: next.end.position - next.batch.length, offset };
@@ -133,8 +144,9 @@ export class SegmentCopy {
   }
 
   /**
-   * Whether a peer has supplied a batch of an open transaction whose marker, at `offset` or later,
-   * this log may have removed.
+   * Whether the repair must go on with batches from peers to get a transaction's marker. That is so
+   * if a peer has supplied a batch of an open transaction, and local compaction may have removed
+   * markers at `offset` or later.
    */
   #needsMarker(offset: Offset): boolean {
     return this.#open.hasOneOfPeers && this.#options.segment.gaps.markersRemovedBelow > offset;
@@ -162,7 +174,10 @@ export class SegmentCopy {
     this.fetchedBytes += batch.length;
   }
 
-  /** Notes what is missing. Returns the place of the next intact batch. */
+  /**
+   * Skips the damage at `place`, and records which of its offsets no peer has. Returns the place of
+   * the next intact batch.
+   */
   async #skip(place: Boundary): Promise<Boundary> {
     this.stop ??= { place };
     const next = await this.#own.search({ ...place, position: place.position + 1 });

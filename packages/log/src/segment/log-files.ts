@@ -34,8 +34,8 @@ import { JournalBackedFile } from '../journal/journal-backed-file.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
- * How many rounds of new appends are synced asynchronously while the files of a journal-backed log
- * are created. After that the sync blocks.
+ * While a journal-backed log is copied to its own files, new appends may arrive. They are copied
+ * and synced asynchronously up to this many times; then the sync blocks, so that the copy ends.
  */
 const CATCH_UP_ROUNDS = 3;
 
@@ -272,7 +272,8 @@ export class LogFiles {
         }
         real.write(journalBacked.content(size), size);
         size = journalBacked.size();
-        // A log that keeps growing would otherwise never finish.
+        // After a few attempts the sync blocks, so that no append can arrive during it. Otherwise
+        // the copy of a log that keeps growing would never finish.
         if (round < CATCH_UP_ROUNDS) await real.datasync();
         else real.datasyncNow();
       }

@@ -53,7 +53,10 @@ export interface ScrubHost {
   generation(): number;
   /** Reports damage that was found. */
   damaged(what: string, cause: unknown, segment: Segment): LogError;
-  /** Writes the small files of the log again if they are damaged. Rejects with a LogError. */
+  /**
+   * Rewrites `partition.metadata` and `leader-epoch-checkpoint` if they are damaged. Rejects with a
+   * LogError.
+   */
   repairFiles(): Promise<void>;
 }
 

@@ -151,7 +151,10 @@ export class ReadPlan {
     }
   }
 
-  /** Checks the offsets, because the CRC does not cover the base offset and the length. */
+  /**
+   * Throws if a batch does not have the offsets expected at its position. The CRC cannot show that,
+   * because it does not cover the base offset and the length.
+   */
   #checkPlace(base: number, next: number, at: number): void {
     const last = next - 1;
     const { gaps } = this.#request.segment;

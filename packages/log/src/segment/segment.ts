@@ -431,7 +431,8 @@ export class Segment {
    * `truncateTo` relies on, and throws a LogError if one is damaged.
    */
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
-    // An index entry at `offset` itself would not show where the batch before ends.
+    // Start at an index entry below `offset`: one at `offset` itself would not show where the
+    // previous batch ends.
     const { position: from, base, last } = this.indexes.placeOf(offset - 1);
     let end = base;
     let isReached = false;
@@ -448,7 +449,7 @@ export class Segment {
     throw this.#cannotTruncate(offset, position, error?.message ?? 'unexpected offsets');
   }
 
-  /** Remembers that `position` is a batch boundary, where `offset` follows. */
+  /** Remembers that a read from `offset` can start at the byte `position`, without a search. */
   hint(offset: Offset, position: number): void {
     this.#hints.add(offset, position);
   }
@@ -565,7 +566,10 @@ export class Segment {
     this.#indexesChanged = true;
   }
 
-  /** Reads the batches from the last index entry on again, up to `endOffset`. */
+  /**
+   * Brings the indexes and the segment's end up to `endOffset`, by reading the batch headers from
+   * the last index entry before it. `to`: the byte position at which reading stops.
+   */
   *#resume(indexes: SegmentIndexes, endOffset: number, to: number): Steps<Resumed> {
     const from = indexes.rewind(endOffset);
     let expected: Offset | undefined;

@@ -126,7 +126,8 @@ async function* batchesFrom(
 ): AsyncGenerator<BatchIn, void, undefined> {
   const end = segment.sizeBytes;
   let { position, base: expected } = place;
-  // How many of these bytes to take now. The rest is the start of the next batch, for comparison.
+  // How many of the bytes read are processed now. Unless the segment ends there, the last few are
+  // held back, so that each batch can be checked against the base offset of the next.
   const usable = ({ length }: Uint8Array): number =>
     position + length < end ? length - LOG_OVERHEAD : length;
   while (position < end) {

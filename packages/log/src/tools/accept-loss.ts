@@ -61,8 +61,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
   const isOffline = (name: string): boolean => {
     const [why, log] = [failed.get(name)?.why, parsePartitionName(name)];
     if (why === undefined || log === undefined) return false;
-    // A log that `failed-logs` lists as `cut` keeps that reason when it goes offline, so only its
-    // files can tell whether it is offline.
+    // An entry `cut` (truncated by recovery) in `failed-logs` does not change when the log goes
+    // offline. So for such a log, look for damage in its files.
     return why !== 'cut' || hasDamage(view, `${root}/${directories.of(log)}`);
   };
   const wrong = names.find((name) => !isOffline(name));
@@ -80,7 +80,8 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
     const journaled = found?.topicId === topicId ? found : undefined;
     if (journaled?.isJournalBacked === true) runNow(replay(journaled, target));
     if (!disk.exists(directory)) {
-      // A log that had records is never replaced with an empty one, except here.
+      // The directory is lost, so create an empty log. This is the only place that does so for a
+      // log that had records.
       disk.makeDirectory(directory);
       replaceMetadataNow(disk, directory, { topicId, topic });
       writeFile(disk, `${directory}/${offsetFileName(0, LOG_SUFFIX)}`, new Uint8Array(0));

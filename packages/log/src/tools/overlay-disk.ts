@@ -15,7 +15,10 @@ interface Entry {
   children?: Map<string, Entry>;
   /** What was written to a file, in order. */
   writes?: { readonly position: number; bytes: Uint8Array }[];
-  /** Truncations have removed the source's bytes from here on. */
+  /**
+   * The position from which the underlying file's bytes are hidden, because the file was truncated
+   * in the overlay.
+   */
   sourceEnd?: number;
   /** The size of a file that was truncated or written to. A truncation does not read the file. */
   size?: number;

@@ -1,4 +1,7 @@
-/** The part of `verify-log.ts` that checks snapshots, transaction indexes and recovery starts. */
+/**
+ * The part of `verify-log.ts` that checks the files that can be rebuilt: producer snapshots,
+ * transaction indexes and `.recovery` files.
+ */
 import type { Crc32c, Disk } from '@relevo/base/ports';
 import { listedPart } from '../producers/aborted-files.ts';
 import { readFile } from '../files/checkpoint-file.ts';

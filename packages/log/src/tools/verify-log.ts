@@ -247,10 +247,13 @@ class Verification {
   readonly #gaps: Gaps;
   readonly #findings: Finding[] = [];
   readonly #epochs: LeaderEpochCache = new LeaderEpochCache();
-  /** After a crash the log is read from here on, and the epochs come from its batches. */
+  /**
+   * The offset from which crash recovery would read the log. From there on it takes the leader
+   * epochs from the batches, not from the epoch file.
+   */
   #readFrom: Offset = 0 as Offset;
   readonly #unreadable: OffsetRange[] = [];
-  /** Where the last intact batch ends, and the number of damages up to there. */
+  /** The offset at which the last intact batch ends, and how many findings of damage precede it. */
   #intact: { readonly to: Offset; readonly damages: number } = { to: 0 as Offset, damages: 0 };
   #damages = 0;
   #brokenAt: Offset | undefined;
@@ -516,8 +519,8 @@ class Verification {
     }
     const start = this.#epochs.entries[0]?.startOffset ?? endOffset;
     const countsBelow = this.#isClosed ? endOffset : this.#readFrom;
-    // An epoch that the batches have but the file lacks only matters below `countsBelow`, where a
-    // start trusts the file.
+    // The epoch file must have the batches' epochs only below `countsBelow`. Recovery rebuilds
+    // later ones from the batches.
     const inLog = this.#epochs.entries.filter(({ startOffset }) => startOffset < countsBelow);
     for (const startOffset of new Set(
       [...cache.entries, ...inLog].map((each) => each.startOffset),
@@ -590,7 +593,7 @@ class IndexCheck {
     else this.#fault = answer;
   }
 
-  /** 'right', 'missing', or what is wrong. */
+  /** The result of checking the index: 'right', 'missing', or a description of what is wrong. */
   get verdict(): string {
     if (!this.#exists) return 'missing';
     if (this.#entries === undefined) return 'not a valid index of this segment';
