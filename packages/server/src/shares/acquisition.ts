@@ -1,4 +1,7 @@
-/** One request for records: it waits, locks records in order of priority, reads them, and answers. */
+/**
+ * Serves one request of a share group member for records. It waits for records, locks them in order
+ * of the partitions' priority, reads them, and answers.
+ */
 import type { TimerHandle } from '@relevo/base/ports';
 import { sizeOf } from '@relevo/coordination/shares/offset-ranges';
 import type { Grant } from '@relevo/coordination/shares/share-partition';
@@ -13,7 +16,10 @@ import { NO_RECORDS } from './running-share.ts';
 import type { GrantedRecords, RunningShare, Waiter } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
 
-/** How long a partition that is being loaded or read can hold up lower priorities, or an empty answer. */
+/**
+ * How long a request waits for a share partition that is still loading or reading its log, before
+ * it turns to partitions of lower priority or answers without records.
+ */
 const LOAD_WAIT_MS = 1_000;
 const WAIT_MAX_MS = 5 * 60_000;
 

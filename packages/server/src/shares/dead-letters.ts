@@ -49,8 +49,8 @@ export class DeadLetters {
    */
   #singlyTo = -1;
   /**
-   * Dead letters below this offset wait for the next pass, so that a refused letter does not block
-   * the later ones.
+   * The offset from which dead letters are written next. It moves past a letter that the topic has
+   * refused, so that later ones are not blocked, and returns to 0 when no later ones are left.
    */
   #from = 0;
   #notBeforeMs = 0;
@@ -98,7 +98,8 @@ export class DeadLetters {
       pending ? Infinity : BATCH_LETTER_BYTES_MAX,
     );
     if (offsets.length < (pending?.offsets.length ?? 1)) {
-      // Records were deleted, so the same batch cannot be made again.
+      // Records of failed jobs were deleted from the log, so the planned batch of dead letters
+      // cannot be built. Give it up, and do not continue its sequence numbers.
       this.#last = undefined;
       return this.#finish([]);
     }

@@ -1,8 +1,8 @@
 /**
- * The lease under which a leader may hand out jobs without asking the share coordinator, and still
- * delivers no finished job again (S1). The leader must know all elections that are older than a
- * third of the broker session timeout. Its successor waits that long before it opens the state, so
- * the two never hold the lease at the same time.
+ * A lease that lets a leader hand out jobs without asking the share coordinator, yet never deliver
+ * a finished job again (invariant S1). A leader holds it while its knowledge of leader elections is
+ * no older than a third of the broker session timeout. A new leader waits that long before it opens
+ * the share state, so the two never hold the lease at the same time.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';

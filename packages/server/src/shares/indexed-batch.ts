@@ -20,7 +20,7 @@ import { setInt16, setInt32 } from '@relevo/record/ints';
 import { murmur2 } from '@relevo/record/murmur2';
 import { RecordCursor } from '@relevo/record/records';
 
-/** The estimated memory of a batch's objects. `INDEX_BYTES` is that of the index, per record. */
+/** The estimated memory overhead of one indexed batch. Each record adds `INDEX_BYTES`. */
 const BATCH_BYTES = 768;
 const INDEX_BYTES = 16;
 

@@ -66,7 +66,10 @@ export class JobReader {
     this.#deps.cache.dropBelow(this.#cached, Infinity);
   }
 
-  /** Passes the next batches to the share partition. All reads reject with an ApiError. */
+  /**
+   * Reads the next batches of the log, and adds their records to the share partition as jobs. Like
+   * all reads of this class, it rejects with an ApiError if it fails.
+   */
   scan(upTo: 'stable' | 'committed'): Promise<void> {
     const core = this.#core;
     this.#deps.cache.dropBelow(this.#cached, core.jobs.startOffset);
@@ -89,7 +92,10 @@ export class JobReader {
     });
   }
 
-  /** The records of `ranges` that fit into `maxBytes`. Jobs whose records are gone are removed from the window. */
+  /**
+   * Reads as many records of `ranges` as fit into `maxBytes`. Jobs whose records are no longer in
+   * the log are dropped from the unfinished jobs.
+   */
   async collect(
     ranges: readonly OffsetRange[],
     maxBytes: number,
@@ -127,7 +133,7 @@ export class JobReader {
 
   /**
    * Reads the record of one job. If the record is no longer in the log, removes the job from the
-   * window and returns undefined.
+   * unfinished jobs, and returns undefined.
    */
   async record(offset: number): Promise<RecordView | undefined> {
     const batch =

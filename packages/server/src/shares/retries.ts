@@ -4,7 +4,10 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 
-/** Repeats `call` after retriable errors while `shouldContinue`. A leader that was replaced does not try again. */
+/**
+ * Repeats `call` after retriable errors, as long as `shouldContinue` returns true. An error that
+ * says that this leader was fenced is never retried.
+ */
 export async function retrying<Result>(
   { timers, random }: Pick<Ports, 'timers' | 'random'>,
   shouldContinue: (error: ApiError) => boolean,

@@ -71,7 +71,10 @@ export class RunningShare {
    * loaded.
    */
   readonly loaded: Promise<Refusal | undefined>;
-  /** The place in the round robin: among partitions of one priority, the lowest is asked first. */
+  /**
+   * This partition's place in the round robin of acquiring records. Among partitions of equal
+   * priority, the one with the lowest value is asked first.
+   */
   turn = 0;
   readonly #id: SharePartitionId & LogQuery;
   readonly #name: string;
@@ -137,7 +140,10 @@ export class RunningShare {
     return this.#state === 'loading' || this.#reading === 'busy';
   }
 
-  /** Resolves when all that is in memory now is replicated. */
+  /**
+   * Resolves when the coordinator has replicated the share partition's current state, or with the
+   * error that prevents this.
+   */
   stored(): Promise<Refusal | undefined> {
     this.#usedMs = this.#deps.clock.monotonicMs();
     return this.#store.stored();
@@ -155,7 +161,10 @@ export class RunningShare {
     this.waiters.add(waiter);
   }
 
-  /** Locks records. The caller must then call `recordsOf` and `deliver`. */
+  /**
+   * Locks available records for a member. The caller must then read them with `recordsOf`, and hand
+   * them over with `deliver`.
+   */
   acquire(demand: Omit<Demand, 'highWatermark'>): Grant | undefined {
     const led = this.#led();
     if (led === undefined || !this.#isOpenToMembers) return undefined;
@@ -180,7 +189,10 @@ export class RunningShare {
     }
   }
 
-  /** Starts the locks of the records below `endOffset`, and gives back the others. */
+  /**
+   * Marks the acquired records below `endOffset` as delivered, which starts their lock timeout, and
+   * returns them. The rest of `grant` becomes available again.
+   */
   deliver(grant: Grant, endOffset: number): AcquiredRange[] {
     if (this.#state !== 'serving') return [];
     // A leader answers only while it holds a lease (P7). Check that again, because the process may
@@ -372,8 +384,8 @@ export class RunningShare {
     const hasBacklog = nextMs < this.#tickedMs - TICK_GAP_MS;
     const deadlineMs = hasBacklog ? nextMs : Math.max(nextMs, this.#tickedMs + TICK_GAP_MS);
     const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
-    // A distant deadline gets no timer, because a `review` comes before it. So a jump of the wall
-    // clock does not delay jobs.
+    // Only a near deadline gets a timer. A distant one is computed again by the periodic `review`,
+    // so that a jump of the wall clock does not delay jobs.
     if (waitMs > 2 * REVIEW_EVERY_MS || deadlineMs + 1 >= this.#timerMs) return;
     this.#timer?.cancel();
     this.#timerMs = deadlineMs;

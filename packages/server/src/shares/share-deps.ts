@@ -1,4 +1,4 @@
-/** What the share partitions of one broker have in common. */
+/** The dependencies that all share partitions of one broker use. */
 import type { Ports } from '@relevo/base/ports';
 import type { ShareSettings } from '@relevo/controller/group-config';
 import type { ClusterImage } from '@relevo/controller/image';

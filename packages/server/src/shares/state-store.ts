@@ -24,8 +24,8 @@ const CALL_DEADLINE_MS = 5_000;
  */
 const STALLED_MS = 1_000;
 /**
- * With this many pending writes, no more jobs are read or handed out. With `PENDING_WRITES_MAX`,
- * acknowledgements are refused too.
+ * Back-pressure: once this many writes to the share coordinator are pending, no more jobs are read
+ * or handed out. From `PENDING_WRITES_MAX` on, acknowledgements are refused too.
  */
 const BEHIND_WRITES = 3;
 const PENDING_WRITES_MAX = 64;

@@ -38,7 +38,11 @@ export interface Authorizer {
   allowsMqtt?(caller: Caller, action: Action, messages: MqttMessages): boolean;
 }
 
-/** All, or at least some, of the messages in a topic whose MQTT names match a filter. A name is a filter too. */
+/**
+ * The MQTT messages that an authorization check is about: those stored in `topic` whose MQTT topic
+ * names match `filter`, which may be a plain name. `extent` says whether the right is needed on all
+ * of them, or only on some.
+ */
 export interface MqttMessages {
   readonly filter: string;
   readonly topic: string;
@@ -66,14 +70,15 @@ interface Watched {
 }
 
 /**
- * Limit for the read rights that are tracked per session. The loss of an untracked right is noticed
- * only at its next use.
+ * Limit for the read rights that are remembered per session, to be checked again when ACLs change.
+ * The loss of a right beyond this limit is noticed only at its next use.
  */
 const READS_MAX = 10_000;
 
 /**
- * The caller of work that a broker has authorized already, for any number of clients. It may do
- * everything. It is compared by identity, so no message can carry it, and doors cannot import it.
+ * The internal caller for work that a broker has authorized already, for any number of clients. It
+ * passes every ACL check. Clients cannot pose as it: it is compared by object identity, and the
+ * code for client protocols cannot import it.
  */
 export const CLUSTER: Caller = {
   principal: ANONYMOUS,
@@ -171,7 +176,10 @@ export class Access {
     );
   }
 
-  /** Audits a missing right. Returns its refusal, unless the mode is `learn`. */
+  /**
+   * Records in the audit log that the caller lacks a right. Returns the authorization error, or
+   * undefined in the ACL mode `learn`, which records but does not deny.
+   */
   lacks(
     caller: Caller,
     operation: Operation,

@@ -50,7 +50,10 @@ export type { ClusterDescription };
 const IMAGE_WAIT_MS = 2000;
 /** How long creating a topic waits for missing brokers to register; less than the SDK's timeout. */
 const REGISTRATION_WAIT_MS = 8000;
-/** After this uptime, a node knows all brokers that will register after a cluster start. */
+/**
+ * For this long after its own start, a node expects that brokers it does not know yet may still
+ * register.
+ */
 const STARTING_MS = 10_000;
 /** Limit for the total number of replicas in the assignment of one request. */
 const REQUEST_REPLICAS_MAX = 200_000;
@@ -292,8 +295,8 @@ export class Admin {
     const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
     const warnings = (): string[] =>
       settingWarnings(config(), change, defaults.topic, this.#hasStore);
-    // A warning may be wrong: this broker may not have heard yet of an earlier change that gives
-    // the new settings an effect.
+    // Before warning that a setting has no effect, let this broker's metadata catch up: an earlier
+    // change that it has not seen yet may give the setting an effect.
     if (warnings().length > 0)
       await this.untilImage(() => [...change.set.keys()].every((name) => config().has(name)));
     return warnings();
@@ -488,8 +491,8 @@ export class Admin {
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {
       const { brokers } = image();
-      // This is checked before the request too, because the last broker may come up while the
-      // controller's refusal is on its way.
+      // Look for missing brokers before the request as well as after it: the last broker may come
+      // up while the controller's error is on its way, and a retry would then succeed.
       const wereMissing = this.mayYetRegister(wanted);
       try {
         return await ask();
@@ -509,8 +512,8 @@ export class Admin {
   }
 
   /**
-   * Whether missing brokers may still register: enough are known but not up, or this node has just
-   * started.
+   * Whether fewer than `wanted` brokers are available, but waiting may help: enough brokers are
+   * registered and only some are down, or this node has just started.
    */
   mayYetRegister(wanted: number = this.#deps.defaults.replicationFactor): boolean {
     const image = this.#deps.image();

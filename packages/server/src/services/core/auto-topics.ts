@@ -67,7 +67,8 @@ export class AutoTopics {
 
 function refusalFor(name: string, error: ApiError): ApiError {
   const { code, message } = error;
-  // A valid name that is refused is reserved: only brokers create such topics.
+  // If a well-formed name is refused as invalid, it is reserved for topics that only brokers
+  // create. To the client, that topic just does not exist.
   if (code === 'INVALID_TOPIC_EXCEPTION' && isTopicName(name)) {
     return new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
   }

@@ -1,4 +1,7 @@
-/** The operator's calls to the balancer, on any node. The active controller decides. */
+/**
+ * Admin calls to rebalance the cluster, decommission a broker, and ask whether a broker can stop.
+ * Any node authorizes them, and forwards them to the active controller.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ControllerAdminClient } from '../../lifecycle/admin-client.ts';

@@ -37,8 +37,8 @@ export const canonicalHost = (host: string): string =>
 
 /**
  * The error that ends a stream whose caller has lost a right or its login. A lost login is reported
- * like a broken connection: requests may be in flight, and a refusal would say that they had no
- * effect.
+ * like a broken connection: requests may be in flight, and an authentication error would wrongly
+ * say that they had no effect.
  */
 export class Revocation extends RpcError {
   constructor({ code, message }: ApiError) {

@@ -1,4 +1,4 @@
-/** What every node offers to clients, also one that is only a controller. */
+/** The client-facing services that run on every node, including controller-only nodes. */
 import type { Component } from '../../component.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { NodeSettings } from '../../config/node-settings.ts';

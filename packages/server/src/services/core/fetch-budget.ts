@@ -23,8 +23,8 @@ export interface FetchBudget {
    */
   readonly responses: MemoryPool;
   /**
-   * Memory for batches that the relay has read ahead. To reclaim it, the batches are dropped, and
-   * read again later.
+   * Memory for batches that this broker has prefetched from leaders, to decode them for its
+   * clients. To reclaim it, the batches are dropped, and read again later.
    */
   readonly fetched: MemoryPool;
   readonly decoded: MemoryPool;

@@ -97,7 +97,10 @@ export interface FetchRequest {
    * delays nor fails the request.
    */
   readonly isPoll?: boolean;
-  /** The client runs in this rack, and follows `readReplica` (KIP-392). Default or empty: only leaders serve it. */
+  /**
+   * The client's rack, for fetching from followers (KIP-392). A client that sets it must follow
+   * redirects to a preferred read replica. If it is missing or empty, only leaders serve the fetch.
+   */
   readonly rack?: string;
 }
 
@@ -175,7 +178,7 @@ interface Fetch extends WaitingFetch<HeldPartition> {
   cancelled: boolean;
 }
 
-/** Result of one pass over the partitions of a request. */
+/** What one attempt to read all partitions of a fetch request has found. */
 interface Gathered {
   readonly parts: FetchedPart[];
   bytes: number;
@@ -186,7 +189,7 @@ interface Gathered {
   /** The memory that the batches are in. */
   readonly memory: Uint8Array[];
   memoryBytes: number;
-  /** The size of the read for which the budget had no room; 0: there was none. */
+  /** The bytes of memory that a read needed and could not reserve, or 0 if all reads fitted. */
   lackedBytes: number;
   readonly bytesMax: number;
 }
@@ -351,8 +354,9 @@ export class Fetches {
         this.#serve(fetch);
       });
     } else if (fetch.outlet?.isBlocked === true && this.#deps.fetchBudget.responses.isTight) {
-      // Another response has blocked the client during the read. While memory is tight, a client
-      // gets only one response at a time, so these records are dropped and read again later.
+      // Another response has filled the client's send buffer during the read. While memory is
+      // tight, a client gets only one response at a time, so these records are dropped and read
+      // again later.
       release();
       this.#serve(fetch);
     } else if (!this.#replyOrWait(fetch, found, release)) release();
@@ -472,8 +476,9 @@ export class Fetches {
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array | undefined => {
-      // A large first batch is read twice, and the size of the first attempt varies. So until there
-      // are records, earlier allocations do not count towards the reservation.
+      // A first batch that is too large for its buffer is read again into a larger one. The size of
+      // the discarded buffer varies, so until the response has records, only the latest buffer
+      // counts towards the memory reservation.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
       if (fetch.cancelled || (needed > reservation.bytes && !reservation.trySet(needed))) {
         found.lackedBytes = needed;

@@ -56,8 +56,8 @@ export class LogDirs {
   }
 
   /**
-   * Checks receipt tokens against this broker's logs. If time runs out, only the first tokens get a
-   * finding. Rejects with INVALID_REQUEST or THROTTLED.
+   * Checks this broker's logs for the records that the receipt tokens identify. If time runs out,
+   * there are results only for the first tokens. Rejects with INVALID_REQUEST or THROTTLED.
    */
   async verifyReceipts(
     caller: Caller,

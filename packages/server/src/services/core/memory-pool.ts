@@ -1,5 +1,5 @@
 /**
- * Counts the memory that many readers share. The fuller it is, the more it asks of them:
+ * A memory limit that many readers share, with back-pressure that grows as the pool fills:
  *
  *     filling ──> reads shrink ──> full: reads wait ──> memory is reclaimed from stalled readers
  */
@@ -22,8 +22,8 @@ const SPARED_MS = 60_000;
  */
 const TIGHT = 1 / 4;
 /**
- * A reservation up to this fraction of the pool is small. Small reservations have a reserve that
- * large ones cannot use up.
+ * A memory reservation of up to this fraction of the pool counts as small. Some memory is set aside
+ * for small reservations, so that large ones cannot starve them.
  */
 const SMALL = 1 / 64;
 const RESERVE = 1 / 8;
@@ -155,8 +155,9 @@ export class MemoryPool {
   }
 
   /**
-   * How many bytes must be freed before the account can have `bytes`; 0 or less if they fit. A
-   * batch may be larger than the pool, so half of the pool counts as enough for any size.
+   * How many bytes must be freed before the reservation `account` can grow to `bytes`; 0 or less if
+   * there is room. No request needs more than half of the pool to be free, because a single batch
+   * may be larger than the whole pool.
    */
   #lacking(account: Account, bytes: number): number {
     if (this.#isSmall(bytes) && this.#smallBytes + bytes <= RESERVE * this.bytesMax) return 0;

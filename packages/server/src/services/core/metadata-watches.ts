@@ -119,7 +119,8 @@ export class MetadataWatches {
         changed: new Map([...changed].filter(([topic]) => isWatched(topic))),
         deletedTopicIds: removedTopics.filter(isWatched).map(({ id }) => id),
       };
-      // Clients apply deletions last, so the old name of a restored topic must go in an update of its own.
+      // A restored topic can be both deleted and created in one change, with the same id. Clients
+      // apply an update's deletions last, so the deletions are sent first, in a separate update.
       if (change.deletedTopicIds.some((id) => createdIds.has(id)))
         this.#send(watch, { deletedTopicIds: change.deletedTopicIds.splice(0) });
       const count = change.brokers.length + change.topics.length + change.deletedTopicIds.length;

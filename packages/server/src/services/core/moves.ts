@@ -1,4 +1,7 @@
-/** Moves of replicas, for clients of any protocol, on any broker. The active controller decides. */
+/**
+ * Starts, cancels and lists partition reassignments ("moves") for clients of any protocol. Any
+ * broker accepts the calls, and forwards changes to the active controller.
+ */
 import type { MoveOutcome } from '@relevo/controller/commands';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';

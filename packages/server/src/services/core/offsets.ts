@@ -49,7 +49,7 @@ export class Offsets {
     return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
   }
 
-  /** Where leader epochs end (KIP-101). */
+  /** Looks up the end offsets of leader epochs, as Kafka's OffsetForLeaderEpoch does (KIP-101). */
   epochEnds(
     caller: Caller,
     queries: readonly (EpochQuery & TopicRef)[],

@@ -43,8 +43,9 @@ export class ProducerIds {
   #next = 0;
   #end = 0;
   /**
-   * The restore point that the cluster was last seen to be restored from. When it changes, the
-   * block of ids is dropped, because the restored logs already know its serial numbers.
+   * The restore point (backup) that the cluster was last restored from. After a new restore, this
+   * broker drops its block of unused producer ids, because the restored logs may contain ids from
+   * the same range.
    */
   #restoredFrom = '';
   #asking: Promise<void> | undefined;

@@ -1,6 +1,7 @@
 /**
- * Which broker serves a request, for doors that pass requests on in their own protocol. What this
- * broker refuses is never passed on: it stays here, where its service answers with the refusal.
+ * Chooses the broker to which a request is proxied, for protocol handlers that forward requests in
+ * the client's own protocol. A request that this broker would refuse is routed to this broker
+ * itself, which then answers with the error.
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';

@@ -1,6 +1,7 @@
 /**
- * Changes of the settings of a topic or group that depend on the present ones. The controller only sets and resets whole values. Two
- * callers that change the same list at the same moment may therefore undo each other's change.
+ * Turns incremental changes of a topic's or group's settings, such as appending to a list, into the
+ * whole values that the controller accepts. This read-modify-write is not atomic, so two callers
+ * that change the same list at the same moment may undo each other's change.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { AlterTopicConfig } from '@relevo/controller/commands';

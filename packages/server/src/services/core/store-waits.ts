@@ -49,7 +49,10 @@ export class StoreWaits {
     return this.#hasError ? Math.min(extendedMs, sinceMs + STORE_ERROR_WAIT_MS) : extendedMs;
   }
 
-  /** Refuses a partition that is still loading, because an empty response would look like the end of the log. */
+  /**
+   * Returns a retriable error if the fetch had to wait for the object store and this partition is
+   * still loading, because an empty response would look like the end of the log.
+   */
   refusalFor(outcome: ReadOutcome): ReadRefusal | undefined {
     return this.#mustWait && outcome.kind === 'records' && outcome.loading ? SLOW_STORE : undefined;
   }

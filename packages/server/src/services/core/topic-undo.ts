@@ -74,8 +74,8 @@ export class TopicUndo {
     if (live?.id === wanted.topicId && live.restoredAfterEpochs !== undefined)
       return { topic: newName, topicId: live.id, partitions: live.partitions.length };
     const [{ id: topicId, deletion, partitions }, ...others] = this.#find(wanted);
-    // Among deleted topics of one name there is no good default: the latest is often an empty topic
-    // that a client created by asking for it.
+    // If several deleted topics had this name, the caller must choose. The latest is no safe
+    // default: it is often an empty topic that a client's request has auto-created.
     if (others.length > 0) {
       const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
       throw new ApiError('INVALID_REQUEST', message);

@@ -250,8 +250,9 @@ export class Topics {
   }
 
   /**
-   * Returns the error for a requested topic, or undefined if the caller can be given the topic or
-   * be told that it does not exist. `isSure` says that this node knows all topics.
+   * Returns the error for a topic in a metadata request: not authorized, an invalid name, or
+   * possibly not known here yet. `isSure` says that this node knows all topics; a topic that does
+   * not exist then gives undefined.
    */
   #errorOf(
     caller: Caller,

@@ -19,12 +19,15 @@ export const POSITIONS_MAX = 1_000;
  */
 const READ_BYTES_MAX = 32 * 1024 * 1024;
 /**
- * How long a call reads from the object store. Callers remember the timestamps that they got, so
- * the next call gets further.
+ * How long a lag query waits for the object store when it reads the timestamps of unread records.
+ * Callers cache the timestamps that they got, so the next query covers more partitions.
  */
 const STORE_WAIT_MS = 1_000;
 const POSITIONS_PER_TURN = 50;
-/** The sizes of the reads that look for the first record, past markers and aborted batches. */
+/**
+ * The growing sizes of the reads that search for a group's first unread record, which may lie
+ * behind transaction markers and aborted batches.
+ */
 const SEARCH_BYTES = [1, 2 ** 14, 2 ** 20, 2 ** 22];
 
 type Unread = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;

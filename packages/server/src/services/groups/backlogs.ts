@@ -47,7 +47,10 @@ export class Backlogs {
     );
   }
 
-  /** The first record at or after each position, by `positionName`. Reads it from the log, so ask only for what is needed. */
+  /**
+   * Returns the first record at or after each position, keyed by `positionName`. Each position
+   * costs a read of the log, so ask only for those that are needed.
+   */
   async firstUnread(
     positions: readonly ReadPosition[],
     { withKeys }: { readonly withKeys: boolean },

@@ -22,7 +22,8 @@ interface Arrival {
 export class FirstArrivals {
   readonly #offsets: Pick<LogOffsets, 'find'>;
   /**
-   * The look-up results of this round, by partition and time. `#earlier` has the previous round's.
+   * The offsets that were looked up by timestamp during the current computation of lag, by
+   * partition and time. `#earlier` has those of the previous computation.
    */
   #known = new Map<string, Arrival>();
   #earlier: ReadonlyMap<string, Arrival> = new Map();
@@ -38,7 +39,10 @@ export class FirstArrivals {
     this.#lookUps = 0;
   }
 
-  /** The first record from `fromMs` on. Undefined: there is none, or it is not known in this round. */
+  /**
+   * Finds the position of the first record at or after the time `fromMs`. Returns undefined if
+   * there is none, if the look-up fails, or if this computation of lag has used up its look-ups.
+   */
   async find(
     { topic, partition }: PartitionOfTopic,
     { logStartOffset, highWatermark }: LogEnds,
@@ -52,7 +56,7 @@ export class FirstArrivals {
       try {
         arrival = { offset: await this.#offsets.find(topic, partition, fromMs), highWatermark };
       } catch (error) {
-        // A failed look-up is not cached, so the next round asks again.
+        // A failed look-up is not cached, so the next computation of lag asks again.
         if (error instanceof ApiError) return undefined;
         throw error;
       }

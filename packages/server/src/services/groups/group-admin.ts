@@ -1,4 +1,7 @@
-/** What operators do with groups. Any broker serves it: it asks the coordinators and the leaders of the partitions. */
+/**
+ * Admin operations on consumer groups, such as resetting or deleting offsets. Any broker serves
+ * them, by calling the group coordinators and partition leaders.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -27,7 +30,9 @@ export interface GroupAdminDeps {
   readonly access: Access;
   readonly groups: Pick<GroupHost, 'call' | 'callHere' | 'locate'>;
   readonly groupService: GroupService;
-  /** Kafka deletes share groups with the same request as other groups. */
+  /**
+   * Deletes a share group. It is needed here because Kafka's DeleteGroups covers all group types.
+   */
   readonly deleteShareGroup: (caller: Caller, group: string) => Promise<void>;
   readonly statuses: GroupStatuses;
   readonly offsets: Pick<LogOffsets, 'find'>;
@@ -116,8 +121,9 @@ export class GroupAdmin {
   }
 
   /**
-   * Plans where the offsets move, and moves them with `execute`. If one of them cannot be moved, none is: the call then
-   * fails. Without `execute`, each partition has its own error, and the group may have members.
+   * Resets a group's offsets, or only previews the reset if `execute` is false. A real reset fails
+   * as a whole if one offset cannot be moved. A preview reports errors per partition, and also
+   * works while the group has members.
    */
   async reset(
     caller: Caller,

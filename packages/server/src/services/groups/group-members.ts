@@ -13,7 +13,10 @@ import type {
   StreamMember,
 } from './member-stream.ts';
 
-/** A coordinator that loads, or waits for its replicas, holds up the renewals of other groups at most this long. */
+/**
+ * How long a bulk renewal of member sessions waits for each group. A coordinator that is loading,
+ * or waits for its replicas, must not delay the answer for the other groups.
+ */
 const RENEWAL_WAIT_MS = 100;
 
 export interface GroupMembersDeps extends MemberStreamDeps {
@@ -25,7 +28,7 @@ export class GroupMembers implements MemberRegistry {
   /** The latest stream of each member, by group and member id. */
   readonly #members = new Map<string, MemberStream>();
   readonly #partitions = new Map<MemberStream, number>();
-  /** Members that have ended their stream, until the coordinator removes them. */
+  /** The members that have disconnected, and that the coordinator has not removed yet. */
   readonly #away = new Map<string, { stream: MemberStream; partition: number | undefined }>();
 
   constructor(deps: GroupMembersDeps) {
@@ -44,8 +47,9 @@ export class GroupMembers implements MemberRegistry {
   }
 
   /**
-   * Serves one member. The link is cancelled with NOT_COORDINATOR when its group moves.
-   * Descriptions of the group show `client`, and its rights decide what a pattern matches.
+   * Serves the stream (`link`) of one group member, and cancels it with NOT_COORDINATOR when the
+   * group moves to another coordinator. `client` is the identity that group descriptions show, and
+   * whose rights decide which topics a subscription pattern matches.
    */
   open(
     caller: Caller,

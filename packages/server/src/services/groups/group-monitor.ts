@@ -35,8 +35,9 @@ const PARTITIONS_PER_TURN = 1_000;
  */
 const PAUSE_FACTOR = 30;
 /**
- * The most time per partition that counts as work when the pause between rounds is computed. The
- * rest was spent waiting for other brokers, which needs no pause.
+ * The pause between two computations of the group metrics grows with the time that the last one
+ * took, but at most this much time counts per partition. Any more was spent waiting for other
+ * brokers, not working.
  */
 const WORK_PER_PARTITION_MS_MAX = 5;
 /** A record key that is used as a metric label is cut to this many characters. */

@@ -30,7 +30,10 @@ import type { Backlogs, LogEnds, ReadPosition, UnreadRecord } from './backlogs.t
 import { FirstArrivals } from './first-arrivals.ts';
 import type { LogOffsets } from './log-offsets.ts';
 
-/** The time of the first unread record is looked up for at most this many partitions in a round: it takes reading a batch. */
+/**
+ * Limit for the partitions whose first unread record is looked up in one computation of lag.
+ * Getting that record's timestamp costs the read of a batch.
+ */
 const TIMES_MAX = 3_000;
 /**
  * Limit for two kinds of look-ups: the keys of the records at which groups are stalled, and the ids
@@ -103,8 +106,8 @@ interface Behind extends PartitionStatus {
 
 interface Unread extends UnreadRecord {
   /**
-   * When there was last nothing to read at this position. A stall counts from then at the earliest,
-   * because the end of a transaction reveals records that are already old.
+   * The last time at which the group had nothing to read in this partition. A stall is not dated
+   * before it, because the end of a transaction reveals records whose timestamps are already old.
    */
   readonly emptyAtMs: number;
 }
@@ -126,11 +129,15 @@ export class GroupStatuses {
   readonly #arrivals: FirstArrivals;
   /** The start and end offsets of logs that were fetched in this round of computing statuses. */
   #ends: Ends = new Map();
-  /** This round's first unread records, by position. `#earlierUnread` has the previous round's. */
+  /**
+   * The first unread record at each read position, cached for the current computation of lag.
+   * `#earlierUnread` has those of the previous computation.
+   */
   #unread = new Map<string, Unread>();
   #earlierUnread: ReadonlyMap<string, Unread> = new Map();
   /**
-   * How many look-ups of a first unread record this round has needed. `TIMES_MAX` of them are made.
+   * Counts the look-ups of first unread records that the current computation of lag has asked for.
+   * Those beyond `TIMES_MAX` are skipped.
    */
   #lookUps = 0;
 
@@ -144,8 +151,8 @@ export class GroupStatuses {
   }
 
   /**
-   * Returns one status per description, in order. Many groups can be split over several calls: a
-   * `continued` round shares the caches and look-up limits of the call before.
+   * Computes the lag and stalls of the described groups, in order. Many groups can be split over
+   * several calls: with `continued`, a call shares the caches and look-up limits of the one before.
    */
   async of(
     descriptions: readonly GroupDescription[],
@@ -254,7 +261,8 @@ export class GroupStatuses {
     for (const [{ log }, next] of positions) {
       const name = positionName(next);
       const known = unread.get(name) ?? earlier.get(name);
-      // A cached record stays valid, but where there was none, one may have arrived since.
+      // A cached first unread record stays valid. A cached "nothing to read" is valid only if it
+      // reaches up to the present high watermark.
       const isCurrent = (known?.emptyTo ?? Infinity) >= (log?.highWatermark ?? 0);
       if (known !== undefined && isCurrent) unread.set(name, known);
       else if (this.#lookUps++ < TIMES_MAX) unknown.push(next);

@@ -1,7 +1,7 @@
 /**
- * The stream of one member of a group. A stream that the member ends without leaving tells the
- * coordinator that the member is gone, so its partitions move after a short grace. Silence never
- * does, nor an end that comes from this broker.
+ * The stream between one group member and its coordinator. If the member closes it without leaving
+ * the group, its partitions are reassigned after a short grace period. If the member only falls
+ * silent, or this broker closes the stream, the full session timeout applies.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
@@ -23,11 +23,14 @@ import type { GroupService } from './group-service.ts';
 /** Requests without an answer, per stream. At this limit the stream is paused. */
 const REQUESTS_MAX = 16;
 /**
- * The transport closes connections on which nothing was heard for 5 s. If the member was silent for
- * this long, the end may have come from there, and the member may be alive.
+ * If a stream ends after this much silence, the member may still be alive: the cause may be the
+ * transport's idle timeout of 5 s, rather than a disconnect by the member.
  */
 export const SILENCE_MS = 4_000;
-/** How often the coordinator is told that a member is gone. It forgets that when it loads its state again. */
+/**
+ * The interval at which a member's disconnect is reported to the coordinator again, because a
+ * coordinator forgets disconnects when it reloads its state.
+ */
 const TELL_EVERY_MS = 250;
 
 export type { MemberAnswer, MemberCall };
@@ -53,7 +56,10 @@ export interface MemberRegistry {
   joined(stream: MemberStream, member: StreamMember): void;
   /** Renews the sessions of these members. That counts as a heartbeat on each member's stream. */
   renew(caller: Caller, members: readonly MemberInEpoch[]): Promise<RenewalAnswers>;
-  /** The stream has ended. `isAway`: the member has ended it, and the coordinator must hear of that. */
+  /**
+   * Called when a member's stream has ended. `isAway` is true if the member itself has
+   * disconnected, which must be reported to the coordinator.
+   */
   ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
   /**
    * Whether the member that ended this stream is still disconnected. False if it has come back, or

@@ -1,4 +1,4 @@
-/** Where a reset moves the committed offset of a partition. The plan is a preview as well as what is committed. */
+/** Where an offset reset moves a partition's committed offset, in a preview or a real reset. */
 
 export type ResetTarget =
   | { readonly kind: 'earliest' | 'latest' }

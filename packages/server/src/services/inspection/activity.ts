@@ -1,7 +1,7 @@
 /**
- * The recent traffic and events of the cluster, in the memory of each broker. Every broker has a
- * stream from every other one. A stream's first message fills the gap after a restart, and its end
- * tells when the sender died.
+ * Keeps the recent traffic and events of the cluster in the memory of each broker. Every broker
+ * streams its data to every other one. A stream begins with the history that a restarted receiver
+ * has missed, and the time at which it breaks tells when the sender died.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';

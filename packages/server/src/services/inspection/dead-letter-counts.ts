@@ -34,8 +34,8 @@ export interface DeadLetterCount {
 
 interface Tally {
   /**
-   * The start of the scan and the redrive position, as text. The cached count is valid while they
-   * stay the same.
+   * The cache validator: the offset at which counting began, and which dead letters were marked as
+   * handled then, as text. The cached count is used only while both stay the same.
    */
   readonly basis: string;
   readonly expiresMs: number;

@@ -41,7 +41,8 @@ interface ErrorSummary extends Pick<DeadLetter, 'group' | 'topic' | 'error'> {
 }
 
 /**
- * A dead letter whose topic, partition and offset are its own, not those of the original record.
+ * A dead letter that was found. Its topic, partition and offset give its place in the dead-letter
+ * topic, not that of the original record.
  */
 export type FoundLetter = Omit<DeadLetter, 'headers'>;
 

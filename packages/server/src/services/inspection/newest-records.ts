@@ -53,8 +53,8 @@ export interface NewestRecordsDeps {
 }
 
 /**
- * The state of reading one partition backwards. The offsets from `from` up to `end` are unread.
- * `records` come after them, and are not on the page yet.
+ * The state of reading one partition backwards, for a page of a topic's newest records. The offsets
+ * from `from` up to `end` are still unread. `records` were read, but are not on the page yet.
  */
 interface Tail {
   readonly partition: number;
@@ -129,7 +129,10 @@ export class NewestRecords {
     return { tails, skipped };
   }
 
-  /** Reads until the tail has a record or the time is over, but at least one window, so that every page gets further. */
+  /**
+   * Reads a partition backwards until a record is buffered or the deadline has passed. At least one
+   * range of offsets is read, so that every request makes progress.
+   */
   async #fill(tail: Tail, reading: Reading): Promise<void> {
     try {
       while (needsRead(tail)) {
@@ -173,7 +176,8 @@ export class NewestRecords {
         kept.push(copyOf(record));
         bytes += sizeOf(record);
       }
-      // Large records shrink the window to the partition's share of the memory.
+      // Drop the oldest records until the rest fit into this partition's share of the page size.
+      // The dropped offsets count as unread again.
       for (
         let [first] = kept;
         first && kept.length > 1 && bytes > PAGE_BYTES / ends.size;
@@ -209,8 +213,8 @@ function putBack(tail: Tail): void {
 }
 
 /**
- * Returns the partitions that can get onto this page. The rest drop their buffered records, because
- * the last records of newer partitions already fill a page.
+ * Returns the partitions that can contribute to this page of newest records. If one record from
+ * each of the newer partitions already fills the page, the older partitions drop their buffers.
  */
 function thoseThatFit(tails: Tail[]): Tail[] {
   let bytes = 0;

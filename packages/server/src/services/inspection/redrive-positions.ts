@@ -1,4 +1,7 @@
-/** Finds the stored positions that say which dead letters still wait. */
+/**
+ * Reads redrive positions: committed offsets in a dead-letter topic that record which dead letters
+ * were sent back or discarded, and so which still wait.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
@@ -24,7 +27,10 @@ export interface Backlog {
 export const positionGroup = (topic: LiveTopic, group: string): string =>
   redriveId(group || `${topic.name}:`);
 
-/** Returns one backlog for each partition, up to its present end. */
+/**
+ * Returns, for each partition of a dead-letter topic, the group's redrive position and the range
+ * from there to the present end, in which dead letters may still wait.
+ */
 export async function backlogsOf(
   { groups, pages }: PositionsDeps,
   topic: LiveTopic,
@@ -47,7 +53,10 @@ export async function backlogsOf(
   });
 }
 
-/** Says where an open transaction hides records from the scans. `written` must have been read before the scans were made. */
+/**
+ * Returns a note for the user if an open transaction makes a scan end below the high watermark.
+ * `written` has the high watermarks, and must have been read before the scans were made.
+ */
 export function whatIsHidden(
   scans: readonly Scan[],
   written: readonly OffsetRange[],

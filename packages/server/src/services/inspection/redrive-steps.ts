@@ -104,8 +104,9 @@ export class RedriveSteps {
     };
     if (this.#firstLeft !== undefined) scan.to = this.#nextCandidate(scan.to);
     await scanner.scan(scan, { untilMs, visit });
-    // An unfinished scan stores its filter even for few letters, because that also tells the next
-    // request where to continue.
+    // Mark the dead letters as handled: a few by their offsets, many by the error filter that chose
+    // them. An unfinished scan always stores the filter, which also tells the next request where to
+    // continue.
     if (filter !== undefined && (taken.length > OFFSET_MARKS_MAX || !this.isDone))
       position.settleMatching(filter, scan.to);
     else position.settleOffsets(taken);

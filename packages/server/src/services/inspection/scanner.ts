@@ -1,6 +1,6 @@
 /**
- * Goes through the committed records of a partition in short slices. All scans of a broker together
- * get a limited share of its time.
+ * Scans the committed records of a partition in short time slices. Scans are throttled, so that
+ * together they use only a limited share of the broker's time.
  */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
@@ -21,7 +21,10 @@ import type { PartitionAddress } from '../core/topics.ts';
 
 const READ_BYTES = 512 * 1024;
 const SLICE_MS = 10;
-/** The pause after a slice, as a multiple of its time: while producers write to this broker, and otherwise. */
+/**
+ * How long scans pause after each time slice, as a multiple of the slice's duration. `busy` applies
+ * while producers write to this broker.
+ */
 const PAUSE_FACTOR = { busy: 11, idle: 0.5 };
 const BUSY_MS = 1_000;
 const SCANS_MAX = 32;
@@ -46,8 +49,8 @@ export interface Visitor {
   readonly visit: (record: ConsumedRecord) => boolean;
   readonly onSkipped?: (parts: readonly Skipped[]) => void;
   /**
-   * Converts records for `visit`: as many from the start as `budgetMs` allows, and at least one. It
-   * runs outside `guard`.
+   * Converts records before they are passed to `visit`. It returns as many of the first records as
+   * it can convert in `budgetMs`, and at least one. The `guard` callback cannot interrupt it.
    */
   readonly prepare?:
     | ((records: readonly ConsumedRecord[], budgetMs: number) => Promise<readonly ConsumedRecord[]>)
@@ -187,7 +190,8 @@ export class Scanner {
     onSkipped?.(skipped);
     let at = 0;
     let shouldContinue = true;
-    // `ready` has the prepared records from the index `first` on.
+    // `ready` has the records that are converted and can be visited. `first` is the index in
+    // `records` at which they begin.
     let [ready, first] = [prepare ? [] : records, 0];
     const slice = (): void => {
       const endMs = clock.monotonicMs() + SLICE_MS;
@@ -224,7 +228,8 @@ export class Scanner {
     } finally {
       const nowMs = clock.monotonicMs();
       const factor = PAUSE_FACTOR[nowMs - produces.lastArrivalMs < BUSY_MS ? 'busy' : 'idle'];
-      // The counted time is capped: work that took much longer than a slice has mostly waited.
+      // Delay the next scan work in proportion to the time just used. That time is capped, because
+      // work that took many time slices was mostly waiting.
       this.#readyMs =
         Math.max(this.#readyMs, nowMs) + factor * Math.min(nowMs - startMs, 10 * SLICE_MS);
     }

@@ -104,8 +104,8 @@ export class Search {
         covered.map((range) => [range.partition, range] as const),
       ),
     );
-    // Each leader may have used the whole limit, so matches can be left over. A partition's
-    // searched range ends at the first of them, and the next request finds them again.
+    // Together, the leaders may return more matches than fit into the answer. A partition counts as
+    // searched only up to its first omitted match, so that the next request finds the rest again.
     const firstLeft = new Map(
       matches
         .slice(records.length)

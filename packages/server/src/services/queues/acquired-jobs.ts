@@ -26,7 +26,10 @@ export interface DecodedJobs {
     readonly records: readonly JobRecord[];
   }[];
   readonly bytes: number;
-  /** What to do with the acquired records that are not in `runs`. */
+  /**
+   * The acknowledgements for acquired records that were not decoded into jobs. Most give the
+   * records back to the queue.
+   */
   readonly rest: readonly Acknowledgement[];
   /**
    * Set if decoding stopped at a job that is too large for this worker, but not for other workers.

@@ -1,6 +1,7 @@
 /**
- * Acquires jobs within the `FetchBudget`. Their size is known only afterwards. If they do not fit, they are given
- * back, so that they use neither memory nor locks during the wait, and are acquired again when there is room.
+ * Acquires queue jobs within the broker's memory limit for fetches. Their size is known only once
+ * they are acquired. Jobs that do not fit are given back, so that they hold neither memory nor
+ * locks, and are acquired again when there is room.
  */
 import type { AcquireOutcome, AcquireRequest, OfCaller } from '../../peers/calls/queues.ts';
 import type { Reservation, MemoryPool } from '../core/memory-pool.ts';

@@ -1,4 +1,7 @@
-/** The holders of locks on this leader. A holder outlives its stream for a while, so that its worker can connect again. */
+/**
+ * Tracks the queue workers that hold job locks on this leader. A worker keeps its locks for a while
+ * after its stream has broken, so that it can reconnect.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ShareMember } from '../../peers/calls/queues.ts';

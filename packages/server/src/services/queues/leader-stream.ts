@@ -1,4 +1,7 @@
-/** One worker's jobs from the partitions that this broker leads. */
+/**
+ * The stream on which one queue worker gets and acknowledges the jobs of the partitions that this
+ * broker leads.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { NAME_MAX } from '@relevo/coordination/groups/heartbeat-checks';
@@ -40,8 +43,8 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   #heardMs = 0;
   #workerMs = -Infinity;
   /**
-   * The time on the worker's clock that the last message to it carried. The worker keeps its jobs
-   * for most of the grace period from then.
+   * The start of the worker's lease on its jobs, on the worker's own clock, as last sent to it. The
+   * worker keeps its jobs for most of the disconnect grace period from this time.
    */
   #vouchedMs = 0;
   #unanswered = 0;
@@ -224,8 +227,9 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
     this.#outbox = undefined;
     if (outbox === undefined || this.#holder === undefined || this.#state === 'ended') return;
     const settings = this.#deps.queueSettings.of(this.#holder.group);
-    // With order per key, the worker's time is extended only under a lease. If another broker may
-    // lead already, the worker must stop before that broker hands out the same keys.
+    // In a queue that is ordered by key, extend the worker's hold on its jobs only while this
+    // broker is sure that it still leads. Otherwise the worker must stop before a new leader hands
+    // out the same keys.
     if (settings.ordering !== 'key' || this.#deps.partitions.hasLease())
       this.#vouchedMs = this.#workerClockMs();
     const hasRoom = this.#call.stream.send({

@@ -207,8 +207,9 @@ export class QueueAdmin {
   }
 
   /**
-   * Plans new start offsets, and sets them with `execute`. If one of them cannot be planned, none is set: the call then
-   * fails. Without `execute`, each partition has its own error, and the group may have members.
+   * Resets a share group's start offsets, or only previews the reset if `execute` is false. A real
+   * reset changes nothing and fails if one offset cannot be determined. A preview reports errors
+   * per partition, and also works while the group has members.
    */
   async reset(caller: Caller, reset: OffsetReset): Promise<readonly ResetPartition[]> {
     const { group, topics, to, execute } = reset;

@@ -1,4 +1,7 @@
-/** This broker keeps a worker in its share group. Locks do not depend on membership, so a failed heartbeat is only repeated. */
+/**
+ * Keeps a worker in its share group by sending heartbeats on its behalf. Job locks do not depend on
+ * membership, so a failed heartbeat is simply retried.
+ */
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import { retrying } from '../../shares/retries.ts';
@@ -47,7 +50,10 @@ export class QueueMember {
     this.#deps = deps;
   }
 
-  /** Joins and stores the settings. Returns the version of the metadata that has them; undefined: the worker has left meanwhile. */
+  /**
+   * Joins the share group, and stores the group settings that the worker has asked for. Returns a
+   * metadata version that includes them, or undefined if the worker has left meanwhile.
+   */
   async join(): Promise<number | undefined> {
     const { access, freshness, image, queueSettings } = this.#deps;
     const { group, settings: set } = this.#subscription;
@@ -56,7 +62,8 @@ export class QueueMember {
     const owner = deadLetterOwner(access, this.#call.caller);
     const steps = [
       () => queueSettings.change({ group, set, validateOnly: true }),
-      // The heartbeat comes before the settings, because it refuses the name of a consumer group.
+      // Join before storing the settings: the heartbeat fails if the name belongs to a consumer
+      // group, and then nothing must be stored.
       () => this.#beat(),
       () => queueSettings.change({ group, set, owner }),
       () => this.#storeDefaults(),

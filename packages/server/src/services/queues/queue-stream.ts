@@ -1,4 +1,4 @@
-/** What the streams of workers have in common. */
+/** The types, limits and checks that all streams between queue workers and a broker share. */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { MessageStream, Ports } from '@relevo/base/ports';
 import {

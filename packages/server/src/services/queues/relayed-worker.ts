@@ -1,6 +1,7 @@
 /**
- * Work through any broker: this broker is a worker on behalf of the caller. It runs the same `WorkSession` as the SDK, with
- * a stream to each leader. It fetches only as many jobs as the caller has credit.
+ * Lets a client take queue jobs through any broker, which acts as a worker on its behalf. The
+ * broker runs the SDK's `WorkSession`, with a stream to each leader. It fetches only as many jobs
+ * as the client has asked for (credit-based flow control).
  */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
@@ -104,11 +105,11 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #deps: RelayDeps;
   /** The jobs that the caller holds, by their ids. */
   readonly #jobs = new Map<number, HeldJob>();
-  /** The leaders, by the addresses under which the session knows them. */
+  /** Maps the addresses of partition leaders, which `WorkSession` uses, back to broker ids. */
   readonly #leaders = new Map<string, BrokerId>();
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
-  /** The memory reserved for the next message, until the stream accounts for that message. */
+  /** The memory reserved for the jobs of the next response, until that is passed to the stream. */
   readonly #room: Reservation;
   #lacksRoom = false;
   #lastJobBytes = Infinity;

@@ -162,7 +162,8 @@ export class ShareSessions {
       acknowledged,
       fetches ? this.#acquire(caller, session, request, onGone, reservation) : [],
     ]);
-    // The reservation is released a moment later, when the connection accounts for the response.
+    // Keep the records' memory reserved a moment longer, until the connection has the response and
+    // counts that memory itself.
     if (reservation.bytes > 0) this.#deps.timers.soon(() => reservation.release());
     // A session that has ended meanwhile has released the records.
     return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };

@@ -1,6 +1,7 @@
 /**
- * Share consumers that know only this broker. Their sessions stay here, and it acquires and acknowledges records at the
- * leaders. A response has records of one leader only, so it keeps the limits of its request:
+ * Proxies share fetches for consumers that connect only to this broker. Their sessions stay here,
+ * and this broker acquires and acknowledges records at the leaders. A response has records of one
+ * leader only, so that it stays within the limits of the request:
  *
  *     ask the leaders in turn, without waiting ──> records: respond
  *         └─> none: wait at all leaders ──> respond with the first records; the other leaders get theirs back
@@ -47,7 +48,10 @@ export interface SharesOfLeadersDeps {
 }
 
 interface Search {
-  /** The id by which this search is cancelled at the leaders. It is unique across brokers. */
+  /**
+   * The id with which the acquire calls that wait at the leaders for one share fetch are cancelled.
+   * It is unique across brokers.
+   */
   readonly id: string;
   readonly request: OfCaller<AcquireRequest>;
   /** The leaders that have not answered. */

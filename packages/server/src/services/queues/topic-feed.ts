@@ -21,8 +21,8 @@ const WAIT_MS = 10_000;
 /** After a partition has refused a request, it is not asked again for this long. */
 const REFUSED_MS = 100;
 /**
- * The worker gets a warning after this many pauses for refusing partitions, if no job came in
- * between.
+ * Each error from a partition causes a short back-off. After this many back-offs without a job in
+ * between, the worker gets a warning.
  */
 const PAUSES_PER_WARNING = 100;
 
@@ -162,7 +162,8 @@ export class TopicFeed {
       if (outcome.partitions.length === 0 && !wasWaiting) this.#reportDrained();
       else await this.#deliver(outcome);
     } finally {
-      // The reservation is released a moment later, when the stream accounts for the message.
+      // Keep the jobs' memory reserved a moment longer, until the stream has the message and counts
+      // that memory itself.
       if (reservation.bytes > 0) timers.soon(() => reservation.release());
     }
   }

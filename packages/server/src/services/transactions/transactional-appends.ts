@@ -52,9 +52,9 @@ export class TransactionalAppends {
   /** Batches that wait for the coordinator, by partition and producer. */
   readonly #waiting = new Map<string, Batch[]>();
   /**
-   * The lowest sequence number that was refused while the coordinator was unreachable, per
-   * verification guard. Later batches are refused until that batch comes again: the log has not
-   * seen it, and may not know the producer, so it could let them overtake it.
+   * The lowest sequence number of a producer that was refused while the transaction coordinator was
+   * unreachable, by verification guard (KIP-890). Later batches are refused until that one is
+   * retried. Otherwise a log that does not know the producer yet could accept them out of order.
    */
   readonly #missing = new WeakMap<VerificationGuard, number>();
 
@@ -70,7 +70,8 @@ export class TransactionalAppends {
     // The cast is safe: an invalid id is just not found.
     const isInternal = image().topicsById.get(topicId as Uuid)?.internal === true;
     if (header === undefined || !header.isTransactional || header.isControl || isInternal) {
-      // Such a batch needs no coordinator. The partition refuses it if it is invalid.
+      // Malformed, non-transactional and control batches, and those for internal topics, need no
+      // transaction coordinator. The partition refuses those that are invalid.
       partitions.append(request, request.batch, options, done);
       return;
     }
@@ -118,8 +119,8 @@ export class TransactionalAppends {
   }
 
   /**
-   * Asks the coordinator to add or verify the partition, with retries. A returned guard was valid
-   * from before the coordinator was asked until after its answer.
+   * Asks the transaction coordinator to add or verify the partition, with retries. A returned
+   * verification guard (KIP-890) proves that no marker of the producer has arrived meanwhile.
    */
   async #confirm(
     write: TransactionalWrite,
@@ -164,8 +165,9 @@ export class TransactionalAppends {
     } else {
       this.#missing.delete(verification);
       partitions.append(request, request.batch, { ...options, guard: verification }, (outcome) => {
-        // The guard can become void while the batch is decompressed. The log then answers
-        // INVALID_TXN_STATE, after which producers give up, so a retriable code replaces it.
+        // A transaction marker can invalidate the verification guard while the batch is
+        // decompressed. The log then answers INVALID_TXN_STATE, after which producers give up, so a
+        // retriable code replaces it.
         const isVoid = outcome.kind === 'refused' && outcome.code === 'INVALID_TXN_STATE';
         done(isVoid ? { ...outcome, ...unconfirmed(outcome.message) } : outcome);
       });

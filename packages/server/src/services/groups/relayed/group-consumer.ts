@@ -1,5 +1,6 @@
 /**
- * One consumer in a group: this broker is the member on behalf of the caller.
+ * A group consumer that this broker runs on behalf of a client. The broker joins the group, reads
+ * the assigned partitions, and commits what the client has processed.
  *
  *     assigned ─> committed offset ─> reader ─> delivery ─> processed ─> committed
  *                                                 └─ a partition moves only when its deliveries are processed
@@ -397,8 +398,8 @@ export class GroupConsumer {
   }
 
   /**
-   * Resumes one reader that was suspended for lack of memory, in place of one that has run empty.
-   * If all resumed at once, they would displace each other's records.
+   * Resumes one partition reader that was suspended for lack of memory, after another has emptied
+   * its buffer. If all resumed at once, they would evict each other's buffered records.
    */
   #resumeReader(): void {
     for (const { reader } of this.#held.values()) if (reader?.resume() === true) return;
@@ -436,8 +437,8 @@ export class GroupConsumer {
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
         if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
-        // The commit may have included start offsets, whose partitions can now be read. After a
-        // refusal, that waits for the next heartbeat.
+        // The commit may have included start offsets, whose partitions can now be read. If an
+        // offset was refused, starting the readers waits for the next heartbeat.
         if (refusals.length === 0) void this.#startReaders();
       }
     } catch (error) {

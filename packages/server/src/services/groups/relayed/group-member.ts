@@ -1,6 +1,7 @@
 /**
  * A member of a group on behalf of a caller without an SDK. It has a stream to the coordinator, as
- * an SDK does: if this broker dies, the coordinator notices at once. `MemberState` says what to tell.
+ * an SDK does: if this broker dies, the coordinator notices at once. `MemberState` decides the
+ * content of the heartbeats.
  *
  *     join ──> heartbeat ──> assignment ──> the owner takes and gives up partitions ──> heartbeat …
  */
@@ -89,8 +90,9 @@ export class GroupMember {
       idOf: ({ correlationId }) => correlationId,
       onNotice: () => void this.#beat(),
       onEnd: () => {
-        // Shorten the lease: the coordinator may only have moved, but it may also have noticed the
-        // end of the stream long before.
+        // Shorten the lease, the time for which the member may go on reading. The coordinator may
+        // only have moved, but it may also have seen the stream end long ago, and soon reassign the
+        // partitions.
         this.#state.lease.cut();
         this.#coordinator = undefined;
         if (!this.#isBeating) this.#beatLater();
@@ -190,7 +192,8 @@ export class GroupMember {
     }
     const sentMs = clock.monotonicMs();
     const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
-    // If the stream has ended right after the answer, the lease was cut, and must not be renewed.
+    // If the stream has ended right after the answer, the member's lease on its partitions was
+    // shortened, and this answer must not extend it again.
     if (this.#coordinator === undefined) throw this.#unreachable();
     this.#state.answered(answer, sentMs);
     this.#attempt = 0;

@@ -1,6 +1,7 @@
 /**
- * Reads one partition for a group. It keeps at most one message of records ahead, and goes on through everything that
- * can happen to a partition: it has no leader for a while, retention was faster, records were replaced.
+ * Reads one partition for a group consumer, and buffers at most one response of records. It
+ * recovers by itself from a missing leader, from records that retention has deleted, and from log
+ * truncation.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
@@ -39,7 +40,7 @@ export interface GroupReaderEvents {
   refused(error: ApiError): void;
 }
 
-/** Records that follow each other, and what is missing before them. */
+/** Consecutive records of one partition, and any gap that retention has left before them. */
 export interface Portion {
   readonly records: readonly ConsumedRecord[];
   /** If set, retention has deleted the records from this offset up to the first of `records`. */
@@ -57,7 +58,7 @@ export class GroupReader {
   #consumer: Consumer | undefined;
   #records: readonly ConsumedRecord[] = [];
   #next: NextOffset;
-  /** How far the consumer has read. */
+  /** The offset that the underlying consumer has reached, counting markers and aborted records. */
   #readTo: NextOffset | undefined;
   #missingFrom: number | undefined;
   #failures = 0;
@@ -143,7 +144,10 @@ export class GroupReader {
     return { records, missingFrom };
   }
 
-  /** Moves past markers and aborted records that follow what was taken. Undefined: there are none. */
+  /**
+   * Advances past the transaction markers and aborted records that follow the last record from
+   * `take`. Returns the new position, or undefined if there is nothing to skip.
+   */
   skip(): NextOffset | undefined {
     const to = this.#readTo;
     if (this.#isStopped || this.#records.length > 0) return undefined;
