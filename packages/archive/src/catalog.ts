@@ -1,4 +1,7 @@
-/** The few objects with fixed names, through which a cluster without metadata finds everything else. */
+/**
+ * Reads and writes the few objects that have well-known keys in the object store, such as the heads
+ * of restore points. Starting from these, a cluster without metadata can find all other objects.
+ */
 import { ByteReader, ByteWriter, utf8Encode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
@@ -64,7 +67,10 @@ export class Catalog {
     return this.#read(pointsFolder(generation) + id);
   }
 
-  /** Reads the head of a restore point from the extent that the cluster metadata names. */
+  /**
+   * Reads the head (root object) of a restore point. `extent` is its location in the object store,
+   * as recorded in the cluster metadata.
+   */
   async headAt(extent: Extent | undefined): Promise<Head> {
     return this.#decode(extent?.key ?? '', await this.#objects.read(extent));
   }
@@ -111,8 +117,9 @@ export class Catalog {
     const pins = new Map<string, Head>();
     for (const name of await this.#objects.names(PINS)) {
       const head = await this.#read(PINS + name);
-      // A missing pin cannot be skipped: a cluster that was restored from its owner may have added
-      // a pin of its own since the listing.
+      // A pin, which protects a restore point from garbage collection, has vanished since the
+      // listing. It cannot be skipped: a cluster that was restored from the pin's owner may have
+      // added a pin of its own, which the listing lacks.
       if (head === undefined) throw unavailable(`${PINS}${name} was removed meanwhile`);
       pins.set(PINS + name, head);
     }

@@ -1,6 +1,7 @@
 /**
- * One round of garbage collection, by mark and sweep. It needs no clock and no lock, also if a former controller is still
- * at it, because an object that it deletes can never be referred to again (B3):
+ * One round of mark-and-sweep garbage collection in the object store. It needs no clock and no
+ * lock, even if a former controller is still collecting, because an object that it deletes can
+ * never be referred to again (invariant B3):
  *
  *   - The round begins with a record in the metadata, and the roots are read after that.
  *   - A key names the round in which its upload began. Objects of this round and the one before stay, and the controller
@@ -26,8 +27,9 @@ import { eraseBlocks } from './tails.ts';
  */
 export interface Roots extends Scope {
   /**
-   * The id of the restore point that this cluster was restored from, or empty. Its pins of other
-   * points are left from failed attempts.
+   * The id of the restore point that this cluster was restored from, or empty. If the cluster has
+   * pinned (protected from collection) other restore points, those pins are left from failed
+   * restores.
    */
   readonly restoredFrom: string;
   readonly pointers: readonly Pointer[];
@@ -35,23 +37,29 @@ export interface Roots extends Scope {
   readonly points: readonly (Extent | undefined)[];
   /** Restore points that are published in the object store, but are not in the cluster metadata. */
   readonly strays: readonly Head[];
-  /** The ids of topics that are gone. */
+  /** The ids of topics that are permanently deleted from the cluster. */
   readonly purged: Iterable<string>;
 }
 
 export interface Collected {
   readonly deleted: number;
-  /** Some records of the topics to erase stay, because a restored topic or cluster uses them. */
+  /**
+   * Whether some records of the erased topics had to stay in the object store, because a restored
+   * topic or cluster still uses them.
+   */
   readonly keepsErased: boolean;
-  /** See `Reachable.problem`. */
+  /**
+   * The error of a manifest page that could not be read, if any. Some garbage may then have been
+   * kept. See `Reachable.problem`.
+   */
   readonly problem: string | undefined;
 }
 
 /**
  * Deletes the objects that nothing refers to. `erased` lists the topics that were just marked for
- * erasure. Their records are removed at once, also from objects that they share with other topics.
- * An erasure also covers all purged topics that no restore point holds, because nobody knows their
- * names any more.
+ * erasure from all backups. Their records are removed at once, even from objects that they share
+ * with other topics. An erasure also covers all permanently deleted topics that no restore point
+ * holds, because they can no longer be identified by name.
  */
 export async function collectGarbage(
   objects: Objects,

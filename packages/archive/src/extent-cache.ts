@@ -1,5 +1,6 @@
 /**
- * Parts of objects in memory. They never change, so nothing is invalidated.
+ * An in-memory cache for parts (byte ranges) of objects in the object store. They never change, so
+ * nothing is invalidated. A cached part goes through these states:
  *
  *     loading ──> unread ──is read, or has waited too long──> used ──is the least recently used──> gone
  *

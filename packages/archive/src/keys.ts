@@ -1,7 +1,10 @@
 /** The keys of all objects. README.md shows the layout. */
 import type { Random } from '@relevo/base/ports';
 
-/** The folder of a cluster, and its current round of garbage collection. */
+/**
+ * What the keys of new objects are built from: the cluster's folder in the object store
+ * (`generation`), and the number of its current garbage collection round.
+ */
 export interface Scope {
   readonly generation: string;
   readonly round: number;

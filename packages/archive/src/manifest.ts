@@ -1,5 +1,7 @@
 /**
- * The manifest of a partition is a tree that grows only at its right edge:
+ * A partition's manifest is the index of its records in the object store. Each upload adds one
+ * range of offsets, which is split into blocks of batches. The index is a tree of pages that grows
+ * only at its right edge:
  *
  *     root:  [ page of 4,096 ranges ][ page of 64 ranges ] … [ range ][ range ]
  *                                                                └──> [ block ][ block ] …
@@ -25,8 +27,9 @@ export const bytesOf = (entries: readonly { readonly bytes: number }[]): number 
   entries.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /**
- * Returns the entries of a manifest's root after a range with these blocks is appended. New pages
- * are written into `object`, which holds their last range and so is needed as long as they are.
+ * Appends one uploaded offset range, made of `blocks`, to a partition's manifest tree, and returns
+ * the new root entries. New index pages are written into `object`, the range's own object, which
+ * must be kept as long as those pages anyway.
  */
 export function withRange(
   root: readonly ManifestEntry[],

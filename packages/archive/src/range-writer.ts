@@ -1,5 +1,6 @@
 /**
- * Builds the object of one range. Everything that changes with an upload is in it, so an upload is one request:
+ * Builds the object that stores one range of a partition's offsets. It holds the records and all
+ * changes to their index (the manifest), so an upload takes only one request:
  *
  *     blocks of batches │ the page that lists them │ full pages │ producer snapshot │ root of the manifest
  */
@@ -28,7 +29,10 @@ import { ObjectBuilder } from './objects.ts';
  */
 export const BLOCK_BYTES: number = 1024 * 1024;
 
-/** Whole batches, as a log returns them for `startOffset`. */
+/**
+ * Consecutive whole batches that are stored and read as one unit in the object store. The first
+ * batch may begin before `startOffset`.
+ */
 export interface Block {
   readonly startOffset: number;
   readonly batches: Uint8Array;
@@ -56,7 +60,8 @@ export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): Ma
 }
 
 /**
- * The state of the local log that the manifest needs, taken when all blocks of a range are added.
+ * The state of the local log that goes into the partition's manifest. It is captured after all
+ * records of an upload have been read.
  */
 export interface LogFacts {
   readonly startOffset: number;

@@ -1,7 +1,10 @@
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 
-/** Returns a function that resolves when so many bytes, or other units, are allowed. */
+/**
+ * Creates a rate limiter. Await the returned function with the number of bytes, or other units,
+ * that are about to be used.
+ */
 export function rateLimit(
   { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
   bytesPerSecond: () => number,

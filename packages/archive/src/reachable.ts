@@ -21,8 +21,9 @@ export class Reachable {
   /** The generations (top-level folders, one for each cluster) that have reachable objects. */
   readonly generations: Set<string> = new Set();
   /**
-   * The blocks in tail objects that a restored partition or another cluster's pin still needs, by
-   * `idOf`. They must not be erased.
+   * The blocks of records that must survive a topic's erasure, because a restored partition or
+   * another cluster still needs them. Only blocks in the objects that topics share (`tails.ts`) are
+   * listed, by `idOf`.
    */
   readonly borrowed: Set<string> = new Set();
   /** The ids of the topics that restore points hold. */
@@ -39,12 +40,15 @@ export class Reachable {
    */
   readonly #found = new Map<string, Set<number>>();
   /**
-   * The partition numbers with a manifest page that cannot be read. Their objects count as
-   * reachable in all topics: a copy of the page may come back, and after a restore it may list
-   * ranges in the folder of any topic.
+   * The numbers of the partitions that have an unreadable manifest page. Objects of these partition
+   * numbers are kept in all topics, because the page may be recovered, and after a restore it may
+   * refer to objects in any topic's folder.
    */
   readonly #unknown = new Set<string | undefined>();
-  /** The lowest offset from which each page was visited. */
+  /**
+   * For each manifest page that was already traversed, the lowest offset from which its entries
+   * were marked as reachable.
+   */
   readonly #visited = new Map<string, number>();
 
   constructor(objects: Objects) {

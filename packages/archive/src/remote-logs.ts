@@ -139,7 +139,8 @@ export class RemoteLogs {
 
   /** Returns the largest timestamp of the uploaded records, or -1 if none has a timestamp. */
   async latestTimestamp({ manifest, startOffset: from }: RemoteLog): Promise<number> {
-    // Also a block that starts at `from` may have earlier records, in its first batch.
+    // Whether a manifest entry may include records below the log start. One that starts exactly
+    // there may too, within its first batch.
     const isPartial = ({ startOffset }: ManifestEntry): boolean => startOffset <= from;
     let latest = -1;
     for await (const entry of walk(this.page, manifest, from, isPartial)) {
@@ -177,7 +178,10 @@ export class RemoteLogs {
     }
   }
 
-  /** The first block that ends above `offset`. */
+  /**
+   * Searches the manifest tree below `extent` for the first block of batches that ends above
+   * `offset`. Returns `Loading` if a manifest page is not cached yet.
+   */
   #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | Loading {
     const page = extent && this.#pages.peek(extent);
     if (page === undefined || page instanceof Loading) return page;

@@ -1,6 +1,7 @@
 /**
- * The objects in which a broker stores the newest records of all its partitions, so that a restore point costs a few
- * requests and not one per partition:
+ * A partition's tail is its newest records, which regular uploads have not covered yet. For a
+ * restore point, a broker packs the tails of all its partitions into shared objects, which takes a
+ * few requests instead of one per partition. The layout of such an object:
  *
  *     blocks │ PartitionBackups, in the last one │ TailDirectory │ its length int32 │ its CRC uint32
  */
@@ -37,8 +38,9 @@ export class TailWriter {
   }
 
   /**
-   * Adds a block to the current tail object. The block is known to be stored only when all calls of
-   * `add`, and then `finish`, have succeeded.
+   * Adds a block of a partition's newest batches to the object that is being built for a restore
+   * point. The block is known to be stored only when all calls of `add`, and then `finish`, have
+   * succeeded.
    */
   async add(topicId: string, block: Block): Promise<ManifestEntry> {
     this.#blocks.push({ topicId, position: this.#object.length, length: block.batches.length });
@@ -65,9 +67,10 @@ export class TailWriter {
 }
 
 /**
- * Returns the blocks of an earlier restore point's tail (its newest records) that a new tail up to
- * `endOffset` reuses. Small blocks at the end are uploaded again with the new records. So after n
- * points a tail has about log n small blocks, and each record was uploaded about log n times.
+ * Chooses which of the blocks of batches that an earlier restore point has uploaded can be reused
+ * by a new point that ends at `endOffset`. Small blocks at the end are instead merged with the new
+ * records and uploaded again. So after n points a partition has about log n small blocks, and each
+ * record was uploaded about log n times.
  */
 export function reusedBlocks(
   earlier: readonly ManifestEntry[],

@@ -13,7 +13,10 @@ import type { Objects } from './objects.ts';
 const STEP_BLOCKS = 256;
 
 export interface VerifiedStep {
-  /** `PARTITION:OFFSET`, where the next step begins; empty: this was the last. */
+  /**
+   * Where the next verification step begins, as `PARTITION:OFFSET`. Empty if the verification is
+   * complete.
+   */
   readonly cursor: string;
   readonly checkedBytes: number;
   readonly problems: readonly string[];
@@ -86,8 +89,8 @@ class Step {
   }
 
   /**
-   * Adds the blocks of a partition to those that this step checks. If the step becomes full,
-   * returns the offset at which the next one continues.
+   * Queues a partition's backed-up blocks of batches, from offset `from` on, for this verification
+   * step. If the step reaches its size limit, returns the offset at which the next step continues.
    */
   async collect(name: string, backup: PartitionBackup, from: number): Promise<number | undefined> {
     const objects = this.#objects;

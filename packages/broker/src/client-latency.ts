@@ -1,7 +1,8 @@
 /**
- * How much longer than usual the clients of a broker wait. The figure of a window is its longest
- * wait: for an acknowledgement, for a read from the disk, or for the sync of a follower. Each of
- * these passes through the event loop, so a busy one shows too.
+ * Measures how much longer than usual the clients of a broker wait, so that reassignments can slow
+ * down for them. Each time window is represented by its longest wait: for an acknowledgement, a
+ * disk read, or the sync of a follower. All of these pass through the event loop, so they also
+ * reveal a busy event loop.
  *
  * "Usual" is only learned while no replica is copied fast from or to this broker. Otherwise each
  * slowdown would become the measure for the next.
@@ -18,8 +19,9 @@ const SLACK_MS = 1;
 /** The usual wait of clients is the geometric mean over about this many measuring windows. */
 const USUAL_WINDOWS = 10;
 /**
- * After a replica was copied fast, the usual wait weighs only as much as this many measuring
- * windows, because the load may have changed meanwhile.
+ * The weight, in measuring windows, that the learned baseline of client latency keeps after a fast
+ * replica copy. It is low so that the baseline adapts quickly, because the load may have changed
+ * during the copy.
  */
 const OUTDATED_WINDOWS = 3;
 /**
@@ -37,7 +39,7 @@ const IDLE_MS = 1000;
 
 export class ClientLatency {
   #windowEndMs = -Infinity;
-  /** The longest wait in the current window; undefined: there was none. */
+  /** The longest client wait in the current measuring window; undefined if none was observed. */
   #worstMs: number | undefined;
   #usualLog = 0;
   #learned = 0;
@@ -53,8 +55,8 @@ export class ClientLatency {
   }
 
   /**
-   * Records that data for a new replica was sent or received at this rate. Above the minimum rate,
-   * that pauses the learning of the usual wait.
+   * Records that data for a new replica was sent or received at this rate. While a copy runs above
+   * the minimum rate, the baseline of client latency is not updated.
    */
   copying(bytesPerSecond: number, nowMs: number): void {
     this.#roll(nowMs);
@@ -80,8 +82,8 @@ export class ClientLatency {
       this.#learned = Math.min(this.#learned + 1, USUAL_WINDOWS);
       this.#usualLog += (log - this.#usualLog) / this.#learned;
     }
-    // If no usual wait was learned yet, the clients came during a replica copy. They are not known
-    // to be any faster without the copy, so their wait counts as usual.
+    // If there is no latency baseline yet, the clients arrived during a replica copy. Nothing shows
+    // that they would be faster without it, so their current latency serves as the baseline.
     const usualLog = this.#learned === 0 ? log : this.#usualLog;
     this.#recentLog += (log - usualLog - this.#recentLog) / RECENT_WINDOWS;
   }

@@ -1,5 +1,6 @@
 /**
- * How fast a leader fills the new replicas on one other broker.
+ * Adaptive throttling of reassignments. The *pace* is the rate at which a leader copies records to
+ * the new replicas on one other broker.
  *
  * The pace applies to the backlog. What producers write to a partition meanwhile is *earned*, and
  * copied on top of it: the replica receives that much anyway once it is in sync. So the backlog
@@ -16,16 +17,16 @@ export const FLOOR_BYTES_PER_SECOND: number = 2 ** 20;
 /** How often a throttled replica copy should call `CopyPace.grant` again. */
 export const GRANT_INTERVAL_MS = 10;
 /**
- * The usual minimum size of one piece of a replica copy. Smaller pieces are not worth an fsync on
- * the target broker.
+ * The usual minimum number of bytes that are sent to a new replica at a time. Less is not worth an
+ * fsync on the target broker.
  */
 export const PIECE_BYTES_MIN: number = 64 * 1024;
 
 const START_BYTES_PER_SECOND = 16 * 2 ** 20;
 /**
- * How strongly the copy rate reacts to client latency: each window multiplies it by
- * `strain ** -GAIN`. The strain shows a change of the rate late, so a larger exponent would
- * overshoot.
+ * How strongly the rate of a replica copy reacts to client latency. In each time window, the rate
+ * is divided by (observed latency / tolerated latency) to this power. Latency follows the rate with
+ * a delay, so a larger exponent would overshoot.
  */
 const GAIN = 0.3;
 /** The largest factor by which the copy rate rises in one window. `FALL_MAX` limits its fall. */
@@ -67,7 +68,7 @@ export class Budget {
 /** Permission to send one piece of a log to a new replica. */
 export interface Grant {
   readonly bytes: number;
-  /** The lowest rate of the budgets. */
+  /** The effective rate of the replica copy: the lowest of all rate limits that apply to it. */
   readonly bytesPerSecond: number;
   /** The token buckets that are charged for the copied bytes. */
   readonly budgets: readonly Budget[];
@@ -78,8 +79,8 @@ export class CopyPace {
   #bytesPerSecond = START_BYTES_PER_SECOND;
   #adjustedMs = -Infinity;
   /**
-   * Whether the rate has delayed a copy in this window. Only then may the rate rise: otherwise a
-   * higher one would be untested.
+   * Whether the adaptive rate limit has delayed a replica copy in the current time window. Only
+   * then may the limit rise, because a limit that was never reached is untested.
    */
   #hasHeldBack = false;
 
@@ -102,8 +103,9 @@ export class CopyPace {
   }
 
   /**
-   * Returns permission to copy one piece, or undefined if the copy must wait. `limits` are the
-   * user's throttles. An urgent copy obeys only those, and does not slow down for clients.
+   * Returns permission to send the next chunk of a log to a new replica, or undefined if the copy
+   * must wait. `limits` are the user's throttles. An urgent copy obeys only those, and does not
+   * slow down for clients.
    */
   grant(limits: readonly Budget[], isUrgent: boolean, nowMs: number): Grant | undefined {
     if (!limits.every((limit) => limit.isOpen(nowMs))) return undefined;
@@ -113,7 +115,8 @@ export class CopyPace {
     }
     const budgets = isUrgent ? limits : [this.#budget, ...limits];
     const bytesPerSecond = Math.min(2 ** 31, ...budgets.map((each) => each.bytesPerSecond));
-    // The larger a piece, the longer it delays clients. So a slow copy uses small pieces.
+    // The more bytes are copied at once, the longer clients are delayed. So a slow replica copy
+    // sends small chunks.
     const smallest = Math.min(PIECE_BYTES_MIN, (bytesPerSecond * WINDOW_MS) / 1000);
     const bytes = Math.ceil(Math.max(smallest, (bytesPerSecond * GRANT_INTERVAL_MS) / 1000));
     return { bytes, bytesPerSecond, budgets };

@@ -90,7 +90,8 @@ export function truncationPoint(follower: EpochHistory & StatedPosition, leader:
     ours: follower.lastEpoch,
   });
   const own = follower.endOffsetForEpoch(leader.epoch);
-  // If the leader's epoch is unknown here, everything after our last older epoch must go.
+  // If the follower's log lacks the epoch that the leader has named, truncate to the end of the
+  // follower's latest epoch before it.
   const common =
     own.epoch === leader.epoch && leader.endOffset < own.endOffset
       ? leader.endOffset
@@ -101,6 +102,6 @@ export function truncationPoint(follower: EpochHistory & StatedPosition, leader:
 /** Whether a log that ends at `one` has records that a log that ends at `other` lacks. */
 export const isAhead = (one: StatedPosition, other: StatedPosition): boolean =>
   one.endOffset > other.endOffset
-    ? // Retention may have emptied either log.
+    ? // A log that retention has emptied has no last epoch, so only the offsets count then.
       one.lastEpoch >= other.lastEpoch || one.lastEpoch === NO_LEADER_EPOCH
     : one.lastEpoch > other.lastEpoch && other.lastEpoch !== NO_LEADER_EPOCH;

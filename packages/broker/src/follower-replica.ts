@@ -54,14 +54,18 @@ export interface LeaderStatement {
    * brokers.
    */
   readonly logEndOffset?: Offset | undefined;
-  /** The leader may still find out that it has lost records. Default: false. */
+  /**
+   * Whether the leader has yet to verify its log against the other replicas, and so may still find
+   * that it has lost records. Default: false.
+   */
   readonly isUnconfirmed?: boolean;
   readonly diverging: EpochEnd | undefined;
   readonly hasBatches: boolean;
   /**
-   * The leader's compaction may have removed the marker of a transaction that is open in our log, or the
-   * tombstone of one of our keys. That only happens to a replica that is being filled, and has records from another
-   * leader, or from before it was moved away.
+   * Whether the leader's compaction may have removed something that this follower still needs: the
+   * marker of an open transaction, or the tombstone of one of its keys. This only affects a replica
+   * that a reassignment is adding and that already has records, from another leader or an earlier
+   * assignment.
    */
   readonly mayLackMarkers?: boolean;
 }
@@ -158,8 +162,9 @@ export class FollowerReplica {
     return this.#isLeaderConfirmed && this.progress === 'caughtUp';
   }
   /**
-   * When the stream to the leader broke, if this follower `isConfirmed` and had all committed
-   * records then. -Infinity otherwise, or if the leader has sent a message since.
+   * The time at which the stream to the leader broke, provided that this follower had caught up
+   * with a verified leader and had all committed records. -Infinity otherwise, or if the leader has
+   * sent a message since.
    */
   get lostLeaderMs(): number {
     return this.#lostLeaderMs;

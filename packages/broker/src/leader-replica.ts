@@ -51,9 +51,9 @@ export interface BrokerView {
   /** Registered but not able to serve: fenced or shutting down. */
   readonly fenced: boolean;
   /**
-   * When the broker last made progress in starting its replicas of partitions that we lead: one
-   * subscribed, or synced its first record. Default: never. When many replicas start at once, the
-   * last one has to wait long.
+   * The last time at which one of the broker's replicas subscribed to this leader or synced its
+   * first record. It shows that the broker is still starting replicas, which takes long if there
+   * are many. Default: never.
    */
   readonly tookUpMs?: number | undefined;
 }
@@ -190,7 +190,10 @@ export class LeaderReplica {
   #offline: readonly BrokerId[];
   #move: PartitionState['move'];
   #pending: IsrProposal | undefined;
-  /** Members of earlier proposals that may still be applied at this partition epoch. */
+  /**
+   * The brokers named in earlier ISR proposals that the controller may still apply at this
+   * partition epoch.
+   */
   readonly #doubtful = new Set<BrokerId>();
   #minIsr: number;
   #racks: RackRule | undefined;
@@ -296,7 +299,10 @@ export class LeaderReplica {
     return [...this.#isr, ...this.#elr].filter((id) => id !== this.#options.localId);
   }
 
-  /** Each of the `peers` has reported its position in this epoch. */
+  /**
+   * Whether every other in-sync replica and eligible leader replica has reported its log end in
+   * this leader epoch.
+   */
   get hasHeardAll(): boolean {
     return this.peers.every((id) => this.followerEnd(id) !== undefined);
   }
@@ -400,10 +406,10 @@ export class LeaderReplica {
   }
 
   /**
-   * The in-sync set change that is needed now, if any and if none is pending. The result is pending
-   * from this call on, until `isrOutcome` or `applyState` ends it. `admits`: who may join; default:
-   * any replica. `awaitsHandOver`: a reassignment needs only a proposal from this leader to
-   * complete, so even an unchanged set is proposed.
+   * Returns the ISR change to propose to the controller, or undefined if none is needed or one is
+   * pending. The proposal is pending until `isrOutcome` or `applyState` ends it. If `admits` is
+   * `peers`, only eligible leader replicas may join. With `awaitsHandOver`, even an unchanged ISR
+   * is proposed, because a reassignment needs a proposal from this leader to complete.
    */
   proposeIsr(
     brokers: BrokerViews,
@@ -433,7 +439,8 @@ export class LeaderReplica {
     const isr: IsrMember[] = [];
     for (const brokerId of members) {
       const view = brokers(brokerId);
-      // The image does not have this member, so the next image will remove it from the set.
+      // This broker is missing from the metadata image. Propose nothing: the next image will remove
+      // it from the ISR.
       if (view === undefined) return undefined;
       isr.push({ brokerId, brokerEpoch: view.epoch });
     }
@@ -544,7 +551,8 @@ export class LeaderReplica {
     this.#assertIsr();
     for (const follower of this.#followers) {
       const joins = !follower.inSync && isr.includes(follower.brokerId);
-      // A new member gets the full lag time, unless it has left meanwhile.
+      // Reset the lag timer of a follower that joins the ISR, unless it has stopped replicating
+      // meanwhile.
       if (joins && !follower.hasLeft) follower.lastCaughtUpMs = nowMs;
     }
     this.#markMembers();
@@ -552,8 +560,8 @@ export class LeaderReplica {
   }
 
   /**
-   * Advances the high watermark to the minimum of all sets that may apply. Does nothing while too
-   * few replicas are in sync.
+   * Advances the high watermark to the lowest synced offset among the members of the ISR and of any
+   * proposed ISR that may still take effect. Does nothing while too few replicas are in sync.
    */
   #advance(): boolean {
     if (!this.hasEnoughInSync && !isMutated('watermark-below-min-isr')) return false;
@@ -582,8 +590,8 @@ export class LeaderReplica {
     if (follower.syncedEnd >= this.#logEnd) return false;
     const { replicaLagMs } = this.#options;
     const behindMs = nowMs - follower.lastCaughtUpMs;
-    // A fenced member of the in-sync set was in sync when all brokers were gone. It may never
-    // return, so it gets only a short grace period.
+    // A fenced broker can still be in the ISR after an outage of all brokers. It may never return,
+    // so it gets only a short grace period.
     const isAway = brokers(follower.brokerId)?.fenced === true;
     follower.awaySinceMs = isAway ? (follower.awaySinceMs ?? nowMs) : undefined;
     const awayMs = nowMs - (follower.awaySinceMs ?? Infinity);
@@ -595,8 +603,9 @@ export class LeaderReplica {
   }
 
   /**
-   * Checks that the follower has synced enough and that, in the same image, its broker is live with
-   * the same epoch.
+   * Whether a follower may join the ISR. It must have synced up to the high watermark and the start
+   * of this leader epoch, must not be offline, and its broker must be unfenced with the broker
+   * epoch under which it has reported.
    */
   #mayJoin(follower: Follower, brokers: BrokerViews): boolean {
     if (follower.syncedEnd < Math.max(this.#highWatermark, this.epochStartOffset)) return false;

@@ -69,9 +69,9 @@ type Completeness =
    */
   | ({ readonly kind: 'truncated' } & Ineligible)
   /**
-   * The replica has resigned as leader because the broker `longer` has more records. Like
-   * `truncated`, but until `untilMs` it does not lead even if all peers are offline, or if it
-   * follows another leader that is not verified, so that `longer` can take over.
+   * The replica has resigned as leader because the broker `longer` has more records. It may follow
+   * but not lead, as in the state `truncated`. To let `longer` take over, this holds until
+   * `untilMs` even if all other candidates are offline, or if it follows an unverified leader.
    */
   | ({ readonly kind: 'behind'; readonly longer: BrokerId; readonly untilMs: number } & Ineligible)
   /**
@@ -84,7 +84,7 @@ type Completeness =
 interface Verifying {
   readonly kind: 'verifying';
   readonly leader: Leadership;
-  /** Where the records ended when the leadership began. */
+  /** This replica's log end offset and last record epoch at the time when it became leader. */
   readonly end: StatedPosition;
   readonly sinceMs: number;
   untilMs: number;
@@ -92,14 +92,17 @@ interface Verifying {
 }
 
 interface Ineligible {
-  /** The last leader, if it has resigned because this replica has more records. */
+  /**
+   * The broker of the previous leader, if that leader has resigned because its log is shorter than
+   * this replica's.
+   */
   shorter: BrokerId | undefined;
 }
 
 type Condition =
   /**
-   * The log is intact, or is being repaired. Only the log knows which: the replica may do the same
-   * in both cases.
+   * The log is intact, or is being repaired. The two share a state because a repair does not
+   * restrict what the replica may do.
    */
   | { readonly kind: 'usable' }
   /**
@@ -147,8 +150,8 @@ export interface Situation {
 
 export interface FollowerEnd extends StatedPosition {
   /**
-   * Whether the follower's log was opened at the end that a clean stop had recorded
-   * (`ReplicaState.hadCleanEnd`). Default: false.
+   * Whether the follower's log, when it was opened, ended at the offset recorded by its last clean
+   * shutdown (`ReplicaState.hadCleanEnd`). Default: false.
    */
   readonly hadCleanEnd?: boolean;
 }
@@ -162,15 +165,16 @@ export type SubscriptionEffect =
    */
   | { readonly kind: 'refuse' }
   /**
-   * Stop leading, truncate, and report. What was appended after `truncateTo` is not committed, and
-   * would make this log look like the longer one.
+   * The follower has more records than this leader: stop leading, truncate the log, and tell the
+   * controller. What was appended after `truncateTo` is not committed, and would make this log look
+   * longer than the follower's.
    */
   | { readonly kind: 'resign'; readonly truncateTo: Offset };
 
 /**
  * What a replica reports about itself to the controller. `mayLack` says that it may lack
- * acknowledged records. With that flag, an offline replica keeps its place in the ISR or among the
- * eligible leaders. One that is not offline loses its place, unless all other members are offline.
+ * acknowledged records. With both flags set, it stays in the ISR or among the eligible leaders.
+ * With only `mayLack`, it is removed from them, unless all other members are offline.
  */
 export interface Report {
   readonly offline: boolean;
@@ -178,12 +182,15 @@ export interface Report {
 }
 
 /**
- * News about a new leader's wait to compare its log with those of the eligible leaders. `extended`:
- * a follower has more records, so the wait goes on. `over`: the wait has ended although some are
- * still away.
+ * An event to log while a new leader waits to compare its log with those of the eligible leader
+ * replicas. `extended`: it waits longer, because a follower has more records. `over`: it has
+ * stopped waiting, although some of those replicas are still unreachable.
  */
 export type WaitNews = 'extended' | 'over';
-/** What a damaged replica is needed for. */
+/**
+ * The role in which a replica with a damaged log must stay in use, because no other replica can
+ * replace it; `none` if it can go offline.
+ */
 export type Need = 'leads' | 'follows' | 'none';
 
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
@@ -194,8 +201,8 @@ type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
  */
 const PEER_WAIT_MS = 10_000;
 /**
- * How long a new leader waits for eligible leaders if both it and a follower had stopped cleanly.
- * Brokers that are started together still compare their logs.
+ * How long a new leader waits to compare logs with the eligible leader replicas, if both it and a
+ * follower had shut down cleanly. It is long enough for brokers that are started together.
  */
 const CLEAN_WAIT_MS = 1_000;
 /**
@@ -217,8 +224,8 @@ const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
   // Wait for the leader's answer: its log may turn out to be damaged.
   unanswered: 'waits',
   lacking: 'leaves',
-  // The follower has all committed records, so it keeps its place: the leader may still lose its
-  // disk.
+  // The follower has all committed records, so it stays in the ISR or ELR, in case the leader loses
+  // its disk.
   copying: 'waits',
   caughtUp: 'eligible',
 };
@@ -259,15 +266,16 @@ export class ReplicaState {
   }
 
   /**
-   * Whether the log was opened at the end that a clean stop had recorded, and has not been found to
-   * lack records since.
+   * Whether the log, when it was opened, ended at the offset recorded by the last clean shutdown,
+   * and has not been found to lack records since.
    */
   get hadCleanEnd(): boolean {
     return this.#hadCleanEnd;
   }
   /**
-   * Whether a clean stop may record the end of this log as trustworthy. A log that is neither
-   * verified nor was opened at such an end may have lacked records before the stop.
+   * Whether a clean shutdown may record this log's end offset as trustworthy. The log must be
+   * verified as complete, or have matched the offset recorded by the previous shutdown. Any other
+   * log may already lack records.
    */
   get endsCleanly(): boolean {
     return this.#condition.kind === 'usable' && (this.isVerified || this.#hadCleanEnd);
@@ -383,7 +391,7 @@ export class ReplicaState {
     if (kind === 'verified') return;
     assert(kind === 'unverified', 'only an eligible replica begins to lead', { kind });
     const untilMs = nowMs + PEER_WAIT_MS;
-    // Nobody had records before the first epoch.
+    // The leader of epoch 0 needs no verification, because no replica had records before it.
     this.#completeness =
       acceptsLoss || leader.leaderEpoch === 0
         ? VERIFIED
@@ -409,12 +417,13 @@ export class ReplicaState {
     const { leader, end } = state;
     if (!leader.peers.includes(follower)) {
       if (!this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-truncates')) return COMPARE;
-      // The wait lasts as long as this follower keeps asking, unless its extra records cannot have been acknowledged.
+      // Keep waiting for the eligible leaders as long as this follower with a longer log keeps
+      // subscribing, unless its extra records cannot have been acknowledged.
       if (!uncleanAllowed && !areBothClean) state.untilMs = nowMs + PEER_WAIT_MS;
       return { kind: 'refuse' };
     }
-    // No follower can have records of this leader's epoch or a later one there, so the follower's
-    // log is damaged.
+    // The follower's extra records cannot be from this leader's epoch or a later one. If they claim
+    // to be, its log is damaged, and is no reason to resign.
     if (position.lastEpoch >= leader.leaderEpoch) return COMPARE;
     if (isMutated('longer-logs-out-of-sync') && !leader.isr.includes(follower)) return COMPARE;
     if (isMutated('short-log-leads') || isMutated('cut-log-leads')) return COMPARE;
@@ -460,8 +469,10 @@ export class ReplicaState {
   // ------------------------------------------------------------------------- events as follower
 
   /**
-   * The leader has accepted the subscription, or more was copied since. `isVerified`: this log has
-   * caught up, and the leader is verified. Any other leader proves nothing: both may lack records.
+   * Call this when the leader has accepted this follower's subscription, or the follower has copied
+   * more. `isVerified` says that it has caught up with a leader that is known to have all
+   * acknowledged records. Catching up with any other leader proves nothing, because both may lack
+   * records.
    */
   followed(isVerified: boolean): void {
     const state = this.#completeness;

@@ -118,7 +118,10 @@ export class Appends {
     });
   }
 
-  /** See `PartitionIo.append`. */
+  /**
+   * Validates and appends one record batch as leader, and calls `done` once with the outcome. See
+   * `PartitionIo.append`.
+   */
   append(at: PartitionAddress, batch: Uint8Array, options: AppendOptions, done: Done): void {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
@@ -149,7 +152,10 @@ export class Appends {
     }
   }
 
-  /** See `PartitionIo.verify`. */
+  /**
+   * Checks whether the producer has an open transaction in the partition. If not, returns a
+   * verification guard (KIP-890) for the append that will begin one. See `PartitionIo.verify`.
+   */
   verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
@@ -165,8 +171,9 @@ export class Appends {
   }
 
   /**
-   * See `PartitionIo.appendMarker`. A marker overtakes batches that are being checked. Those of its
-   * transaction were not acknowledged, and are refused afterwards.
+   * Appends a transaction marker; see `PartitionIo.appendMarker`. The marker overtakes batches that
+   * are still being validated. Any such batches of its own transaction were not acknowledged, and
+   * are refused afterwards.
    */
   appendMarker(
     at: PartitionAddress,
@@ -201,7 +208,10 @@ export class Appends {
     }
   }
 
-  /** See `MirroredLogs.append`. */
+  /**
+   * Appends batches that a mirror has copied from its source cluster, without the checks for
+   * producers. See `MirroredLogs.append`.
+   */
   async appendMirrored(
     at: PartitionAddress,
     run: Uint8Array,
@@ -247,8 +257,8 @@ export class Appends {
       this.#producers.enforce(led, roleOf(led).replica.leaderEpoch, header, decision);
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
-      // If the leader's rewrite has made the batch larger, the extra bytes do not count against the
-      // size limit, as long as all brokers accept that size.
+      // The leader may have re-encoded the batch and made it larger. The extra bytes do not count
+      // against the size limit, as long as all brokers accept that size.
       const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
@@ -294,8 +304,9 @@ export class Appends {
   }
 
   /**
-   * Whether acks=all appends may rely on the extended lease. They may not if unclean elections are
-   * enabled: a replica outside the in-sync set could lead without our knowledge.
+   * Whether acks=all appends may continue in the grace period that a stalling broker gets after its
+   * lease has expired. They may not if unclean elections are enabled: a replica outside the in-sync
+   * set could lead without our knowledge.
    */
   #hasExtendedLease(partition: Partition | undefined): boolean {
     const { lease, image, settingsOf } = this.#deps;
@@ -393,9 +404,9 @@ export class Appends {
     const { replica } = roleOf(partition);
     let refusal = log.producers.check(header) === undefined ? preAppendCheck() : undefined;
     if (refusal === undefined) return;
-    // After a refusal, the producer resends the valid records with new sequence numbers. That would
-    // duplicate them if a later leader had the batch (I2), so until that is ruled out, ask for a
-    // retry.
+    // If the batch is rejected, the producer resends its valid records with new sequence numbers.
+    // That would duplicate them if a future leader already has the batch (invariant I2). While
+    // another replica may have it, return a retriable error instead.
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (refusal.retriable)
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
@@ -441,8 +452,8 @@ export class Appends {
         partition.leader.hasFullDisk = true;
       }
       // After an out-of-order error, the producer resends the batch with new sequence numbers. That
-      // would duplicate it if a later leader had it (I2), so until that is ruled out, ask for a
-      // retry.
+      // would duplicate it if a future leader already has it (invariant I2). While another replica
+      // may have it, return a retriable error instead.
       if (
         error.kind === 'outOfOrderSequence' &&
         partition?.leader?.replica.mayLackRecords === true

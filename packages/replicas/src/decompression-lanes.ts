@@ -62,7 +62,10 @@ export interface DecompressionLanesDeps<Batch extends CheckedBatch> {
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly codecs: CompressionCodecs;
-  /** Called when it is the batch's turn; `failure` is the error of its check. Must not throw. */
+  /**
+   * Called when a batch has been validated and all earlier batches of its partition are done.
+   * `failure` is its validation error, if any. Must not throw.
+   */
   readonly ready: (partition: Partition, batch: Batch, failure: Error | undefined) => void;
 }
 
@@ -199,7 +202,10 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     return sleep(this.#deps.timers, 0);
   }
 
-  /** Passes on all ready batches from the front of the lane. */
+  /**
+   * Hands the partition's queued batches to the `ready` callback, in order, and stops at the first
+   * one that is still being validated.
+   */
   #serve(partition: Partition): void {
     const lane = this.#lanes.get(partition);
     if (lane === undefined) return;
@@ -210,7 +216,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
       lane.shift();
       if (first.state === 'ready') this.#deps.ready(partition, first.batch, first.failure);
     }
-    // Delete the lane last: `ready` may have added to it.
+    // Delete the partition's queue only now, because the `ready` callback may have added batches.
     this.#lanes.delete(partition);
   }
 }

@@ -31,10 +31,10 @@ const REVIEW_INTERVAL_MS = 500;
  */
 const STORE_PAUSE_MS = 10_000;
 /**
- * For how many network round trips a follower that has lost its leader keeps serving clients.
- * Distance adds fewer round trips than this to an election and a session timeout. Kafka's clients
- * would otherwise wait at the silent leader for up to a minute. They miss little, because nothing
- * more is committed without an in-sync follower.
+ * How long a follower keeps serving clients after it has lost its leader, in network round trips.
+ * This exceeds the delay that network latency adds to a failover (session timeout and election). If
+ * they were sent back, Kafka's clients would wait up to a minute for the unreachable leader. They
+ * miss little, because nothing more is committed without an in-sync follower.
  */
 const FAILOVER_ROUND_TRIPS = 42;
 
@@ -49,7 +49,10 @@ interface FollowerReadsDeps extends DistanceDeps {
   readonly watchers: Watchers;
   /** Sends the position of a follower on this broker to its leader. */
   readonly acknowledge: (partition: Partition) => void;
-  /** See `ReplicationSession.readableFrom`. */
+  /**
+   * Returns the first offset that the follower serves to clients, or undefined if it serves none or
+   * is unresponsive. See `ReplicationSession.readableFrom`.
+   */
   readonly readableAt: (follower: BrokerId, partition: Partition) => number | undefined;
 }
 
@@ -151,8 +154,9 @@ export class FollowerReads {
     const state = this.#stateOf(role);
     state.readableFrom = this.readableFrom(partition);
     state.logStartOffset = partition.logStartOffset;
-    // Report the lower start. A deletion of records waits for it, and so also waits until this
-    // broker stops reading those records from the object store.
+    // Report the lower of the durable local log start and the log start for clients. DeleteRecords
+    // waits for the reported offset, so it also waits until this broker stops serving the deleted
+    // records from the object store.
     const logStartOffset = Math.min(savedStart, state.logStartOffset);
     return { logStartOffset, readableFrom: state.readableFrom };
   }
@@ -194,8 +198,9 @@ export class FollowerReads {
     state.highWatermark = highWatermark;
     let bytes = 0;
     state.uncommitted.reach(highWatermark, (size) => (bytes += size));
-    // `bytes` is 0 if the size of the newly committed batches is unknown: they are from before this
-    // follower role, or are only a part of those that arrived together.
+    // `bytes` is 0 if the size of the newly committed batches is unknown. Either they were appended
+    // before this replica began to follow, or only some of the batches of one message are
+    // committed.
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
     else if (hasMoved) watchers.followerCommitted(partition, bytes);
   }

@@ -37,8 +37,8 @@ export class GroupCommit {
   /** When the running sync began. */
   #startedMs: number | undefined;
   /**
-   * Whether the last sync failed because the disk had no room, either for records that are only in
-   * memory or for the data directory's entry about the log.
+   * Whether the last sync failed because the disk was full, either when it wrote buffered records
+   * or when it registered the log in the data directory.
    */
   #lacksRoom = false;
 

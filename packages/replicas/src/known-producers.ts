@@ -7,7 +7,10 @@ import type { KnownProducer, OpenTransaction } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 
-/** See `PartitionIo.producers`. */
+/**
+ * Lists the producers that the partition knows, like Kafka's DescribeProducers. See
+ * `PartitionIo.producers`.
+ */
 export const knownProducers = (partition: Partition, clock: Clock): KnownProducer[] =>
   partition.log.producers.entries().map((entry) => describe(partition, entry, clock));
 

@@ -43,7 +43,10 @@ interface LeaderRoleDeps {
   readonly latency: ClientLatency;
 }
 
-/** Stands for the size of the records between high watermark and log end when a leader starts. */
+/**
+ * A placeholder for the unknown size of the uncommitted records that a new leader inherits. It is
+ * so large that committing them satisfies the minimum size of any waiting fetch.
+ */
 const UNKNOWN_BYTES = 2 ** 40;
 
 export class LeaderRole {

@@ -17,8 +17,9 @@ export interface Lease {
   /** Whether records may be served and acknowledged now. */
   isValid(): boolean;
   /**
-   * Whether the lease is valid, or is extended because the broker stalls. That is enough for what
-   * is safe even if another broker leads: reads of committed records, and acks=all.
+   * Whether the lease is valid, or is in the grace period that a repeatedly stalling broker gets.
+   * That suffices for operations that are safe even if another broker leads: reads of committed
+   * records, and writes with acks=all.
    */
   isValidOrExtended(): boolean;
   /**
@@ -32,7 +33,7 @@ export interface Lease {
   whyInvalid(): string;
 }
 
-/** The refusal while the lease is not valid. */
+/** The error that clients get while this broker's lease from the controller is not valid. */
 export const leaseRefusal = (lease: Lease): Pick<ApiError, 'code' | 'message'> => ({
   code: 'LEADER_NOT_AVAILABLE',
   message: lease.whyInvalid(),

@@ -52,7 +52,10 @@ interface Measured {
   writeBytesPerSecond: number;
   /** The size and write rate that were last sent to the controller. */
   sent: ReplicaLoad | undefined;
-  /** The last round of measurements in which the replica was usable. */
+  /**
+   * The number of the last periodic size measurement that found this replica usable. An older
+   * number than the current one means that the replica is gone or unusable.
+   */
   round: number;
 }
 
@@ -124,7 +127,10 @@ export class LoadReporter {
     this.#last = { term, atMs, copies: copies.length };
   }
 
-  /** Measures all replicas. Returns what the controller lacks, in at least one page. */
+  /**
+   * Measures the size and write rate of all replicas. Returns the changes that the controller does
+   * not know yet, split into one or more reports.
+   */
   #changes(nowMs: number, isFirst: boolean): readonly Changes[] {
     const round = ++this.#round;
     const elapsedMs = nowMs - this.#measuredMs;

@@ -19,8 +19,8 @@ export interface LogSize {
   readonly logStartOffset: number;
   readonly logEndOffset: number;
   /**
-   * Whether each offset is known to hold a record outside of transactions, so that offsets count
-   * records.
+   * Whether the log is known to have no offset gaps and no transactions, so that the difference of
+   * two offsets is a number of records.
    */
   readonly isContiguous: boolean;
   /** Why the log cannot be used or is not open yet; empty: it is in use. */

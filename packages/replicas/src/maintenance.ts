@@ -208,8 +208,8 @@ export class Maintenance {
     const known = storedPartition(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
-    // The next leader commits without this one, which must therefore stop reporting the end of the
-    // log (P7).
+    // Note the resignation, so that this leader stops answering queries for the latest offset. Its
+    // successor may commit records without it (invariant P7).
     if (partition.leader !== undefined)
       partition.leader.resignedMs = this.#deps.clock.monotonicMs();
     proposals.resign(partition);

@@ -47,7 +47,10 @@ export interface LedPartition {
   /** All transactions that begin below it have a committed marker. At most the high watermark. */
   readonly lastStableOffset: Offset;
   readonly logEndOffset: Offset;
-  /** From here on, each offset is known to be a record outside of transactions, so offsets count records. */
+  /**
+   * The offset from which the log is known to have no gaps and no transactions, so that the
+   * difference of two offsets is a number of records.
+   */
   readonly contiguousFrom: number;
   readonly isr: readonly BrokerId[];
   /** Whether enough replicas are in sync. If not, appends with acks -1 are refused. */
@@ -209,7 +212,7 @@ export type AppendOutcome = Appended | AppendRefusal;
 /** How far a client reads: to the last stable offset (read_committed), or to the high watermark. */
 export type ReadEnd = 'stable' | 'committed';
 
-/** Where a client runs that can read from followers (KIP-392). */
+/** The location of a client, used to choose a nearby follower for it to read from (KIP-392). */
 export interface ClientZone {
   /** The client's rack; never empty. */
   readonly rack: string;
@@ -383,8 +386,8 @@ export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
   led?(partition: HeldPartition, leaderEpoch: LeaderEpoch): void;
   /**
-   * The high watermark has advanced, so `bytes` more of batches can be read. The last stable offset
-   * only passes records together with such a call.
+   * Called when the high watermark has advanced, making `bytes` more bytes readable. Records never
+   * become readable for read_committed without such a call either.
    */
   committed?(
     partition: HeldPartition,
@@ -402,7 +405,10 @@ export interface PartitionWatcher {
    * advances.
    */
   readonly followerCommitted?: PartitionWatcher['committed'];
-  /** A follower may have stopped serving clients, or has more records of unknown size. */
+  /**
+   * Called when a follower on this broker may have stopped serving clients, or when an unknown
+   * number of bytes has become readable on it.
+   */
   followerChanged?(partition: HeldPartition): void;
 }
 

@@ -1,7 +1,7 @@
 /** Prometheus metrics of a broker's partitions. */
 import type { Counter, Gauge, Histogram, Measured, Metrics } from '@relevo/base/ports';
 
-/** From 0.1 ms to 10 s, in steps of about three. */
+/** Histogram buckets for latencies from 0.1 ms to 10 s, each about three times the one before. */
 const LATENCY_BUCKETS: readonly number[] = [
   0.0001, 0.0003, 0.001, 0.002, 0.003, 0.005, 0.01, 0.03, 0.1, 0.3, 1, 3, 10,
 ];

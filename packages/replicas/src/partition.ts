@@ -109,7 +109,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   #log: PartitionLog | undefined;
   #leader: LeaderRole | undefined;
   #follower: FollowerRole | undefined;
-  /** Followers that need damaged records, and for which this was logged. */
+  /**
+   * Followers that cannot catch up because the records that they need are damaged on this leader.
+   * They are tracked so that this is logged only once.
+   */
   readonly #notCopied = new Set<BrokerId>();
   #highWatermark: Offset = ZERO;
 
@@ -375,7 +378,11 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#deps.events.roleChanged(this);
   }
 
-  /** Called by the log when a read finds damage: see `PartitionLogDeps.continuesAfterDamage`. */
+  /**
+   * Called by the log when a read finds damage. Starts a repair if possible. Returns true if the
+   * log stays online, because it is being repaired or no other replica can replace it. See
+   * `PartitionLogDeps.continuesAfterDamage`.
+   */
   damageFound(damage: LogError): boolean {
     if (this.#log === undefined) return false;
     if (this.#deps.events.repairs(this, damage)) return true;

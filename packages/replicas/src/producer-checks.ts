@@ -1,7 +1,7 @@
 /**
- * The leader's side of `decideBatch`: it collects the facts, loads what the decision needs from the
- * object store, and turns the decision into an error or an admission. Refusals that follow from the
- * log alone, such as a gap, are thrown by the log at the append.
+ * Checks a batch's producer id, epoch and sequence number on the leader. It gathers the inputs of
+ * `decideBatch`, from the object store if needed, and then accepts the batch or throws. Errors that
+ * follow from the log alone, such as a sequence gap, are thrown by the log at the append.
  */
 import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
@@ -33,8 +33,9 @@ export class ProducerChecks {
   }
 
   /**
-   * Decides what the batch would be if it were appended now. Throws an ApiError if its producer id
-   * was never issued, or if the object store has yet to answer.
+   * Classifies a batch by its producer's state, for example as new or as a duplicate, without
+   * appending it. Throws an ApiError if its producer id was never issued, or if data that the
+   * decision needs is still loading from the object store.
    */
   decide(partition: Partition, header: BatchHeader, kind: ProducerKind = 'sdk'): BatchDecision {
     const { log, restoredAfterEpoch: lastEpoch } = partition;
@@ -55,8 +56,9 @@ export class ProducerChecks {
   }
 
   /**
-   * Carries out a decision, right before the append. Throws an ApiError if the producer must start
-   * a new epoch after a restore, or must first send its earlier batches.
+   * Applies the result of `decide` for a producer's batch, right before the append. Throws an
+   * ApiError if the producer must start a new epoch after a restore, or must first send its earlier
+   * batches.
    */
   enforce(
     { name, log }: Partition,

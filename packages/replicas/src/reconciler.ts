@@ -540,7 +540,8 @@ const logConfigOf = (
   settings: TopicSettings,
   deps: ReconcilerDeps,
 ): Required<LogConfig> => ({
-  // Coordinators' logs may use the disk's reserve. Those are all internal topics but the audit log.
+  // Coordinators' logs, which are all internal topics but the audit log, may use the space that is
+  // kept in reserve on a nearly full disk.
   usesReserve: deps.image().storedTopics.get(topicId)?.internal === true && topic !== AUDIT_TOPIC,
   producerIdExpirationMs: deps.producerIdExpirationMs,
   segmentBytes: settings.segmentBytes,

@@ -1,7 +1,8 @@
 /**
- * Producers that a log has forgotten, because they were silent for long, and that go on with their next sequence number,
- * as Kafka's clients do. The log cannot know whether an earlier batch is still on its way. If one came after the batch had
- * been appended, it would be taken for a repeat, and lost (I1). So the first attempt is refused:
+ * Handles producers whose state has expired from a log, but that continue with their next sequence
+ * number, as Kafka's clients do. The log cannot know whether an earlier batch is still in flight.
+ * If that batch arrived after a later one was appended, it would be dropped as a duplicate
+ * (invariant I1). So the first attempt is refused:
  *
  *     unknown producer, sequence 7 ──> refused: try again        all later ones are refused too
  *       an earlier batch comes     ──> refused or appended       that one is the next
@@ -38,7 +39,10 @@ export class ReturningProducers {
   /** The oldest refused batch of each producer, by partition and producer id. */
   readonly #seen = new Map<string, Seen>();
 
-  /** Whether a batch that `decideBatch` calls `resumed` may be appended now. If not, it is noted as refused. */
+  /**
+   * Whether a producer whose state has expired from the log may now continue with this batch
+   * (`resumed` in `decideBatch`). If not, the batch is noted as refused.
+   */
   mayResume(
     partition: string,
     leaderEpoch: LeaderEpoch,

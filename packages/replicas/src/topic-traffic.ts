@@ -1,4 +1,4 @@
-/** Counters of single topics, without the metrics that show them. */
+/** Per-topic counters of produced and fetched data. `topic-metrics.ts` exports them as metrics. */
 import { recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
 
 export class Traffic {
@@ -22,7 +22,10 @@ export class TopicTraffic {
    * without series of their own.
    */
   into: Traffic = new Traffic();
-  /** `into` has been scraped as a series of this topic. */
+  /**
+   * Whether the current counters have been scraped under this topic's own label. If so, their
+   * values are not carried over when the topic is merged into "(other)".
+   */
   isExposed = false;
 
   /** A batch was appended as leader. */

@@ -49,7 +49,10 @@ export interface ArchiveParts extends ArchiveEnvironment {
    * that of its cluster.
    */
   readonly put: (object: ObjectBuilder) => Promise<void>;
-  /** See `PointerCommits.propose`. */
+  /**
+   * Asks the controller to record which of a partition's records are in the object store. Resolves
+   * when the outcome is known or the broker stops. See `PointerCommits.propose`.
+   */
   readonly propose: (proposal: PointerProposal) => Promise<void>;
 }
 

@@ -50,7 +50,10 @@ interface Led {
   readonly retention: RemoteRetention;
   /** Set while a run of retention on the uploaded records is pending. */
   expiry?: Expiry | undefined;
-  /** Where the uploads ended when the topic was first seen not to be tiered. All replicas have the records from there on. */
+  /**
+   * The end offset of the uploaded records when this leader first saw that tiering is off for the
+   * topic. All replicas have the records from there on, on their own disks.
+   */
   localFrom?: number | undefined;
   isBusy: boolean;
   failure?: { count: number; message: string; retryMs: number } | undefined;
@@ -149,7 +152,10 @@ export class BrokerArchive {
     this.#commits.close();
   }
 
-  /** See `Uploader.startsInPointer`. */
+  /**
+   * Whether the partition's log start for clients is kept in the cluster metadata (its archive
+   * pointer), as for tiered logs, instead of in the local log. See `Uploader.startsInPointer`.
+   */
   startsInPointer(partition: Partition): boolean {
     return this.#find(partition)?.uploader.startsInPointer ?? hasRemotePart(partition.pointer);
   }

@@ -1,5 +1,7 @@
 /**
- * A broker's part of a restore point:
+ * A broker's part in creating a restore point. It briefly holds (freezes) its high watermarks to
+ * get a consistent cut, and then uploads the tails: the newest records, which are not in the object
+ * store yet.
  *
  *     prepared ──hold──> high watermarks stand still ──upload──> tails are being uploaded ──> done
  *
@@ -69,7 +71,10 @@ interface Attempt {
 
 interface EarlierTail extends PartitionBackup {
   readonly pointId: string;
-  /** The version of the partition's archive pointer when this tail was uploaded. */
+  /**
+   * The version that the partition's archive pointer had when the earlier restore point uploaded
+   * the partition's newest records.
+   */
   readonly version: number;
   readonly removedBelow: number;
 }
@@ -78,8 +83,9 @@ export class PointUploads {
   readonly #parts: ArchiveParts;
   readonly #uploaderOf: (partition: Partition) => Uploader;
   /**
-   * For each leadership, the uploaded tails whose blocks may be reused: the tail of the last
-   * attempt, and that of the last attempt before it that became a restore point.
+   * What earlier restore points have uploaded of each led partition's newest records, so that the
+   * next point can reuse it. It covers the last attempt, and the last successful attempt before
+   * that.
    */
   readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
   #prepared = '';
@@ -111,7 +117,7 @@ export class PointUploads {
     const attempt = this.#attempt;
     const mark = attempt?.marks.get(partition);
     if (attempt === undefined || mark === undefined) return;
-    // `upload` reports the failure.
+    // Ignore a failure here: `upload` gets the same error and reports it.
     const read = this.#backupOf(attempt, mark).catch(() => undefined);
     await Promise.race([read, sleep(this.#parts.timers, overDistance(this.#parts, YIELD_MS))]);
     attempt.marks.delete(partition);
@@ -228,8 +234,8 @@ export class PointUploads {
     const { uploaded, removedBelow } = uploader;
     const { version } = partition.pointer;
     const { manifest, startOffset, endOffset: manifestEnd } = uploaded;
-    // Reuse only the tail of a restore point that is in the metadata: other blocks may be garbage
-    // collected.
+    // Reuse uploaded records only from a restore point that is in the cluster metadata. Those of
+    // other attempts may be garbage collected.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const isContinued =

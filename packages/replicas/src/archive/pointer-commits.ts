@@ -26,7 +26,10 @@ export interface PointerCommitsDeps {
 
 export class PointerCommits {
   readonly #deps: PointerCommitsDeps;
-  /** The unsettled proposals, at most one for each leadership. Those at the front are in flight. */
+  /**
+   * The proposed archive pointers whose outcome is not known yet, at most one for each leadership
+   * of a partition. Those at the front are in flight to the controller.
+   */
   readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
   #closed = false;
 

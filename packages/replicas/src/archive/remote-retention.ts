@@ -116,7 +116,10 @@ export class RemoteRetention {
     );
   }
 
-  /** How far the log is above `retention.bytes`. A segment that is uploaded in part counts only with that part. */
+  /**
+   * By how many bytes the remote and local records together exceed `retention.bytes`; negative if
+   * they are below it. Of a partly uploaded segment, only the uploaded part counts.
+   */
   #spareBytes(remoteBytes: number): number {
     const { log, pointer } = this.#uploader.partition;
     if (log.config.retentionBytes < 0) return -1;

@@ -1,9 +1,11 @@
 /**
  * Loads a log from the object store before its replica leads. That is needed in two cases:
  *
- *   - A restored partition gets the tail of its point, or all records if it is compacted. Followers then copy as usual. Any
- *     replica has a prefix of the same batches, so the next leader goes on wherever its log ends.
- *   - After an unclean election the object store wins: a shorter log restarts after the uploads.
+ *   - A restored partition loads the newest records of its restore point, or all records if it is
+ *     compacted. Followers then copy as usual. Every replica has a prefix of the same batches, so
+ *     after a failover the next leader resumes the load at its own log end.
+ *   - After an unclean election, the object store is authoritative: a log that lacks uploaded
+ *     records restarts at the offset where the uploads end.
  */
 import { readBackup } from '@relevo/archive/backups';
 import { failureOf, unavailable } from '@relevo/archive/objects';
@@ -112,7 +114,8 @@ export class StoreLoads {
 
   async #fill(partition: Partition, log: OwnLog): Promise<void> {
     const { pointer } = partition;
-    // Drops an epoch of this replica's own leadership that has no records.
+    // Truncating at the log end removes no records. It only drops a leader epoch in which this
+    // replica led but wrote nothing.
     log().truncateTo(log().logEndOffset);
     if (pointer.seed !== undefined) await this.#restore(partition, pointer.seed, log);
     log();

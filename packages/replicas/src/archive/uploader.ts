@@ -1,7 +1,7 @@
 /**
- * The uploads of one leadership, and all changes that it makes to its partition's archive pointer.
- * A leader knows what is uploaded from its first moment, because the controller accepts no pointer
- * of an earlier epoch after the election.
+ * Uploads a partition's records to the object store during one leader epoch, and updates the
+ * archive pointer, the metadata entry that says what is uploaded. A new leader can rely on that
+ * pointer at once, because after an election the controller accepts no updates from earlier epochs.
  */
 import { rangeKey } from '@relevo/archive/keys';
 import type { Scope } from '@relevo/archive/keys';
@@ -24,8 +24,9 @@ import { continuesUploads } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 
 /**
- * How many ranges are uploaded per commit of the archive pointer if nodes are far apart. A commit
- * then takes longer than an upload, so with one for each range a backlog would only grow.
+ * How many objects a leader uploads before it commits them to the cluster metadata, if the latency
+ * between nodes is high. A commit then takes longer than an upload, so with one commit per object a
+ * backlog would only grow.
  */
 const DISTANT_RANGES_PER_COMMIT = 16;
 
@@ -42,8 +43,9 @@ export class Uploader {
   readonly #jobs = new Semaphore(1);
   readonly #commits = new Semaphore(1);
   /**
-   * Whether the proposal of a tiered pointer is in flight. That pointer would set the log start for
-   * clients, so the local log start must not move until the outcome is known.
+   * Whether a metadata update that marks the partition as tiered is in flight to the controller.
+   * That update would set the log start for clients, so the local log start must not move until the
+   * outcome is known.
    */
   #isTiering = false;
   #uploadsTo = Infinity;
@@ -61,8 +63,8 @@ export class Uploader {
   }
 
   /**
-   * Whether the log start for clients moves by a change of the archive pointer, and not by one of
-   * the local log.
+   * Whether the log start for clients is kept in the cluster metadata (the archive pointer), as for
+   * tiered logs. It must then be advanced there instead of in the local log.
    */
   get startsInPointer(): boolean {
     return this.#isTiering || hasRemotePart(this.partition.pointer);
@@ -74,8 +76,8 @@ export class Uploader {
   }
 
   /**
-   * The uploaded records that the next range continues. The backup of an untiered log starts over,
-   * empty, if it no longer matches the log.
+   * Describes the records in the object store that the next upload appends to. It is empty if the
+   * backup of an untiered log no longer matches the log, so that the backup starts over.
    */
   get uploaded(): Uploaded {
     const { partition } = this;
@@ -109,8 +111,8 @@ export class Uploader {
     const nowMs = clock.monotonicMs();
     this.#waitingSinceMs ??= nowMs;
     const bytes = Math.max(1, bytesFrom(partition, from) - bytesFrom(partition, upTo));
-    // A rolled segment makes the upload due, because local retention rolls the segments that it
-    // wants to delete.
+    // Upload as soon as a closed segment has records that are not uploaded: local retention rolls a
+    // segment when it wants to delete it.
     const hasRolled = partition.isTiered && from < (partition.log.segments.at(-1)?.baseOffset ?? 0);
     const isOld = nowMs - this.#waitingSinceMs >= options.rangeMs;
     return bytes >= options.rangeBytes || hasRolled || isOld ? bytes : 0;

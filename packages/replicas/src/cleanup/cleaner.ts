@@ -28,7 +28,7 @@ const RETRY_MS = 60_000;
 /** How long compaction may compute in one event-loop turn. */
 export const CLEANER_SLICE_MS = 3;
 /**
- * The shortest pause with which compaction is throttled. Shorter ones cost more than they delay.
+ * The shortest sleep with which compaction is throttled. A shorter one is not worth its overhead.
  */
 const PAUSE_MIN_MS = 2;
 
@@ -50,7 +50,7 @@ export interface CleanerDeps {
   readonly cleanerMetrics: CleanerMetrics;
   readonly table: PartitionTable;
   readonly archive: Pick<BrokerArchive, 'readsUpTo' | 'startsInPointer'>;
-  /** Whether all brokers accept logs with gaps. */
+  /** Whether compaction may run: all brokers must support the offset gaps that it leaves. */
   readonly isAllowed: () => boolean;
   /** Whether all replicas of the partition are in sync. */
   readonly isComplete: (partition: Partition) => boolean;
@@ -66,10 +66,10 @@ interface Candidate {
 export class Cleaner {
   readonly #deps: CleanerDeps;
   readonly #options: CleanerOptions;
-  /** When a log whose last pass failed is tried again, on the monotonic clock. */
+  /** When to compact a log again whose last compaction has failed, on the monotonic clock. */
   readonly #retries = new WeakMap<PartitionLog, number>();
   #timer: TimerHandle | undefined;
-  /** Ends the pause of the current pass. */
+  /** Wakes the running compaction if it is sleeping because of its rate limit. */
   #resume: () => void = () => undefined;
   #closed = false;
 
@@ -183,7 +183,7 @@ export class Cleaner {
       dueMs += ((bytesRead + bytesWritten) / this.#options.bytesPerSecond) * 1000;
       await this.#pause(dueMs - clock.monotonicMs(), pace);
       if (this.#closed) {
-        // Ending the pass early removes its temporary file.
+        // Close the compaction's generator, so that it removes its temporary file.
         await pieces.return({ kind: 'interrupted' });
         return;
       }
@@ -200,8 +200,8 @@ export class Cleaner {
   }
 
   /**
-   * Logs the outcome of a pass, and delays the next one if it did not complete. It gets the log
-   * itself, because the partition may have another log by now, or none.
+   * Logs the outcome of compacting a log, and delays the next attempt if this one did not complete.
+   * It takes the log instead of the partition, which may have another log by now, or none.
    */
   #ended(
     { name, log }: { readonly name: string; readonly log: PartitionLog },
@@ -214,8 +214,8 @@ export class Cleaner {
       logger.debug('compacted a log', { partition: name, upTo, fromBytes, toBytes, seconds });
       return;
     }
-    // An interrupted pass is delayed like a failed one: interruptions are rare too, and the cause
-    // may last.
+    // Back off after an interrupted compaction as after a failed one: interruptions are rare too,
+    // and their cause may persist.
     this.#retries.set(log, clock.monotonicMs() + RETRY_MS);
     if (end.kind === 'interrupted') return;
     logger.warn('could not compact a log; will retry', { partition: name, why: end.why });

@@ -55,7 +55,10 @@ export class RecordDeletions {
     this.#deps = deps;
   }
 
-  /** See `PartitionIo.deleteBefore`. */
+  /**
+   * Deletes the records below offset `wanted`, like Kafka's DeleteRecords. Calls `done` when
+   * neither a crash nor a failover can bring them back. See `PartitionIo.deleteBefore`.
+   */
   delete(
     at: PartitionAddress,
     wanted: number,

@@ -56,7 +56,10 @@ export interface RetentionDeps {
 export class Retention {
   readonly #deps: RetentionDeps;
   readonly #settings = new WeakMap<StoredTopic, TopicSettings>();
-  /** Leaders that have deleted what a group needs, and for which this was logged. */
+  /**
+   * Leaders whose retention has deleted records that a group had not read. They are tracked so that
+   * this is logged only once.
+   */
   readonly #gaveUp = new WeakSet<LeaderRole>();
   readonly #kept = new WeakMap<LeaderRole, Kept>();
   #keptBytes = 0;
@@ -138,8 +141,8 @@ export class Retention {
     const holdNow = (): RetentionHold | undefined =>
       this.#holdOf(partition, (bytes) => (keptBytes = bytes));
     const isPaused = this.#isPaused(partition);
-    // A follower of a tiered log deletes nothing by itself: only the leader knows whether the
-    // records before the follower's start will be in the object store.
+    // A follower of a tiered log deletes nothing by itself, because only the leader knows whether
+    // the deleted records would be available in the object store.
     const waits = isPaused || archive.startsInPointer(partition) || (!role && partition.isTiered);
     const hold = waits ? keepFrom(before) : holdNow();
     log.applyRetention(clock.wallMs(), highWatermark, hold);
@@ -200,7 +203,8 @@ export class Retention {
   #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
     if (hold === undefined || hold.from >= partition.logStartOffset) this.#gaveUp.delete(role);
-    // Share partitions report the loss of delayed jobs themselves.
+    // Log that retention has deleted records that a group still needs. Skip that for the delayed
+    // records of share groups, whose loss the share partition reports itself.
     else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
   }
 

@@ -60,7 +60,10 @@ export class StrayDirectories {
     this.#scanIn(SCAN_INTERVAL_MS);
   }
 
-  /** Must be called when a directory was set aside. */
+  /**
+   * Schedules a scan for leftover directories. Call it after a log directory was set aside (renamed
+   * and taken out of use).
+   */
   added(): void {
     this.#scanIn(SCAN_INTERVAL_MS);
   }

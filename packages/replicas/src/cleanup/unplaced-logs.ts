@@ -1,6 +1,7 @@
 /**
- * The logs that the image does not place on this broker. The reconciler calls this only with images
- * that show the broker's current epoch, so they are newer than anything that the last run has seen.
+ * Deletes or keeps the logs on this broker's disk that the metadata image does not assign to it.
+ * The reconciler calls this only with images that show the broker's current epoch, so they are
+ * newer than anything that the broker saw before its restart.
  *
  *     a replica that ends while the broker runs    deleted at once
  *     found at the start, and
@@ -179,8 +180,8 @@ export class UnplacedLogs {
   forget(name: string): void {
     const { directory, logger } = this.#deps;
     directory.forget(name).catch((error: unknown) => {
-      // The log is forgotten only in memory. After a restart it counts as lost again, and is
-      // handled again.
+      // The data directory's lists on disk still name the deleted log. After a restart it therefore
+      // counts as lost, and is cleaned up again.
       logger.warn(
         'could not remove a deleted log from the lists in the data directory (durable-logs, failed-logs)',
         { partition: name, why: messageOf(error) },

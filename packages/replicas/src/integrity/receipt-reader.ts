@@ -1,4 +1,7 @@
-/** Compares receipts with the files of this broker's replicas, leaders and followers alike. */
+/**
+ * Verifies produce receipts: checks whether the acknowledged record that a receipt names is in the
+ * files of this broker's replica, be it leader or follower.
+ */
 import { isLost } from '@relevo/archive/objects';
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';

@@ -50,7 +50,7 @@ interface Repair {
   readonly sinceMs: number;
   pauseMs: number;
   dueMs: number;
-  /** The missing offsets that were logged last. */
+  /** The offsets that the repair could not get from any replica, as they were last logged. */
   reported: string;
   isStuck: boolean;
 }
@@ -230,8 +230,8 @@ export class Repairs {
   }
 
   /**
-   * Logs an error, once, if a repair takes too long although each record has an intact copy. The
-   * batches of the replicas then do not fit together.
+   * Logs an error, once, if a repair takes too long although each record has an intact copy. That
+   * happens when the batches from different replicas cannot be joined into one log.
    */
   #reportIfStuck(repair: Repair): void {
     const { clock, logger } = this.#deps;

@@ -42,8 +42,8 @@ export class ReplicaReports {
   readonly #deps: ReplicaReportsDeps;
   readonly #queue = new Set<Partition>();
   /**
-   * Replicas whose offline state could not be written to the disk. Such a log is not to be trusted
-   * anyway, so its next report does not wait for that write.
+   * Replicas whose offline state could not be written to the disk. Their logs cannot be trusted
+   * anyway, so their next report to the controller is sent without waiting for that write.
    */
   readonly #withoutNote = new WeakSet<Partition>();
   #isSending = false;
@@ -123,9 +123,10 @@ export class ReplicaReports {
   };
 
   /**
-   * Whether a report must wait until the replica is noted as offline on disk. That of a replica
-   * that is only ineligible to lead must wait: after a restart, an offline replica without that
-   * note counts as failed. A failed replica does not wait for its disk.
+   * Whether a report to the controller must wait until the replica is recorded as offline on disk.
+   * This applies to a healthy replica that is reported offline only because it may not lead:
+   * without that record, a restart would treat it as failed. Reports of failed replicas do not
+   * wait.
    */
   #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {
     const wasRefused = this.#withoutNote.delete(partition);

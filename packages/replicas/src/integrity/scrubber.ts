@@ -22,7 +22,7 @@ import type { PartitionTable } from '../partition-table.ts';
 
 /** Bytes read at a time; checking them takes a fraction of a millisecond. */
 export const SCRUB_PIECE_BYTES: number = 128 * 1024;
-/** Limits of the interval at which new and due logs are looked for. */
+/** The shortest interval at which the scrubber looks for logs that are new or due to be checked. */
 const LOOK_MIN_MS = 250;
 const LOOK_MAX_MS = 60_000;
 /** Empty logs skipped per event-loop turn. */
@@ -47,11 +47,14 @@ export interface ScrubberDeps {
   readonly isRecovering: () => boolean;
 }
 
-/** The passes over one log; times are monotonic, in ms. */
+/**
+ * The schedule for scrubbing one log, that is, reading it to find damage. Times are monotonic, in
+ * ms.
+ */
 interface Passes {
   begun: number;
   dueMs: number;
-  /** When the last pass ended; before the first, when the log was first seen. */
+  /** When the last scrub of the log ended. Until one has, when the scrubber first saw the log. */
   sinceMs: number;
 }
 
@@ -59,7 +62,10 @@ export class Scrubber {
   readonly #deps: ScrubberDeps;
   readonly #options: ScrubberOptions;
   readonly #passes = new WeakMap<PartitionLog, Passes>();
-  /** Differs for each start of the broker, to vary the times of the first passes. */
+  /**
+   * A hash salt that changes with each broker start, so that the logs get their first scrub at
+   * different times after each restart.
+   */
   readonly #salt: string;
   /** Logs that are due, the longest overdue last. */
   #due: PartitionLog[] = [];
@@ -167,7 +173,10 @@ export class Scrubber {
     return log.scrub(this.#spread(log, passes.begun));
   }
 
-  /** A number from 0 to below 1 that differs by log, pass and start of the broker. */
+  /**
+   * Returns jitter in [0, 1): a hash of the log's directory, the number of the scrub, and a salt
+   * that changes with each broker start.
+   */
   #spread({ directory }: PartitionLog, number: number): number {
     return this.#deps.crc32c(utf8Encode(`${this.#salt} ${directory} ${number}`)) / 2 ** 32;
   }

@@ -76,7 +76,8 @@ export class LocalRange implements LogRange {
         if (bytes === undefined) return { kind: 'noMemory' };
         const nowMs = clock.monotonicMs();
         latency.observe(nowMs - askedMs, nowMs);
-        // A new role may have truncated the log, and retention trims the index of aborted transactions.
+        // The index of aborted transactions may have lost entries during the read: a change of
+        // leadership may truncate the log, and retention trims the index.
         const mayLackAborts =
           upTo === 'stable' &&
           (partition.leader !== leader ||

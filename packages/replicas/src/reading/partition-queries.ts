@@ -58,7 +58,10 @@ export class PartitionQueries {
     this.#deps = deps;
   }
 
-  /** See `PartitionIo.led`. */
+  /**
+   * Returns the partition's current state, or undefined if this broker does not lead it. See
+   * `PartitionIo.led`.
+   */
   led({ topicId, partition: number }: PartitionAddress): LedPartition | undefined {
     const held = this.#deps.table.find(topicId, number);
     const replica = held?.leader?.replica;
@@ -82,28 +85,34 @@ export class PartitionQueries {
     };
   }
 
-  /** See `PartitionIo.followed`. */
+  /**
+   * Returns the partition's offsets if this broker follows it and may serve clients, else
+   * undefined. See `PartitionIo.followed`.
+   */
   followed({ topicId, partition }: PartitionAddress): FollowedPartition | undefined {
     const held = this.#deps.table.find(topicId, partition);
     if (!held || this.#deps.followerReads?.readableFrom(held) === undefined) return undefined;
     return { held, highWatermark: held.highWatermark, lastStableOffset: held.lastStableOffset };
   }
 
-  /** See `PartitionIo.offsetsFor`. */
+  /** Looks up offsets, like Kafka's ListOffsets. See `PartitionIo.offsetsFor`. */
   offsetsFor(queries: readonly OffsetQuery[]): Promise<OffsetOutcome[]> {
     return this.#findAll(queries, (query, partition) =>
       offsetIn(partition, query, this.#deps.remote),
     );
   }
 
-  /** See `PartitionIo.epochEnds`. */
+  /** Looks up where leader epochs end (KIP-101). See `PartitionIo.epochEnds`. */
   epochEnds(queries: readonly EpochQuery[]): Promise<EpochOutcome[]> {
     return this.#findAll(queries, ({ epoch }, partition) =>
       endOfEpoch(partition, epoch, this.#deps.remote),
     );
   }
 
-  /** See `PartitionIo.producers`. */
+  /**
+   * Lists the producers that the partition knows, like Kafka's DescribeProducers. See
+   * `PartitionIo.producers`.
+   */
   producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, ANY_EPOCH, partition);

@@ -77,7 +77,10 @@ export class PartitionReader {
     this.#remote = new RemoteRange(deps.remote);
   }
 
-  /** See `PartitionIo.read`. */
+  /**
+   * Reads a partition's batches from the local log or the object store. Returns a promise only if
+   * they are not in memory. See `PartitionIo.read`.
+   */
   read(at: PartitionAddress, options: ReadOptions): ReadOutcome | Promise<ReadOutcome> {
     let result = this.#attempt(at, options);
     while (!(result instanceof Promise)) {

@@ -47,7 +47,10 @@ export interface IsrProposalsDeps {
 
 export type AlterPartitions = (request: AlterPartitionsRequest) => Promise<{
   readonly response: AlterPartitionsResponse;
-  /** An earlier attempt got no answer: it may have been carried out, or may still be. */
+  /**
+   * Whether an earlier attempt to send this request got no answer. The controller may have applied
+   * that attempt, or may still do so.
+   */
   readonly triedBefore: boolean;
 }>;
 
@@ -57,7 +60,10 @@ type Item =
       readonly partition: Partition;
       readonly replica: LeaderReplica;
       readonly proposal: IsrProposal;
-      /** A request with this proposal was not answered. */
+      /**
+       * Whether an earlier request with this ISR proposal got no answer, so that the controller may
+       * still apply it.
+       */
       inDoubt: boolean;
     }
   | { readonly kind: 'resignation'; readonly partition: Partition };

@@ -400,9 +400,9 @@ export class LeaderLink {
   }
 
   /**
-   * Holds back a part of the leader's message if the log is not ready for it, and returns true if
-   * so. Parts wait while the files of a new log are created, and while the log records that it may
-   * have the same gaps as a compacted leader.
+   * Buffers what the leader has sent for a partition if its log cannot append yet, and returns true
+   * if so. That is the case while the files of a new log are created, and while the log records
+   * that it may contain gaps from the leader's compaction.
    */
   #mustHold(followed: Followed, part: LeaderPart): boolean {
     if (followed.held !== undefined) {
@@ -430,7 +430,10 @@ export class LeaderLink {
     return true;
   }
 
-  /** Drops the held parts and returns their credit to the leader. */
+  /**
+   * Discards the leader's data that is buffered for the partition, and returns its flow-control
+   * credit to the leader.
+   */
   #dropHeld(followed: Followed): void {
     if (followed.held !== undefined) this.#giveCredit(bytesOf(followed.held));
     followed.held = undefined;
@@ -439,7 +442,7 @@ export class LeaderLink {
   #takeHeld(followed: Followed, handle: number, held: readonly LeaderPart[]): void {
     followed.held = undefined;
     for (const part of held) {
-      // An earlier part may have ended the subscription.
+      // Check each time: handling an earlier buffered message may have ended the subscription.
       if (this.#byHandle.get(handle) === followed) this.#receivePart(followed, part);
     }
     this.#giveCredit(bytesOf(held));
@@ -449,7 +452,8 @@ export class LeaderLink {
     const { partition, role } = followed;
     const effect = role.replica.receive(
       {
-        // The numbers come from the leader of this epoch; the log checks batches before appending.
+        // Safe casts: the epochs and offsets come from this epoch's leader, and the log checks
+        // batches before appending.
         leaderEpoch: part.leaderEpoch as LeaderEpoch,
         error: errorCodeOf(part.error),
         highWatermark: part.highWatermark as Offset,
@@ -514,7 +518,8 @@ export class LeaderLink {
     followed.isDiskFull = isFull;
     const facts = { partition: partition.name, leader: this.leaderId, why: messageOf(error) };
     if (!isDamage(error)) this.#deps.logger.error(what, facts);
-    // The leader logs the result of its check. Log one line here until intact batches arrive.
+    // Warn of damaged batches only once, until intact ones arrive. The leader checks its own log
+    // for the damage, and logs the result.
     else if (!followed.gotDamage)
       this.#deps.logger.warn('the leader sent damaged records: reported this to the leader', facts);
     followed.gotDamage = isDamage(error);

@@ -54,7 +54,8 @@ export function appendFromLeader(
 }
 
 /**
- * Whether the leader's bytes were damaged. Fields without a CRC are compared with the local log.
+ * Whether an append error means that the leader's batches arrived damaged. The CRC does not cover a
+ * batch's leader epoch and base offset, so damage there shows as a mismatch with the local log.
  */
 export const isDamage = ({ kind }: LogError): boolean =>
   kind === 'badBatch' || kind === 'oldLeaderEpoch' || kind === 'notNext';

@@ -1,6 +1,6 @@
 /**
- * Moves the log starts of followers, which delete the records that their leader has deleted. Each
- * position that a follower reports tells the leader which start is durable there.
+ * Advances the log start offsets of this broker's followers, so that they delete the records that
+ * their leader has deleted. A follower includes its durable log start in each report to the leader.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';

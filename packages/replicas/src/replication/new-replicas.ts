@@ -22,8 +22,8 @@ const RATE_WINDOW_MS = 5000;
  */
 const SILENCE_MAX_MS = 5000;
 /**
- * If a new replica's backlog has grown by this much, producers are outrunning the copy. Less may
- * just be the growth between two pieces.
+ * If a new replica's backlog has grown by this much, producers are writing faster than it is
+ * copied. Smaller growth may just be what was written between two throttled reads.
  */
 const OUTRUN_BYTES = 32 * 2 ** 20;
 

@@ -1,6 +1,6 @@
 /**
- * Lets the new replicas on one stream catch up at the pace of `CopyPace`. They wait here, in turns,
- * before each piece that is read for them.
+ * Throttles the replicas that reassignments add to one follower broker, at the rate that `CopyPace`
+ * sets. They queue here, round-robin, before each chunk of the log that is read for them.
  *
  * Only committed records are paced. A replica cannot join the in-sync set before it has all of those,
  * so no acknowledgement ever waits for one that waits here.
@@ -21,8 +21,8 @@ import type { PartitionMetrics } from '../partition-metrics.ts';
  */
 const UNSYNCED_BYTES_MAX = 8 * 2 ** 20;
 /**
- * The strain that is assumed while ordinary followers catch up on the same stream. It is above 1,
- * so new replicas slow down for them.
+ * The overload factor (see `ClientLatency.strain`) that is assumed while ordinary followers catch
+ * up on the same stream. It is above 1, so copies for reassignments slow down in their favour.
  */
 const GIVE_WAY = 2;
 
@@ -45,8 +45,8 @@ export interface PacedCopy {
   readonly sent: Offset;
   readonly hasEnded: boolean;
   /**
-   * Bytes that producers have appended since the copy began, and that it may still send on top of
-   * its paced rate; see `CopyPace`.
+   * How many bytes may be sent to this new replica on top of its throttle. Each append by a
+   * producer adds its size, so that the throttle applies only to the backlog; see `CopyPace`.
    */
   earnedBytes: number;
   /** The size limit of the next read for this follower; undefined if the follower is not paced. */
@@ -64,12 +64,16 @@ export class PacedCopies<Copy extends PacedCopy> {
   readonly #release: (copy: Copy) => void;
   readonly #pace = new CopyPace();
   readonly #waiting = new Set<Copy>();
-  /** The piece that is being read; one at a time, because its size is only known afterwards. */
+  /**
+   * The throttled log read that is running for a new replica. Only one runs at a time, because the
+   * bytes to charge to the throttle are known only afterwards.
+   */
   #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
   /**
-   * For copies that start again: the leader's `appendedBytes` minus the copy's unused
-   * `earnedBytes`. The new subscription gets its earned bytes back from this.
+   * For a replica copy that must restart because of retention: how many of the bytes appended under
+   * this leader it has already made up for by exceeding its throttle. The restarted copy may send
+   * the rest unthrottled.
    */
   readonly #madeUpFor = new WeakMap<LeaderRole, number>();
   #givesWayUntilMs = -Infinity;
@@ -104,8 +108,9 @@ export class PacedCopies<Copy extends PacedCopy> {
   }
 
   /**
-   * Lets a copy send `bytes` on top of its paced rate, because a batch of that size was appended
-   * and could not be pushed to the follower.
+   * Lets the copy to a new replica exceed its throttle by `bytes`, so that it keeps up with
+   * producers. Call it when a batch of that size was appended and could not be pushed to the
+   * follower.
    */
   earned(copy: Copy, bytes: number): void {
     copy.earnedBytes += bytes;
@@ -114,16 +119,17 @@ export class PacedCopies<Copy extends PacedCopy> {
   }
 
   /**
-   * Retention has deleted the copy's next records, so it starts again at the log start. It keeps
-   * its `earnedBytes`. Otherwise each new start could cost it more than a low limit lets it gain.
+   * Call this when retention has deleted the records that a new replica needs next, so that its
+   * copy restarts at the log start. It keeps its credit of unthrottled bytes (`earnedBytes`).
+   * Otherwise, under a low throttle, each restart could set it back further than it had advanced.
    */
   overtaken({ role, earnedBytes }: Copy): void {
     this.#madeUpFor.set(role, role.appendedBytes - earnedBytes);
   }
 
   /**
-   * Accounts for a piece that was read for a copy. Returns the rate to tell the target broker, in
-   * bytes per second, or 0 if the piece was not paced.
+   * Charges the throttles for `bytes` that were read from the log for a new replica. Returns the
+   * copy rate to tell the target broker, in bytes per second, or 0 if the read was not throttled.
    */
   took(copy: Copy, bytes: number): number {
     if (copy.pieceBytes === undefined) return 0;

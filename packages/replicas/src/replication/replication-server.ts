@@ -59,7 +59,10 @@ export class ReplicationServer {
   readonly #deps: ReplicationServerDeps;
   readonly #sessions = new Map<BrokerId, ReplicationSession>();
   readonly #tookUpMs = new Map<BrokerId, number>();
-  /** Parked subscriptions, by topic id and partition. */
+  /**
+   * Followers' subscriptions that wait for this broker's metadata to catch up with their leader
+   * epoch, by topic id and partition.
+   */
   readonly #parked = new Map<string, Parked[]>();
   #parkedCount = 0;
   #closed = false;
@@ -77,12 +80,18 @@ export class ReplicationServer {
     return [...this.#sessions.keys()];
   }
 
-  /** See `ReplicationSession.sentOf`. */
+  /**
+   * The offset up to which the partition was sent to the follower; undefined if it has not
+   * subscribed. See `ReplicationSession.sentOf`.
+   */
   sentTo(follower: BrokerId, partition: Partition): Offset | undefined {
     return this.#sessions.get(follower)?.sentOf(partition);
   }
 
-  /** See `ReplicationSession.readableFrom`. */
+  /**
+   * Returns the first offset that the follower serves to clients, or undefined if it serves none or
+   * is unresponsive. See `ReplicationSession.readableFrom`.
+   */
   readableAt(follower: BrokerId, partition: Partition): number | undefined {
     return this.#sessions.get(follower)?.readableFrom(partition);
   }
@@ -159,7 +168,7 @@ export class ReplicationServer {
       stream.cancel(new RpcError(ERRORS[code].status, message, { code }));
       return undefined;
     }
-    // Both numbers were checked against the registered broker.
+    // Safe casts: the broker id and epoch were checked against the broker's registration.
     const brokerId = hello.brokerId as BrokerId;
     const brokerEpoch = hello.brokerEpoch as BrokerEpoch;
     const { localId } = this.#deps;
@@ -338,7 +347,8 @@ export class ReplicationServer {
       session.refuse(handle, leaderEpoch, 'NOT_LEADER_OR_FOLLOWER');
       return;
     }
-    // The numbers come from a follower of this epoch, and are checked against the leader's log.
+    // Safe casts: the position comes from a follower of this epoch, and is checked against the
+    // leader's log.
     const end = position.syncedEndOffset as Offset;
     const stated = { lastEpoch: position.lastEpoch as LeaderEpoch, endOffset: end };
     const endsAt = partition.logEndOffset;

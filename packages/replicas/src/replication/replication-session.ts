@@ -136,7 +136,7 @@ export class ReplicationSession {
   #credit = 0;
   #blocked = false;
   #closed = false;
-  /** The parts of the next message. */
+  /** The per-partition entries that are collected for the next message to the follower. */
   #parts: LeaderPart[] = [];
   #partBytes = 0;
   /**
@@ -357,8 +357,8 @@ export class ReplicationSession {
   #readPiece(subscription: Subscription): void {
     const { partition, sent, pieceBytes = CATCH_UP_BYTES } = subscription;
     const limit = Math.min(CATCH_UP_BYTES, pieceBytes, this.#credit);
-    // Reserve the credit for the largest possible result; the unused rest is returned after the
-    // read.
+    // Reserve flow-control credit for the most that the read can return. What it does not use is
+    // given back afterwards.
     this.#credit -= limit;
     try {
       const batches = partition.log.read(sent, limit, partition.logEndOffset, true);
