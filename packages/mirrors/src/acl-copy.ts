@@ -101,9 +101,9 @@ export class AclCopy {
 
 interface Plan {
   /**
-   * The ACL records to commit, in order. First come the per-topic rules that promoted topics keep
-   * of a removed pattern. Changes that take rights away come next, so a partly applied list never
-   * allows more than the whole list.
+   * The ACL records to commit, in order. If a prefix or wildcard ACL is removed, promoted topics
+   * keep it as per-topic ACLs, which come first. Changes that take rights away precede those that
+   * grant rights, so a partly applied list never allows more than the whole list.
    */
   readonly changes: AccessRule[];
   readonly warnings: string[];
@@ -139,8 +139,8 @@ function plan(
   ]);
   const staying = granteesOf(rules.filter((rule) => covers(rule, following)));
   const users = new Set([...moved, ...staying]);
-  // A frozen rule no longer follows the source. A principal's rules for groups and transactional
-  // ids freeze when the last of its topics is promoted.
+  // A frozen ACL is no longer kept in sync with the source cluster. A principal's rules for groups
+  // and transactional ids freeze when the last of its topics is promoted.
   const isFrozen = (rule: Acl): boolean =>
     rule.type === 'topic'
       ? isLeftAlone(rule)
@@ -152,8 +152,9 @@ function plan(
       rule.deny || rule.principal === 'User:*' || users.has('User:*') || users.has(rule.principal)
     );
   };
-  // A pattern is too wide to copy if it covers own or promoted topics of this cluster. A pattern
-  // that is already here stays whole: its users may have created those topics with it.
+  // A prefix or wildcard ACL is too wide to copy as it is if it covers promoted topics, or topics
+  // that are not from this mirror. An ACL that already exists here is exempt: its principal may
+  // have used it to create those topics.
   const isTooWide = (rule: Acl): boolean =>
     (covers(rule, own) || covers(rule, promoted)) && !image.acls.has(aclKey(rule));
   const grants = rules.filter(

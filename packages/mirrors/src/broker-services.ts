@@ -1,4 +1,7 @@
-/** What mirrors need of the broker that runs them, besides its ports, image and partitions. */
+/**
+ * Interfaces of the broker services that mirrors call, such as authorization, the controller and
+ * group coordinators. The I/O ports, metadata image and partitions are defined elsewhere.
+ */
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Method, Principal } from '@relevo/base/ports';
@@ -11,7 +14,10 @@ import type { SchemaChange, SubjectCopy } from '@relevo/controller/schemas/schem
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { RemoteVersion } from '@relevo/schema/remote-registry';
 
-/** Who asks for an operation. Pass the object on unchanged, because the broker keeps further fields in it. */
+/**
+ * The identity of the client that requests an operation. Pass the object on unchanged, because the
+ * broker keeps further fields in it.
+ */
 export interface Caller {
   readonly principal: Principal;
   readonly listener: string;
@@ -20,7 +26,7 @@ export interface Caller {
   readonly protocol: string;
 }
 
-/** Makes the caller for a change that no client has asked for. */
+/** Creates a `Caller` identity for a change that a mirror makes by itself, not for a client. */
 export type CallerFor = (actor: Actor) => Caller;
 
 /** The broker's authorization and audit log. */
@@ -55,9 +61,12 @@ export interface ImageWaits {
 
 /** Calls to the active controller of this cluster. */
 export interface Controller {
-  /** Returns an index of the metadata log that includes the change. */
+  /** Changes a mirror, and returns an index of the metadata log that includes the change. */
   readonly alterMirror: (change: MirrorChange, caller: Caller | undefined) => Promise<number>;
-  /** Returns an index of the metadata log that shows which proposals were accepted. */
+  /**
+   * Proposes checkpoints (the stored copy progress) of mirrored partitions. Returns an index of the
+   * metadata log; the metadata at that index shows which ones the controller has accepted.
+   */
   readonly commitCheckpoints: (proposals: readonly CheckpointProposal[]) => Promise<number>;
   readonly alterSchemas: (change: SchemaChange) => Promise<{ readonly isStale: boolean }>;
   readonly createTopic: (topic: Omit<CreateTopic, 'kind' | 'seed'>) => Promise<unknown>;
@@ -94,7 +103,7 @@ export interface SchemaParser {
 }
 
 export interface TimeSlices {
-  /** Runs `work` within the share of the event loop that the broker gives to schemas. */
+  /** Runs CPU-heavy schema work in time slices, so that it uses only a share of the event loop. */
   readonly step: (work: () => void) => Promise<void>;
 }
 
@@ -121,7 +130,10 @@ export interface LocalGroups {
   readonly list: () => Promise<{ readonly groups: readonly { readonly group: string }[] }>;
   readonly locate: (group: string) => Promise<LocatedCoordinator>;
   readonly committedOffsets: (group: string) => Promise<readonly CommittedOffset[]>;
-  /** Makes a coordinator on this broker refuse the offsets of the mirror's earlier rounds. */
+  /**
+   * Tells a group coordinator on this broker that a mirror begins a new round of copying group
+   * offsets. From then on, the coordinator refuses offsets that earlier rounds send late.
+   */
   readonly beginOffsetRound: (partition: number, round: OffsetRound) => Promise<void>;
   /** Commits copied offsets for a group that this broker coordinates. Returns warnings. */
   readonly copyOffsets: (copy: OffsetRound & OffsetCopy) => Promise<readonly string[]>;

@@ -1,7 +1,8 @@
 /**
- * Copies a mirror's topics, settings, schemas, ACLs and group offsets, and finishes its promotions.
- * It runs on the live broker with the lowest id. It keeps only the outcome of its last round, so
- * any broker can take over, and for a moment two may run.
+ * A mirror's coordinator periodically copies topics, settings, schemas, ACLs and group offsets from
+ * the source cluster, and completes promotions, which make mirrored topics writable. It runs on the
+ * live broker with the lowest id. Its only state is its latest result, so any broker can take over,
+ * and for a moment two coordinators may run.
  */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -67,9 +68,9 @@ export class Coordinator {
   }
 
   /**
-   * What the last round has found. Its failures are problems while the mirror copies, and warnings
-   * otherwise. That is decided only now, because the round may have begun before a pause or the end
-   * of a promotion.
+   * The result of the last sync with the source cluster. Failures are reported as problems while
+   * the mirror is copying, and otherwise as warnings. They are classified on each read, because the
+   * mirror may have been paused or promoted since the sync began.
    */
   get outcome(): Outcome {
     const { problems, warnings } = this.#outcome;
@@ -89,7 +90,8 @@ export class Coordinator {
   }
 
   /**
-   * Advances promotions and refreshes from the source, if due. Call it regularly; it never rejects.
+   * Advances pending promotions of mirrored topics, and syncs with the source cluster when that is
+   * due. Call it regularly; it never rejects.
    */
   async run(mirror: MirrorEntry): Promise<void> {
     const { clock, logger } = this.#deps;
@@ -160,8 +162,8 @@ export class Coordinator {
   }
 
   /**
-   * Copies topics, schemas, ACLs and group offsets once, and counts what only the source has. A
-   * step that fails does not hold up later steps, and keeps its count from the last round.
+   * Copies topics, schemas, ACLs and group offsets once, and counts the offsets that exist only at
+   * the source. If a step fails, later steps still run, and its previous count is kept.
    */
   async #refresh(mirror: MirrorEntry): Promise<void> {
     const { image, groupOffsets, aclCopy, schemas } = this.#deps;
@@ -201,9 +203,9 @@ export class Coordinator {
   }
 
   /**
-   * Moves the promoting topics to the sealing phase once they have all that the source has (X3).
-   * They move together or not at all, because one application may use them all. Returns the
-   * problems.
+   * Once the topics being promoted have caught up with the source, moves them to `sealing`, the
+   * last phase before they become writable (invariant X3). They move atomically, because one
+   * application may use them all. Returns messages about problems that prevent the move.
    */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
     const { groupOffsets, aclCopy, schemas, progress } = this.#deps;

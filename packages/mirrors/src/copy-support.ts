@@ -1,4 +1,4 @@
-/** What the copies of group offsets, schemas and ACLs have in common. */
+/** Helpers shared by the code that mirrors group offsets, schemas and ACLs. */
 import { ApiError } from '@relevo/base/errors';
 import type { Caller, CallerFor } from './broker-services.ts';
 import type { Link } from './link.ts';
@@ -14,7 +14,7 @@ export function abridged(texts: readonly string[], max: number = SHOWN_MAX): str
   return all.length > max ? [...all.slice(0, max), `and ${all.length - max} more`] : all;
 }
 
-/** Returns one finding that lists the names, or none if there are none. */
+/** Formats one message as "text: name, name, …". Returns an empty list if there are no names. */
 export const finding = (text: string, names: readonly string[], max?: number): string[] =>
   names.length === 0 ? [] : [`${text}: ${abridged(names, max).join(', ')}`];
 

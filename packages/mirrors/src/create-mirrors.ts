@@ -21,7 +21,10 @@ export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
 export interface MirrorServices {
   /** The operations of administrators on mirrors. */
   readonly mirrors: Mirrors;
-  /** Runs the mirrors. The broker must serve its routes, tell it of each new image, and stop it. */
+  /**
+   * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop
+   * it.
+   */
   readonly component: Pick<MirrorHost, 'name' | 'routes' | 'imageChanged' | 'stop'>;
 }
 

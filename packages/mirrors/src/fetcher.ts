@@ -19,7 +19,10 @@ const FETCH_BYTES_MAX = 8 * 2 ** 20;
 const FETCH_BYTES_MIN = 4 * 2 ** 10;
 const PARTITION_BYTES_MAX = 2 * 2 ** 20;
 const LONG_POLL_MS = 500;
-/** The long-poll time of a fetch that leaves out a partition which is not ready yet. */
+/**
+ * The shorter long-poll time for a fetch that omits partitions which are not ready to append, so
+ * that the next fetch can include them soon.
+ */
 const SHORT_POLL_MS = 50;
 /**
  * After a fetch response below this size, the next fetch is delayed. Each fetch names all
@@ -51,7 +54,10 @@ interface Fetched {
    * The number of fetch responses in a row without any records, although the partition is behind.
    */
   emptyAnswers: number;
-  /** The source's quota has withheld every answer since this wall time. */
+  /**
+   * The wall time since which the source's quota has throttled every fetch of this partition.
+   * Undefined if the last fetch was not throttled.
+   */
   throttledMs?: number | undefined;
 }
 
@@ -81,8 +87,8 @@ export class Fetcher {
   }
 
   /**
-   * Sets the partitions to fetch. Call it regularly with all copies that follow the source. An
-   * empty set ends the fetch loops.
+   * Sets the partitions to fetch. Call it regularly with all partitions that are still being
+   * mirrored. An empty set ends the fetch loops.
    */
   update(copies: ReadonlySet<PartitionCopy>): void {
     for (const copy of this.#all.keys()) if (!copies.has(copy)) this.#all.delete(copy);
@@ -283,8 +289,8 @@ export class Fetcher {
     const { problem } = copy;
     await copy.take(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;
-    // Keep the earlier problem while the records wait for their schemas: a successful fetch does
-    // not show that the source's registry works again.
+    // Keep reporting the partition's last error while the records wait for their schemas: a
+    // successful fetch does not show that the source's registry works again.
     if (position.offset >= limit) copy.problem = problem;
     const next = copy.position()?.offset ?? -1;
     if (next >= limit || next === position.offset)

@@ -1,7 +1,8 @@
 /**
- * Copies the offsets of groups. A round first tells their coordinators its random id, then reads the source's offsets and the
- * high watermarks here, and then sends the lower of the two. A coordinator accepts only the round that began last. So what it
- * writes was read after all that it has accepted before, whichever broker sends it, and however late.
+ * Copies the committed offsets of consumer groups from a mirror's source, in repeated rounds. Each
+ * round registers a random id with the local group coordinators, then reads the source's offsets,
+ * and commits them, capped at the local high watermarks. The id is a fencing token: a coordinator
+ * accepts only the latest round, so delayed offsets from any broker cannot overwrite newer ones.
  */
 import { GROUPS_TOPIC } from '@relevo/base/groups-topic';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
@@ -52,7 +53,10 @@ export interface GroupOffsetsDeps {
 
 export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
-  /** By mirror name, the source's groups that had offsets in the last complete round. */
+  /**
+   * For each mirror name, the source's groups that had offsets when all were last read
+   * successfully.
+   */
   readonly #known = new Map<string, readonly string[]>();
 
   constructor(deps: GroupOffsetsDeps) {
@@ -100,8 +104,8 @@ export class GroupOffsets {
     const failures: string[] = [];
     const listed = await listGroups(link, failures);
     const found = await fetchOffsets(link, listed, failures, topics);
-    // Warn of groups that exist here only for a new mirror: an existing one has created groups
-    // itself.
+    // Only a new mirror warns about groups that already exist in this cluster. An existing mirror
+    // has created such groups itself.
     const isNew = !this.#deps.image().mirrors.has(link.name);
     const here = new Set(
       isNew ? (await this.#deps.groups.list()).groups.map(({ group }) => group) : [],

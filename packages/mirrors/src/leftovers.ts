@@ -1,4 +1,7 @@
-/** Finds what the source has and no fetch brings here: partitions without a copy, and all that happens after a promotion. */
+/**
+ * Measures data at a mirror's source that is not being copied: partitions that do not exist in this
+ * cluster yet, and writes and consumption that continue there after a topic's promotion.
+ */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkpointOf, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
@@ -9,7 +12,7 @@ import type { Link } from './link.ts';
 import { boundsOf, selectedTopics } from './source-topics.ts';
 import type { SourceMetadata } from './source/source.ts';
 
-/** The source as one round of the coordinator has seen it. */
+/** A mirror, its connection to the source cluster, and a snapshot of that cluster's metadata. */
 export interface SourceView {
   readonly link: Link;
   readonly mirror: MirrorEntry;
@@ -42,7 +45,10 @@ export async function waitingOffsets(
   return countsAbove(ends, (topic, index) => starts.get(topic)?.[index] ?? 0);
 }
 
-/** Counts what the source has beyond the promoted copies, also in partitions and topics that came later. */
+/**
+ * Counts, per topic, the offsets that the source has beyond the point where a promotion ended the
+ * copying. This includes partitions and topics that were created at the source afterwards.
+ */
 export async function strandedOffsets(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
@@ -74,7 +80,8 @@ export async function strandedGroups(
   const judge = async ({ group, hasMembers, offsets }: SourceGroup): Promise<void> => {
     if (!offsets.some(({ topic }) => promoted.has(topic))) return;
     const here = await groupOffsets.committedHere(group);
-    // A group without members there or offsets here may belong to a tool, which nobody will move.
+    // Ignore a group with no members at the source and no offsets in this cluster. It may belong to
+    // a tool that nobody will migrate.
     if (here.size === 0 && !hasMembers) return;
     let repeats = 0;
     for (const { topic, partition, offset } of offsets) {
@@ -89,8 +96,8 @@ export async function strandedGroups(
         `group "${group}" is ${offsetsText(repeats)} further in promoted topics at the source, and repeats those records here: ` +
           'stop its consumers there, and use "relevo group reset-offsets" here',
       );
-    // Do not warn of a group that also has offsets in other topics: its members may read only
-    // those.
+    // Warn about members left at the source only if all the group's offsets are in promoted topics.
+    // Otherwise those members may be reading just the other topics.
     else if (hasMembers && offsets.every(({ topic }) => promoted.has(topic)))
       lingering.push(
         `group "${group}" still has members at the source, which miss what is written here: unless they have just stopped, move them`,

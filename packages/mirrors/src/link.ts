@@ -37,13 +37,19 @@ export interface Link {
   readonly followsLogStart: Selection;
 }
 
-/** What the check of a mirror has found, as in `MirrorPlan`. Only blockers prevent the change. */
+/**
+ * The result of validating a mirror against its source, as shown in `MirrorPlan`. Blockers prevent
+ * the requested change, and warnings do not.
+ */
 export interface Findings {
   readonly warnings: readonly string[];
   readonly blockers: readonly string[];
 }
 
-/** Makes the `Link` for a mirror's definition. The caller must close the link's `source`. */
+/**
+ * Creates a `Link`: a mirror's definition together with a client for its source cluster. The caller
+ * must close the link's `source`.
+ */
 export function openLink(
   { name, sourceClusterId }: { readonly name: string; readonly sourceClusterId?: string },
   { source = mirrorSource(), registry, options = mirrorOptions() }: MirrorDefinition,

@@ -1,4 +1,7 @@
-/** Sends changes of mirrors to the controller. Each call resolves when this broker's image has the outcome. */
+/**
+ * Sends changes of mirrors to the controller. Each call resolves when this broker's metadata shows
+ * the result.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -16,7 +19,9 @@ export interface MetadataChangesDeps {
 export class MetadataChanges {
   readonly #deps: MetadataChangesDeps;
   readonly #turns = new Semaphore(1);
-  /** The next request to the controller. Until it is sent, further proposals are added to it. */
+  /**
+   * The next batch of partition checkpoints for the controller. More are added until it is sent.
+   */
   #next: { readonly proposals: CheckpointProposal[]; readonly sent: Promise<void> } | undefined;
 
   constructor(deps: MetadataChangesDeps) {

@@ -1,4 +1,7 @@
-/** Runs the mirrors of the image on this broker. It has a timer only while the cluster has any. */
+/**
+ * Runs this broker's part of every mirror in the cluster's metadata. Its periodic timer runs only
+ * while at least one mirror exists.
+ */
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
@@ -103,8 +106,8 @@ export class MirrorHost {
       mirror.close();
       this.#mirrors.delete(name);
     }
-    // Start no work without the broker's lease: the image may be from before a pause or a
-    // promotion.
+    // Start no work without a lease from the controller: this broker's metadata may be stale, and
+    // not show that a mirror was paused or promoted.
     if (!this.#deps.partitions.hasLease()) return;
     const byMirror = new Map([...mirrors.keys()].map((name) => [name, new Array<PartitionCopy>()]));
     for (const copy of this.#copies.values()) {

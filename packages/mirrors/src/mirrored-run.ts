@@ -1,6 +1,7 @@
 /**
- * Turns the batches of a fetch into a run that continues the local log. Only their leader epochs change, which the CRC
- * does not cover. Each gap gets a batch without records, as compaction leaves them, so the log stays contiguous:
+ * Prepares batches fetched from a mirror's source for one append (a "run") to the local log. Only
+ * their leader epochs change, which the CRC does not cover. Gaps in the offsets are filled with
+ * empty batches, like those that compaction leaves, so the log stays contiguous:
  *
  *     source          [5..7]          [12]
  *     run     (0..4)  [5..7]  (8..11) [12]
@@ -69,7 +70,10 @@ export class MirroredRun {
     return first !== undefined && second === undefined ? first : concatBytes(this.#parts);
   }
 
-  /** Adds the batches that end at `limit` or before. Throws a CopyStop if the first one can never be copied. */
+  /**
+   * Adds fetched batches to the pending append, if they end at or before the offset `limit`. Throws
+   * a CopyStop if the first one can never be copied.
+   */
   add(batches: Uint8Array, limit: number): void {
     let [from, at] = [0, 0];
     const cut = (): void => {
@@ -98,7 +102,7 @@ export class MirroredRun {
 
   /**
    * Fills the gap up to `offset` with empty batches. Returns false if the gap is too wide for one
-   * run. Without `timestampMs`, retention would treat these batches as new.
+   * append. Without `timestampMs`, retention would treat these batches as new.
    */
   fillTo(offset: number, timestampMs = -1): boolean {
     for (let count = 0; count < GAP_FILLERS_MAX && this.#end < offset; count++) {

@@ -1,4 +1,4 @@
-/** What administrators do with mirrors. Any broker serves it. `mirrors.proto` explains the calls. */
+/** The admin operations on mirrors, which any broker can serve. `mirrors.proto` describes each. */
 import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
@@ -242,7 +242,8 @@ export class Mirrors {
     const mirror = await this.#managed(caller, name);
     const link = openLink(mirror, definitionOf(mirror), this.#deps);
     try {
-      // A copy that was deleted here is a difference, as long as the mirror should have it.
+      // Also verify a topic that was deleted in this cluster but should still be mirrored, so that
+      // it is reported as a difference from the source.
       const entries = this.#topics(name, topics, true).filter(
         (one) =>
           this.#deps.image().topicsById.has(one.topicId) ||

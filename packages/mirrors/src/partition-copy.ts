@@ -1,7 +1,7 @@
 /**
  * Copies one mirrored partition during one leader epoch. The fetch position is the end of the local
- * log, and all else that a later leader needs is in the checkpoint. Copying stops if it is not
- * certain that the copy equals the source (X1, X2).
+ * log, and all else that a later leader needs is in a checkpoint in the cluster's metadata. Copying
+ * stops if it is not certain that the copy equals the source (invariants X1 and X2).
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -38,7 +38,10 @@ const RETRY_MS = 500;
  * They are needed after an unclean election.
  */
 const OLD_EPOCHS_KEPT = 4;
-/** The time of the last catch-up is stored four times per `delete.retention.ms`, but not more often than this. */
+/**
+ * The shortest interval for saving the time at which a partition last caught up with its source.
+ * The usual interval is a quarter of `delete.retention.ms`.
+ */
 const SAVE_INTERVAL_MIN_MS = 2_000;
 
 export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'logger'> {
@@ -47,7 +50,10 @@ export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'log
   readonly changes: MetadataChanges;
 }
 
-/** The fields of a checkpoint that change with each fetch, and are stored only now and then. */
+/**
+ * The fields of a mirrored partition's checkpoint that change with each fetch, and are stored only
+ * now and then.
+ */
 type Observed = Pick<
   MirrorCheckpoint,
   'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
@@ -117,7 +123,8 @@ export class PartitionCopy {
     const end = this.#log()?.logEndOffset;
     const waits =
       this.#appends >= APPENDS_IN_FLIGHT || this.#deps.clock.monotonicMs() < this.#retryMs;
-    // The log end can be below `#appendedTo`, because the first append waits for the log's files.
+    // Also wait while the log end does not yet include an append in flight. That happens when the
+    // first append waits for the log's files.
     if (end === undefined || waits || (this.#appends > 0 && end < this.#appendedTo))
       return undefined;
     const { startOffset, epochs } = this.checkpoint;
@@ -154,7 +161,10 @@ export class PartitionCopy {
     this.#observed = { ...this.#observed, sourceEndOffset, sourceSeenMs };
   }
 
-  /** Appends what the source has answered at the wall time `askedMs` or later, up to the offset `limit`. */
+  /**
+   * Appends the batches of a fetch response from the source, up to the offset `limit`. `askedMs` is
+   * the wall time at which the fetch was sent.
+   */
   async take(
     read: Extract<SourceRead, { kind: 'records' }>,
     asked: { readonly offset: number; readonly askedMs: number; readonly limit: number },
@@ -168,7 +178,9 @@ export class PartitionCopy {
 
     const run = new MirroredRun(log, this.#deps);
     if (log.logEndOffset < startOffset) {
-      // The source's log may start within a batch, so only that batch, or an empty log, shows where the gap ends.
+      // Fill the gap between the local log end and the source's log start. That start may lie
+      // inside a batch, so the gap's end is known only from that batch, or if the source's log is
+      // empty.
       if (read.batches.length > 0)
         this.#bridge(run, Math.min(baseOffsetAt(read.batches), startOffset));
       else if (read.highWatermark === startOffset) this.#bridge(run, startOffset);
@@ -247,9 +259,9 @@ export class PartitionCopy {
   }
 
   /**
-   * Ends the copy: stores its final offset and aborts open transactions, because a topic becomes
-   * writable only without them (X3). They enter the checkpoint first, so that a crash cannot hide
-   * them.
+   * Ends the mirroring of this partition: stores its final offset, and aborts open transactions,
+   * which must end before the topic becomes writable (invariant X3). They are listed in the
+   * checkpoint before they are aborted, so that the list survives a crash.
    */
   async #seal(log: LedPartition): Promise<void> {
     const producers = this.#producers();
@@ -321,8 +333,8 @@ export class PartitionCopy {
       const checkpoint = { ...this.checkpoint, ...this.#observed, ...change, version };
       const leaderEpoch = this.#leaderEpoch;
       await this.#deps.changes.propose({ ...this.#at, leaderEpoch, checkpoint, lastProducerId });
-      // Compare the content to see if the proposal was accepted. The version does not tell, because
-      // an earlier proposal that got no answer may have used it.
+      // Compare the content to see if the controller has accepted the new checkpoint. Its version
+      // number does not tell, because an earlier, unanswered request may have used the same number.
       if (JSON.stringify({ ...this.checkpoint, ...change }) === JSON.stringify(this.checkpoint))
         return;
       throw new ApiError('FENCED_LEADER_EPOCH', 'the controller has not accepted its checkpoint');
@@ -336,9 +348,9 @@ export class PartitionCopy {
   }
 
   /**
-   * Returns the partition's state if this broker leads it and may copy now. It may not while an
-   * electable replica may have more records, because the checkpoint must still describe those
-   * records.
+   * Returns the partition's state if this broker leads it and may copy now. Copying waits while a
+   * replica that could become leader may have a longer log, because the mirror's checkpoint must
+   * stay valid for that log too.
    */
   #log(): LedPartition | undefined {
     const led = this.#deps.partitions.led(this.#at);
@@ -362,8 +374,8 @@ function checkDone(outcome: AppendOutcome | DeletionOutcome): void {
 type Epochs = MirrorCheckpoint['epochs'];
 
 /**
- * Returns the source's leader epochs for the checkpoint, including those of `run`. Returns `known`
- * itself if nothing changes.
+ * Returns the source's leader epochs for the checkpoint, including those of the batches about to be
+ * appended (`run`). Returns `known` itself if nothing changes.
  */
 function epochsAfter(known: Epochs, log: LedPartition, run: MirroredRun): Epochs {
   const kept = known.filter(({ startOffset }) => startOffset < log.logEndOffset);

@@ -1,4 +1,6 @@
-/** Finds out what a new definition or a promotion would do. Nothing is changed here. */
+/**
+ * Dry runs for creating, altering or promoting a mirror. They report effects and change nothing.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
@@ -142,8 +144,9 @@ function topicWarnings(
 }
 
 /**
- * Finds what blocks a promotion, by comparing two looks at the source that are `quietMs` apart.
- * With `isAll`, a selected topic that the promotion would leave out blocks it too.
+ * Finds what prevents mirrored topics from being promoted (made writable). It reads the source's
+ * state twice, `quietMs` apart, to detect activity. With `isAll`, a topic that the mirror selects
+ * but the promotion would leave out is a blocker too.
  */
 export async function planPromotion(
   deps: PlansDeps,

@@ -1,4 +1,7 @@
-/** What one broker does for one definition of a mirror. */
+/**
+ * One broker's part of a running mirror: it fetches the partitions led here, and may run the
+ * mirror's coordinator. A new instance replaces it when the mirror's definition changes.
+ */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -67,7 +70,8 @@ export class RunningMirror {
   }
 
   /**
-   * What the mirror's coordinator has last found. Undefined unless this broker is the coordinator.
+   * The problems, warnings and counts from the mirror coordinator's last sync with the source.
+   * Undefined unless this broker is the coordinator.
    */
   get outcome(): Outcome | undefined {
     return this.isCoordinator ? this.#coordinator.outcome : undefined;
@@ -100,7 +104,8 @@ export class RunningMirror {
     const nowMs = this.#deps.clock.monotonicMs();
     const { lag } = this;
     const [first] = this.#samples;
-    // Estimate from the first sample with a lag: the lag is 0 until the source has answered.
+    // Estimate the time left from the first sample with a lag: the lag is 0 until the source has
+    // answered.
     const start = this.#samples.find((one) => one.lag > 0);
     const msPerOffset =
       start && start.lag > lag ? (nowMs - start.atMs) / (start.lag - lag) : undefined;

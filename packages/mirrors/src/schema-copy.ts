@@ -1,7 +1,8 @@
 /**
- * Copies a schema registry with its ids. A round reads the registry's index, and then the subjects whose versions have changed.
- * Settings and soft deletions are not in the index, so all subjects are also read in turn, and after each change of the mirror,
- * such as a promotion.
+ * Copies the source's schema registry, keeping its schema ids. Each sync lists all versions, and
+ * then reads the subjects whose versions have changed. That list lacks settings and soft deletions,
+ * so subjects are also reread round-robin, and all of them after a change of the mirror, such as a
+ * promotion.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
@@ -129,7 +130,8 @@ export class SchemaCopy {
     this.#progress.set(link.name, progress);
     if (link.registry !== undefined)
       await this.#round(link, this.#client(link.registry), progress).catch(asSourceError);
-    // The mirror may have had a registry before: remove its mark from the subjects that it copied.
+    // The mirror has no schema registry now, but may have had one: clear the setting that marks
+    // subjects as copied by it.
     else
       for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
         await this.#commit(link, subject, { ...NO_CHANGE, settings: new Map([[COPIED_BY, '']]) });
@@ -166,8 +168,8 @@ export class SchemaCopy {
       for (const subject of [...due, ...remote.subjects.keys()]) {
         const own = problems.filter((one) => one.subject === subject);
         subjects.delete(subject);
-        // A clash of ids or versions is repaired in this cluster, without a change at the source.
-        // So its subject is read again in each round.
+        // Reread a subject in every sync while its ids or versions conflict with local schemas.
+        // Such a conflict is repaired in this cluster, so the source would show no change.
         const versions = own.some(({ isClash }) => isClash) ? '' : versionsOf(subject);
         subjects.set(subject, { versions, problems: own });
       }
@@ -177,7 +179,7 @@ export class SchemaCopy {
 
   /**
    * Copies the schemas of `remote`, and returns the problems. Each change is first made on a
-   * private image, so a dry run finds what the controller would refuse.
+   * scratch copy of the metadata, so a dry run finds what the controller would refuse.
    */
   async #apply(link: Link, remote: RemoteRegistry, isDry: boolean): Promise<Problem[]> {
     const { freshness, image, schemaParser, slices, random } = this.#deps;
@@ -286,8 +288,8 @@ export class SchemaCopy {
 }
 
 /**
- * Returns the settings that a copied subject must change to match the source. They include what it
- * inherits there, because this cluster's defaults stay as they are.
+ * Returns the settings that a copied subject must change to match the source. They include values
+ * that it inherits from the source's defaults, because this cluster's defaults stay as they are.
  */
 function changedSettings(
   state: ClusterImage,

@@ -44,13 +44,15 @@ export class SchemaRounds {
     this.#deps = deps;
   }
 
-  /** Resolves to warnings when this cluster has the schemas that the source had before the call. */
+  /**
+   * Waits until all schemas that the source had before this call are copied. Returns any warnings.
+   */
   next(): Promise<readonly string[]> {
     const { timers, image, nodeId, brokerCalls, schemaCopy } = this.#deps;
     const { name, registry } = this.#link;
     if (registry === undefined) return schemaCopy.copy(this.#link);
     this.#next ??= this.#turns.run(async () => {
-      // Sleep in short steps, because a promotion can shorten the pause.
+      // Sleep in short steps, because promoting a topic shortens the pause between schema syncs.
       while (this.#waitMs > 0) await sleepOrYield(timers, Math.min(this.#waitMs, PAUSE.minMs));
       this.#next = undefined;
       const coordinator = coordinatorOf(image()) ?? nodeId;
@@ -62,8 +64,8 @@ export class SchemaRounds {
   }
 
   /**
-   * Like `next`, but returns the outcome of the last round if the next one is not due soon. A long
-   * wait would hold up the copy of group offsets.
+   * Waits for the next schema sync if it is due soon, and otherwise returns the result of the last
+   * one. A long wait would hold up the copying of group offsets.
    */
   recent(): Promise<readonly string[]> {
     return this.#waitMs > PAUSE.minMs && this.#last !== undefined ? this.#last : this.next();
@@ -71,7 +73,7 @@ export class SchemaRounds {
 
   /**
    * The time until schemas may be copied again. During a promotion the shortest pause applies,
-   * because producers stand still.
+   * because producers are stopped until it completes.
    */
   get #waitMs(): number {
     const { clock, image } = this.#deps;
@@ -88,8 +90,8 @@ export class SchemaRounds {
     } finally {
       this.#endedMs = clock.monotonicMs();
       const tookMs = this.#endedMs - beganMs;
-      // Use the faster of the last two rounds: many new schemas make only one round slow, while a
-      // large index makes every round slow.
+      // Base the pause on the faster of the last two schema syncs: many new schemas slow down only
+      // one sync, while a large registry slows down all of them.
       const pauseMs = PAUSE.perRoundMs * Math.min(tookMs, this.#lastTookMs);
       this.#pauseMs = Math.min(Math.max(pauseMs, PAUSE.minMs), PAUSE.maxMs);
       this.#lastTookMs = tookMs;

@@ -102,8 +102,8 @@ export async function deniedGroups({ source }: Link, names: readonly string[]): 
 
 /**
  * Fetches the groups' committed offsets in `topics` from the source. Offsets in open transactions
- * are never returned. In the `final` topics such offsets are a failure, because they may still be
- * committed.
+ * are never returned. For the topics in `final`, which are being promoted, such offsets are
+ * reported in `failures`, because they may still be committed.
  */
 export async function fetchOffsets(
   { source }: Link,

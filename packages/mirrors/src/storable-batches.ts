@@ -1,7 +1,8 @@
 /**
- * Kafka stores any base timestamp, and this log only those that `isHeaderTimestamp` accepts. Others come from records from
- * before 1970, and from compaction with a huge `delete.retention.ms`, whose delete horizon takes that field. Such a batch
- * is written again with the base 0. Its records and their timestamps stay the same, and compaction here sets a new horizon.
+ * Rewrites mirrored batches whose base timestamp Kafka accepts but Relevo's log does not (see
+ * `isHeaderTimestamp`). Such values come from records dated before 1970, or from compaction with a
+ * huge `delete.retention.ms`, which stores its delete horizon in that field. The new base timestamp
+ * is 0. Records and their timestamps stay the same, and local compaction sets a new horizon.
  */
 import { ByteReader, ByteWriter, BytesError, concatBytes, varlongSize } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
@@ -23,7 +24,7 @@ export interface StorableDeps extends Pick<Ports, 'timers' | 'crc32c'> {
 
 /**
  * Rewrites the batches in `reads` whose base timestamp the log cannot store. A batch that cannot be
- * converted stays, so that its reader refuses it and names its offset.
+ * converted is left unchanged, so that later validation refuses it and reports its offset.
  */
 export async function makeStorable(reads: SourceRead[], deps: StorableDeps): Promise<void> {
   const steps = { count: 0 };

@@ -159,7 +159,7 @@ class Verification {
   #tasksOf(entry: MirroredTopic): Task[] {
     const { name: topic, topicId, phase } = entry;
     const [image, source] = [this.#deps.image(), this.#atSource.get(topic)];
-    // Partitions that were added after the promotion are no copies.
+    // Skip partitions that were added after the topic's promotion: they were never mirrored.
     const here = (image.topicsById.get(topicId)?.partitions ?? []).filter(
       (_, index) => phase !== 'promoted' || checkpointOf(image, topicId, index).finalOffset >= 0,
     ).length;
@@ -188,8 +188,9 @@ class Verification {
       const checkpoint = checkpointOf(image, entry.topicId, report.partition);
       const { finalOffset, stopReason, startOffset: copiedFrom } = checkpoint;
       const isPromoted = image.mirroredTopics.get(entry.topicId)?.phase === 'promoted';
-      // If the source starts after the compared range, that proves a loss only for a copy that
-      // stands still. A running copy may have read those records since the verification began.
+      // If the source's log starts after the compared range, records are certainly lost only if
+      // mirroring is paused or has ended. A running mirror may have copied them since the
+      // verification began.
       const standsStill = entry.phase === 'promoted' || isPaused(image, this.#link, entry.name);
       const maySkip =
         copiedFrom < 0 || copiedFrom >= start || this.#link.followsLogStart(entry.name);
@@ -351,7 +352,8 @@ class Verification {
   }
 
   /**
-   * Runs `call` with retries for up to `retryMs`. It gets the tasks that have no difference yet.
+   * Runs `call` with retries for up to `retryMs`. Each attempt gets the partitions (`tasks`) in
+   * which no difference from the source has been found yet.
    */
   async #retrying<Result>(
     tasks: readonly Task[],

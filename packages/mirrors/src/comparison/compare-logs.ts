@@ -28,7 +28,10 @@ export type Side = (typeof SIDES)[number];
 
 export interface Comparison extends Record<Side, ComparedLog> {
   readonly isCompacted: boolean;
-  /** The range of offsets to compare. Each pass over it updates `offset` and `records`. */
+  /**
+   * The range of offsets to compare, and how far the current scan of it has come: the offset
+   * reached, and the number of records found in both logs.
+   */
   readonly progress: { startOffset: number; endOffset: number; offset: number; records: number };
   readonly suspectsMax?: number;
 }
@@ -83,8 +86,8 @@ class Pass {
   readonly #logs: Comparison;
   readonly #keyOf: KeyOf;
   /**
-   * The keys of records that only one log has, each with the last offset of such a record. A second
-   * pass has a fixed set of keys.
+   * The keys of records that only one log has, each with the last offset of such a record. In a
+   * second scan of the logs, which checks deleted keys again, the set of keys is fixed.
    */
   readonly #suspects: Map<string, number>;
   readonly #isSecond: boolean;
@@ -173,8 +176,9 @@ class Pass {
     const key = this.#suspectAt(cursor);
     source.note(cursor, key);
     for (const one of copy.note(cursor, key) ?? (key === undefined ? [] : [key])) {
-      // A key stays a suspect while it is in an open transaction. The transaction may still commit
-      // an older record of the key, which must then be compared with the newer one.
+      // Keep tracking a key that may differ between the logs while it is in an open transaction.
+      // The transaction may still commit an older record of the key, which must then be compared
+      // with the newer one.
       if (
         copy.of(one).offset <= (this.#suspects.get(one) ?? -1) ||
         source.isOpen(one) ||
@@ -202,8 +206,9 @@ class Pass {
   }
 
   /**
-   * Returns the latest records of keys that the other log has and the log of `side` lacks. If it
-   * lacks a tombstone and may have an older value, the key is added to `deleted` instead.
+   * Returns the records that the log named by `side` lacks, and that are the latest of their keys
+   * in the other log. If it lacks a tombstone, and it is not yet known whether it still has an
+   * older value, the key is added to `deleted` instead, to be checked in a second scan.
    */
   #missingIn(side: Side, deleted: string[]): Missing[] {
     const [own, other] = [this.#values[side], this.#values[OTHER[side]]];
@@ -224,7 +229,10 @@ class Pass {
     return missing.sort((a, b) => b.offset - a.offset);
   }
 
-  /** Reads a log after the range, until each record that it lacks has turned out to be replaced or aborted. */
+  /**
+   * Checks whether compaction explains why one log lacks the `missing` records. It reads that log
+   * beyond the compared range, and returns undefined if each record was overwritten or aborted.
+   */
   async #explain(side: Side, missing: Missing[]): Promise<Finding | undefined> {
     if (missing.length === 0) return undefined;
     const [log, values, start] = [

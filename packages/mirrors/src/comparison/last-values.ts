@@ -1,4 +1,7 @@
-/** Follows the last committed record of some keys in one log. Keys are given as digests. */
+/**
+ * Tracks the latest committed record of selected keys in one log, to compare a compacted topic with
+ * its mirrored copy. Keys are identified by their hashes.
+ */
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { LogCursor } from './log-cursor.ts';
@@ -26,8 +29,9 @@ export class LastValues {
   }
 
   /**
-   * Tracks the cursor's batch, and its record if `key` is given. For a commit marker, returns the
-   * keys that the transaction has committed.
+   * Updates the open transactions from the cursor's batch. If `key` is given, notes the cursor's
+   * record as that key's latest. For a commit marker, returns the keys that the transaction has
+   * committed.
    */
   note({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
     const open = this.#transactionOf(header);

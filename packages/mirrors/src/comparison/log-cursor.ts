@@ -16,7 +16,7 @@ export interface CursorDeps extends Pick<Ports, 'timers' | 'random' | 'crc32c'> 
 }
 
 export interface ComparedLog {
-  /** Returns whole batches, of which the last one ends after `offset`. */
+  /** Reads whole record batches from `offset` on. At least the last batch ends after `offset`. */
   read(offset: number): Promise<Uint8Array>;
   highWatermark(): Promise<number>;
 }
@@ -60,7 +60,10 @@ export class LogCursor {
     }
   }
 
-  /** Moves to the batch's first record, which may be before the range. */
+  /**
+   * Decodes the current batch and moves to its first record, which may lie before the cursor's
+   * start offset.
+   */
   async open(): Promise<void> {
     this.record = await openRecords(this.batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
     await this.nextRecord();

@@ -1,4 +1,7 @@
-/** Lends each call a connection of its own, which is logged in and known to lead to the right cluster. */
+/**
+ * A pool of connections to a mirror's source. Each call has exclusive use of one, which is
+ * authenticated and checked to belong to the expected cluster.
+ */
 import { Semaphore } from '@relevo/base/semaphore';
 import { MetadataApi } from '@relevo/kafka/gen/apis';
 import type { ApiMessages } from '@relevo/kafka/gen/apis';

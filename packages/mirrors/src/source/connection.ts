@@ -38,7 +38,7 @@ export interface CallOptions {
   readonly waitMs?: number;
   readonly timeoutMs?: number;
   readonly bytesMax?: number;
-  /** This is added to the error if no proper response comes. */
+  /** A troubleshooting hint, appended to the error message if no valid response arrives. */
   readonly advice?: string;
 }
 

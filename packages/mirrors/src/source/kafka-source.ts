@@ -1,4 +1,7 @@
-/** A `Source` that is an ordinary consumer to Kafka or Relevo, without a group or fetch sessions. */
+/**
+ * Reads a mirror's source cluster, Kafka or Relevo, as an ordinary Kafka consumer. It uses no
+ * consumer group and no fetch sessions.
+ */
 import { ApiError, ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
@@ -180,7 +183,10 @@ export class KafkaSource implements Api.Source {
     }
   }
 
-  /** Asks the preferred address, and if that fails, all others at once. */
+  /**
+   * Sends a call that any broker of the source can answer. It tries the preferred broker first, and
+   * if that fails, all other known addresses in parallel.
+   */
   async #atAny<Result>(work: Work<Result>): Promise<Result> {
     const known = [...this.#brokers.values()];
     if (this.#isStale) this.#preferred = known[this.#turn++ % known.length];

@@ -1,4 +1,4 @@
-/** The service `Backups`. */
+/** Handlers for the gRPC service `Backups`. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { BackupsService as methods } from '@relevo/rpc/gen/client/backups';

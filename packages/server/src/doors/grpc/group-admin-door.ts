@@ -1,4 +1,4 @@
-/** The GroupAdmin service of gRPC clients, but for `Consume`, which is in `group-consume-door.ts`. */
+/** Handlers for the gRPC service `GroupAdmin`, except `Consume` (see `group-consume-door.ts`). */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';

@@ -1,4 +1,4 @@
-/** The service `Groups`: members of groups, and their offsets. */
+/** Handlers for the gRPC service `Groups`: consumer group membership and committed offsets. */
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';

@@ -1,4 +1,4 @@
-/** Converts between the messages of `Groups` and the calls of coordinators. */
+/** Converts between the gRPC messages of `Groups` and the group coordinator's own types. */
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type {

@@ -1,6 +1,7 @@
 /**
- * Puts the login and the quotas in front of every service for clients. A call is admitted before its first
- * message is read. A stream is a session, and ends when its login or a right that it reads with is revoked.
+ * Enforces authentication and quotas on all gRPC services for clients, before a call's first
+ * message is read. An open stream is ended when its login, or a permission that it needs for
+ * reading, is revoked.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';

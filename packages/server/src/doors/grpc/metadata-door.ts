@@ -1,4 +1,4 @@
-/** `GetMetadata`, `WatchMetadata` and `GetNode`. */
+/** Handlers for the gRPC methods `GetMetadata`, `WatchMetadata` and `GetNode`. */
 import { ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
@@ -52,8 +52,8 @@ export const metadataRoutes = ({ topics, watches, admin, names }: MetadataDoorDe
 ];
 
 /**
- * Caches the message for a topic's changed partitions, by the list of their numbers. All watchers
- * get the same list object for a change, so it is converted only once.
+ * Caches the `WatchMetadata` update for a topic, keyed by the array of changed partition numbers.
+ * All watchers get the same array object for a change, so the update is built only once.
  */
 const changes = new WeakMap<readonly number[], TopicMetadata>();
 

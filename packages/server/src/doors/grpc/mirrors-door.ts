@@ -1,4 +1,4 @@
-/** The service `Mirrors`. */
+/** Handlers for the gRPC service `Mirrors`, which manages replication from other clusters. */
 import { route } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';

@@ -1,4 +1,4 @@
-/** The Moves service of gRPC clients. */
+/** Handlers for the gRPC service `Moves`, which reassigns replicas between brokers. */
 import { ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';

@@ -1,4 +1,4 @@
-/** The service `MqttAdmin`. */
+/** Handlers for the gRPC service `MqttAdmin`. */
 import { MQTT_PAGE_DEFAULT } from '@relevo/base/mqtt-clients';
 import type { MqttClient } from '@relevo/base/mqtt-clients';
 import { route } from '@relevo/base/ports';

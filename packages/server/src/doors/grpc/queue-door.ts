@@ -1,4 +1,4 @@
-/** The services `Queues` and `QueueAdmin`. */
+/** Handlers for the gRPC services `Queues` and `QueueAdmin`. A queue is a share group. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';

@@ -1,6 +1,6 @@
 /**
- * Keeps messages within what a caller can receive. A larger one would break its stream, and the SDKs that do not tell
- * their limit would ask again for ever.
+ * Keeps responses within the client's maximum gRPC message size. A larger response would break the
+ * stream, and SDKs that do not report their limit would retry forever.
  */
 import { ERRORS } from '@relevo/base/errors';
 import { EARLIER_BATCH_BYTES_MAX, EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';

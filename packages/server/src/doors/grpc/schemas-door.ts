@@ -1,4 +1,4 @@
-/** The service `Schemas`. */
+/** Handlers for the gRPC service `Schemas`, the schema registry. */
 import { route } from '@relevo/base/ports';
 import { SchemasService as methods } from '@relevo/rpc/gen/client/schemas';
 import type { Component } from '../../component.ts';

@@ -28,7 +28,7 @@ export const BYTE_QUOTAS: ReadonlyMap<string, ByteQuota> = new Map([
 export interface ThrottleOptions {
   readonly caller: Caller;
   readonly quota: ByteQuota;
-  /** Called when the stream's handler may send again. It stands for the handler's `onDrain`. */
+  /** Called when back-pressure or a quota delay ends, to trigger the stream handler's `onDrain`. */
   readonly onRoom: () => void;
 }
 

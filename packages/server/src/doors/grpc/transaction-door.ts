@@ -1,4 +1,4 @@
-/** The services `Transactions` and `TransactionAdmin`. */
+/** Handlers for the gRPC services `Transactions` and `TransactionAdmin`. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { TransactionAdminService, TransactionsService } from '@relevo/rpc/gen/client/transactions';

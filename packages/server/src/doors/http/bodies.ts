@@ -1,4 +1,4 @@
-/** Reads the bodies of requests, within limits for each and for all together. */
+/** Reads HTTP request bodies, with a size limit per body and a memory limit for all of them. */
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ApiError, messageOf } from '@relevo/base/errors';

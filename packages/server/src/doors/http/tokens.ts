@@ -1,5 +1,6 @@
 /**
- * The state that clients keep for the brokers. None of it is secret or gives a right, so it is not signed.
+ * Encodes the cursors and tokens that HTTP clients send back in later requests. They are not
+ * signed, because they hold no secret and grant no permission.
  *
  *     cursor   TOPIC_ID.all.P_OFFSET_EPOCH.P_OFFSET_EPOCH…   `some` in place of `all`: new partitions are not read
  *     others   JSON in base64url
@@ -112,8 +113,9 @@ export const SEARCH_CURSOR: Token<{
   readonly topicId: string;
   readonly covered: readonly Covered[];
   /**
-   * Ranges that the search has skipped. Partitions skipped as `unavailable` are not in `covered`
-   * yet; their search will begin at `from`.
+   * Offset ranges that the record search has skipped. Partitions skipped as `unavailable` are not
+   * among the searched ranges (`covered`) yet; they will be searched from the original start
+   * position (`from`).
    */
   readonly skipped: readonly Skipped[];
   readonly from: string;

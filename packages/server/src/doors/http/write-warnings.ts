@@ -22,7 +22,10 @@ const UNSERIALIZED = /^(\[object \w+\](,|$)|undefined$)/;
 const RECORD_LIST = /^\s*\{\s*("\w+"\s*:\s*"[^"]*"\s*,\s*)*"records"\s*:\s*\[/;
 const AS_RECORDS = 'send {"records":[…]} with "Content-Type: application/json"';
 
-/** Warnings for a body that was stored as one value. `isMeant`: the request has `?raw=true`. */
+/**
+ * Warns if storing a whole request body as one record value looks like a mistake. `isMeant` is true
+ * if the client asked for that with `?raw=true`.
+ */
 export function bodyWarnings(body: Uint8Array, mediaType: string, isMeant: boolean): string[] {
   if (isMeant ? mediaType === 'multipart/form-data' : mediaType.startsWith('multipart/'))
     return [

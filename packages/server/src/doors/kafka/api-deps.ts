@@ -16,7 +16,7 @@ import type { Topics } from '../../services/core/topics.ts';
 import type { Endpoints } from './endpoints.ts';
 import type { Workarounds } from './workarounds.ts';
 
-/** What the APIs for records, topics, settings and the cluster work with. */
+/** Dependencies of the Kafka API handlers for records, topics, settings and the cluster. */
 export interface ApiDeps extends SecurityServices {
   readonly clock: Clock;
   readonly timers: Timers;

@@ -1,4 +1,4 @@
-/** What an API of the Kafka protocol is: a request with its response, and the code that answers it. */
+/** Types and helpers for defining a Kafka API: its request and response codecs, and its handler. */
 import { messageOf } from '@relevo/base/errors';
 import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { HostPort } from '@relevo/base/host-port';
@@ -27,9 +27,9 @@ export interface Endpoint extends HostPort {
   readonly isFenced: boolean;
 }
 
-/** A client, for as long as its connection lives. */
+/** The state of one Kafka client connection, as API handlers see it. */
 export interface KafkaClient {
-  /** The name under which brokers register their addresses for clients of this listener. */
+  /** The listener's name, used to look up each broker's advertised address for this client. */
   readonly listener: string;
   /** host:port of the client. */
   readonly peer: string;
@@ -77,8 +77,9 @@ export interface KafkaCall {
   /** `stop` is called if the connection ends before the response is there. */
   onGone(stop: () => void): void;
   /**
-   * Registers `hurry`, which is called once if a request with `isUrgent`, such as Metadata, waits
-   * behind this one on the connection. Undefined where that cannot happen.
+   * Registers a callback that ends this request's long poll early. It is called once if an urgent
+   * request (`isUrgent`), such as Metadata, queues behind this one on the connection. Undefined
+   * where that cannot happen.
    */
   readonly onUrgent?: ((hurry: () => void) => void) | undefined;
 }
@@ -113,7 +114,7 @@ export interface ApiWithCallback<Request, Response> extends Messages<Request, Re
   readonly refuse?: (error: WireError, request: Request, call: KafkaCall) => Response;
 }
 
-/** An API without its message types, for tables. */
+/** A Kafka API with its message types erased, so that different APIs fit into one map. */
 export type KafkaApi = ApiWithCallback<unknown, unknown>;
 
 /**

@@ -96,7 +96,8 @@ export class Arrivals {
       taken.seenBytes = arrivedBytes;
       taken.seenMs = nowMs;
     }
-    // The oldest request may have been paused since the last review, so the next may now proceed.
+    // Wake connections that wait for memory. The oldest request may exceed the memory limit, and if
+    // its producer was paused meanwhile, that privilege has passed to the next request.
     this.#wake();
   }
 

@@ -1,5 +1,6 @@
 /**
- * The login of one connection. ApiVersions is allowed at any time, and any other request out of turn closes the connection.
+ * The authentication state machine of one Kafka connection. ApiVersions is allowed at any time, and
+ * any other request out of turn closes the connection.
  *
  *     new ──SaslHandshake──> exchanging ──SaslAuthenticate …──> open
  *     new ──another request, if a certificate or nothing is enough──> open

@@ -1,6 +1,7 @@
 /**
- * Holds one connection to its client's quotas (KIP-219). A request is answered at once, with the time that the
- * client should wait. No other request starts in that time, so a client that does wait loses nothing more.
+ * Enforces client quotas on one connection (KIP-219). A request is answered at once with a throttle
+ * time, and the connection is muted for that long. A client that backs off by itself is therefore
+ * not delayed twice.
  */
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import {
@@ -43,8 +44,9 @@ export class ClientThrottle {
   }
 
   /**
-   * Whether a request may start now. A new connection first waits off the quota that the client's
-   * earlier connections have overused. Throws if the connection rate quota refuses the connection.
+   * Whether a request may start now. A new connection is delayed if the client's earlier
+   * connections have exceeded its quota. Throws if the connection rate quota refuses the
+   * connection.
    */
   allows(caller: Caller, apiKey: number): boolean {
     if (this.#muted === undefined && !this.#used.has(apiKey)) {

@@ -75,7 +75,7 @@ export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
 }
 
 export interface ConnectionOptions extends Pick<ClientLoginOptions, 'security' | 'lifetimeMs'> {
-  /** The name under which brokers register their addresses for clients of this listener. */
+  /** The listener's name, used to look up each broker's advertised address for its clients. */
   readonly listener: string;
   readonly onlyBroker: Endpoint | undefined;
 }
@@ -87,7 +87,7 @@ interface Pending {
   readonly bytes: number;
   /** The encoded request. It is replaced by an empty array once the request has started. */
   frame: Uint8Array;
-  /** The memory of the request, if it can be used again after the response. */
+  /** The request's buffer, if it may be reused once the request is answered. */
   readonly memory: Uint8Array | undefined;
   isAnswered: boolean;
   /** The encoded response. It stays undefined if the client wants none (acks=0). */
@@ -113,9 +113,12 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   #isNew = true;
   #queuedBytes = 0;
   #started = 0;
-  /** Started requests without an answer. They have the same API if there are several. */
+  /** How many requests have started but are not answered yet. They all belong to the same API. */
   #unanswered = 0;
-  /** Whether the client has begun to send a Produce request. `hold` pauses only such clients. */
+  /**
+   * Whether the client has begun to send a Produce request. Producer back-pressure (`hold`) pauses
+   * only such clients.
+   */
   #isProducer = false;
   /** True while the broker pauses all producers, because they have too many unanswered bytes. */
   #areProducersHeld = false;
@@ -259,8 +262,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (size <= UNCOUNTED_BYTES) return true;
     if (this.#deps.apis.get(apiKeyOf(start) ?? -1)?.isPipelined === true) this.#isProducer = true;
     if (this.isHeld) return false;
-    // Reserve no memory for a request that would have to wait for earlier ones. The reader asks
-    // again when they are done.
+    // Reserve no memory for a request that would have to wait for earlier ones. The frame reader
+    // asks for memory again when they are done.
     const isProducing = this.#queue[this.#started - 1]?.api.isPipelined === true;
     if (this.#queue.length > this.#started || (this.#unanswered > 0 && !isProducing)) return false;
     return this.#deps.arrivals.take(this, size, this.#deps.clock.monotonicMs());

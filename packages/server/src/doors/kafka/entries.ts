@@ -30,7 +30,7 @@ export interface EntryHandler<Entry, Result> {
   readonly handle: (entry: Entry) => Promise<Result>;
   /** The result if `handle` throws, or does not end in time. */
   readonly refuse: (error: WireError, entry: Entry) => Result;
-  /** How long the client waits; 0 or less: as long as it takes. */
+  /** The client's timeout for the request. With 0 or less, there is no timeout. */
   readonly timeoutMs?: number;
 }
 
@@ -42,7 +42,10 @@ interface EntriesApi<Request, Response, Entry, Result>
   readonly responseOf: (results: readonly Result[]) => Response;
 }
 
-/** An API whose response is one result for each entry. */
+/**
+ * Defines a Kafka API whose request lists entries, such as topics to create, and whose response has
+ * one result for each.
+ */
 export function entriesApi<Request, Response, Entry, Result>(
   deps: EntriesDeps,
   definition: EntriesApi<Request, Response, Entry, Result>,
@@ -129,7 +132,7 @@ export async function handleEntries<Entry, Result>(
 
 /** How long a client waits for a response. */
 class TimeLimit {
-  /** Rejects when the time has passed. */
+  /** Rejects when the request's timeout expires. */
   readonly passed: Promise<never>;
   readonly #timer: TimerHandle | undefined;
   #error: ApiError | undefined;
@@ -151,7 +154,7 @@ class TimeLimit {
     });
   }
 
-  /** Throws if the time has passed. */
+  /** Throws if the request's timeout has expired. */
   check(): void {
     if (this.#error !== undefined) throw this.#error;
   }

@@ -4,14 +4,14 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 
 /**
- * Codes that Kafka does not have, or does not use in responses to clients, and what clients get instead: an error that
- * makes them do the right thing.
+ * Maps error codes that Kafka lacks, or never sends to clients, to Kafka errors that make clients
+ * react correctly.
  */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   // Clients look for the leader again, and send the request there.
   NEW_LEADER_ELECTED: 'NOT_LEADER_OR_FOLLOWER',
   SHUTTING_DOWN: 'NOT_LEADER_OR_FOLLOWER',
-  // Clients retry after the replacements for DISK_FULL and THROTTLED.
+  // DISK_FULL and THROTTLED are sent as errors that Kafka clients retry.
   DISK_FULL: 'STORAGE_ERROR',
   THROTTLED: 'REQUEST_TIMED_OUT',
   LOG_TRUNCATED: 'OFFSET_OUT_OF_RANGE',

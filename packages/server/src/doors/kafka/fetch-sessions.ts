@@ -33,7 +33,7 @@ const LAST_EPOCH = -1;
 /** From this version on, requests have topic ids. */
 const IDS_FROM = 13;
 
-/** A partition that a consumer reads, and what it was told about it. */
+/** A partition that a consumer fetches, with the high watermark and log start last sent to it. */
 export class ReadPartition implements FetchTarget {
   /** The topic's name. Empty if the client uses topic ids. */
   readonly topic: string;
@@ -137,7 +137,10 @@ export interface FetchAsked {
   readonly partitions: readonly ReadPartition[];
   /** Whether the response lists only partitions with records, errors or changed offsets. */
   readonly isIncremental: boolean;
-  /** The session id for the response; 0: there is none. Call it when the partitions are read. */
+  /**
+   * Returns the fetch session id for the response, or 0 if there is no session. Call it after the
+   * partitions have been read.
+   */
   readonly sessionId: () => number;
 }
 
@@ -218,12 +221,13 @@ export class FetchSessions {
     this.#size += session.size - before;
     const { partitions } = session;
     if (partitions.length === 0 || this.#size > SESSION_PARTITIONS_MAX) this.#remove(sessionId);
-    // The client may have begun another session while it waited for records.
+    // Check that the session still exists when responding: the client may have replaced it while
+    // this fetch waited for records.
     const id = (): number => (this.#sessions.get(sessionId) === session ? sessionId : NO_SESSION);
     return { partitions, isIncremental: true, sessionId: id };
   }
 
-  /** Returns the id of the new session; 0: there is no room for it. */
+  /** Creates a fetch session and returns its id, or 0 if the session cache is full. */
   #begin(partitions: readonly ReadPartition[], usesIds: boolean): number {
     const nowMs = this.#deps.clock.monotonicMs();
     while (

@@ -23,7 +23,10 @@ export interface GroupRequestContext {
   readonly newMemberId: () => string;
 }
 
-/** An API that is one call of a coordinator. The functions are pure, but for `observe`. */
+/**
+ * Defines a Kafka API that maps to a single call of the group coordinator. Its functions have no
+ * side effects, except `observe`.
+ */
 export interface GroupApi<Kind extends ClientCall, Request, Response> extends ApiMessages<
   Request,
   Response
@@ -80,12 +83,12 @@ export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall)
 
 /** Codes that clients do not expect from a coordinator, and what they get instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
-  // After these replacements, clients look up the coordinator again and retry.
+  // The errors sent instead make Kafka clients look up the coordinator again and retry.
   DISK_FULL: 'COORDINATOR_NOT_AVAILABLE',
   REQUEST_TIMED_OUT: 'COORDINATOR_NOT_AVAILABLE',
   SHUTTING_DOWN: 'NOT_COORDINATOR',
   THROTTLED: 'COORDINATOR_NOT_AVAILABLE',
-  // After this replacement, clients give up.
+  // Kafka clients do not retry after UNKNOWN_SERVER_ERROR.
   MESSAGE_TOO_LARGE: 'UNKNOWN_SERVER_ERROR',
 };
 

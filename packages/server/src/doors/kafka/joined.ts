@@ -1,4 +1,7 @@
-/** Puts entries with the same key together, such as topics with the same name. `withItems` makes one that has the items of all. */
+/**
+ * Merges entries that have the same key, such as topics with the same name. `withItems` builds the
+ * merged entry from their combined items, such as partitions.
+ */
 export function joined<Entry, Item>(
   entries: readonly Entry[],
   keyOf: (entry: Entry) => string,

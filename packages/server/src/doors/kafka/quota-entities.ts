@@ -1,4 +1,4 @@
-/** Whom a quota is for, in Kafka's terms. The name null stands for the default. */
+/** Kafka's quota entities: user, client id and IP address. A null name is the default entity. */
 import { ApiError } from '@relevo/base/errors';
 import type { EntityData } from '@relevo/kafka/gen/alter-client-quotas-request';
 import type { quotaRecord } from '../../services/security/security-records.ts';

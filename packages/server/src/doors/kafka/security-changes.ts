@@ -1,4 +1,7 @@
-/** APIs that change users, rights or quotas: each entry of a request has its own outcome, and the valid ones are one change. */
+/**
+ * Shared handler for the Kafka APIs that change users, ACLs or quotas. Each entry of a request gets
+ * its own result, and all valid entries are applied atomically.
+ */
 import type { ApiMessages } from '@relevo/kafka/gen/apis';
 import { checkCount } from '../../services/core/request-limits.ts';
 import { CHANGES_MAX } from '../../services/security/security-admin.ts';
@@ -26,7 +29,9 @@ export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<R
     state: Parameters<Decide>[0],
     request: Request,
   ) => ReturnType<Decide>;
-  /** For a removal by filter: the principal that it names; null: any. */
+  /**
+   * For requests that delete by filter, returns the filter's principal, or null if it matches any.
+   */
   readonly principalOf?: (entry: Entry) => string | null;
   readonly responseOf: (outcomes: readonly Outcome<Entry>[]) => Response;
 }

@@ -1,4 +1,7 @@
-/** What the APIs of transactions share. Errors depend on the version, because clients give up after a code that they do not know. */
+/**
+ * Helpers for Kafka's transaction APIs. Error codes depend on the request version, because clients
+ * give up after a code that they do not know.
+ */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TransactionServices } from '../../services/transactions/create-transaction-services.ts';

@@ -1,7 +1,8 @@
 /**
- * Workarounds for particular Kafka clients. This module decides when each applies, and counts that.
- * Where a lower layer carries one out, its entry names the file. A version without "before" or
- * "from" is the one that was tested. `upstream` is a GitHub issue or pull request, if one is known.
+ * Workarounds for particular Kafka clients. This module decides when each applies, and counts its
+ * uses. If one is implemented elsewhere, its entry names the file. A client version without
+ * "before" or "from" is the one that was tested. `upstream` is a GitHub issue or pull request, if
+ * one is known.
  */
 import type { Clock, Counter, Metrics } from '@relevo/base/ports';
 import { decodeSubscription } from '@relevo/kafka/consumer-protocol';
@@ -19,7 +20,10 @@ export const WORKAROUNDS = {
   stalled_producer: { clients: 'librdkafka from 2.10', upstream: 'confluentinc/librdkafka#5511' },
   /** After NOT_COORDINATOR from OffsetFetch, the consumer never reads those partitions. */
   offset_fetch_anywhere: { clients: 'librdkafka 2.16', upstream: 'confluentinc/librdkafka#5586' },
-  /** A commit never ends if each coordinator lookup waits behind a Fetch. See `connection.ts`. */
+  /**
+   * An offset commit never completes if each coordinator lookup queues behind a long-polling Fetch,
+   * so the broker ends that Fetch early. See `connection.ts`.
+   */
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
   /** The producer does not compress unless the broker announces version 0 of Produce. */
   produce_v0: { clients: 'librdkafka before 2.11.1', upstream: 'confluentinc/librdkafka#4956' },
@@ -38,7 +42,10 @@ export const WORKAROUNDS = {
     clients: 'kafka-go 0.4.51, @platformatic/kafka 1.35',
     upstream: 'segmentio/kafka-go#1156',
   },
-  /** A reset commits -2 (start) or -1 (end), and reads it back. See `committed-offsets.ts`. */
+  /**
+   * To reset offsets, KafkaJS commits -2 (earliest) or -1 (latest), and expects to read that value
+   * back. See `committed-offsets.ts`.
+   */
   negative_offset: { clients: 'KafkaJS 2.2.4', upstream: 'tulios/kafkajs#205' },
   /** Batches have -1 as their maximum timestamp. See `patchMaxTimestamp`. */
   max_timestamp: { clients: 'sarama before 1.45.1', upstream: 'IBM/sarama#3108' },
@@ -62,7 +69,10 @@ const COORDINATOR_CACHE_MS = 15 * 60_000;
 export class Workarounds {
   readonly #clock: Clock;
   readonly #counters = new Map<string, Counter>();
-  /** When a broker was last fenced. At first it is the start time, as one may have been missed. */
+  /**
+   * When any broker was last fenced. It begins as this broker's start time, because a broker may
+   * have been fenced just before that.
+   */
   #fencedMs: number;
 
   constructor({ clock, metrics }: { readonly clock: Clock; readonly metrics: Metrics }) {

@@ -1,4 +1,7 @@
-/** What a CONNECT gets: a client id, a login, and the terms of its session. Refusals are thrown. */
+/**
+ * Handles an MQTT CONNECT: determines the client id, authenticates the client, and negotiates the
+ * session's parameters. The functions throw to refuse the connection.
+ */
 import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import type { Random } from '@relevo/base/ports';

@@ -1,5 +1,5 @@
 /**
- * The life of one connection.
+ * The state machine of one MQTT connection.
  *
  *     new ──CONNECT──> connecting ──login and session──> open ──DISCONNECT──> closed
  *     any ──a refusal, a deadline, or the socket has ended and its last packet is handled──> closed
@@ -77,8 +77,9 @@ export class Connection implements SocketEvents, OutboundEvents {
   #login: Session | undefined;
   #conversation: Conversation | undefined;
   /**
-   * Time elapsed towards the current timeout, such as the keep-alive. It is counted in calls of
-   * `review`, so time in which the broker itself stood still is not held against a client.
+   * Time elapsed towards the current timeout, such as the keep-alive. It advances with each
+   * periodic check (`review`) instead of the clock, so a stall of the broker does not time clients
+   * out.
    */
   #waitedMs = 0;
   #waitLimitMs = CONNECT_TIMEOUT_MS;
@@ -158,7 +159,7 @@ export class Connection implements SocketEvents, OutboundEvents {
     return true;
   }
 
-  /** Closes the connection, and tells the client why if its version can. */
+  /** Closes the connection, and tells the client why if its MQTT version allows that. */
   refuse(reason: Reason, why: string): void {
     if (this.#state === 'closed') return;
     const { counters, logger } = this.#deps;

@@ -1,4 +1,7 @@
-/** A connection after CONNACK: packets become calls of its session, and the other way round, within the byte quotas. */
+/**
+ * Serves an established MQTT connection. It turns incoming packets into calls on the client's
+ * session, sends the session's messages as packets, and enforces the byte quotas.
+ */
 import type { Buffer } from 'node:buffer';
 import type { ApiError } from '@relevo/base/errors';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
@@ -177,8 +180,8 @@ export class Conversation implements Device {
       if (refusal === undefined) return qos === 0 ? undefined : encoder.acknowledge(kind, packetId);
       if (qos > 0 && encoder.version === '5')
         return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
-      // Close the connection: with QoS 0 or before MQTT 5, no packet can report the refusal, and
-      // silence would look like success.
+      // Close the connection: with QoS 0 or before MQTT 5, no packet can report a refused PUBLISH,
+      // and silence would look like success.
       connection.refuse(reasonOf(refusal), `a message was refused: ${refusal.message}`);
       return undefined;
     };
@@ -207,7 +210,10 @@ export class Conversation implements Device {
     });
   }
 
-  /** Counts a request towards the `RequestBudget`, until the returned function answers it. */
+  /**
+   * Counts a request towards the limits on unanswered requests (`RequestBudget`). The returned
+   * function sends the response, and stops counting the request.
+   */
   #request<Result>(
     bytes: number,
     answerOf: (result: Result) => Uint8Array | undefined,

@@ -1,4 +1,7 @@
-/** Reads the packets of clients, and throws a Refusal for all that the standard forbids within one packet. */
+/**
+ * Decodes MQTT packets from clients. A packet that by itself violates the standard throws a
+ * `Refusal`, which closes the connection.
+ */
 import type { Buffer } from 'node:buffer';
 import { MQTT_LEVELS_MAX, isMqttName, parseSubscription } from '@relevo/base/mqtt-names';
 import type { Message, Qos } from '../../peers/calls/mqtt.ts';

@@ -1,4 +1,4 @@
-/** Writes the packets of a server. */
+/** Encodes the MQTT packets that the broker sends to clients. */
 import { Buffer } from 'node:buffer';
 import { isMqttName } from '@relevo/base/mqtt-names';
 import type { Message } from '../../peers/calls/mqtt.ts';
@@ -25,9 +25,9 @@ export const PINGRESP: Uint8Array = Uint8Array.of(FIRST_BYTE.pingresp, 0);
 /** A PUBLISH without its packet id, so that many receivers can share it. */
 export interface Template {
   readonly head: Uint8Array;
-  /** Where the packet id belongs in `head`. */
+  /** The byte position in the encoded packet (`head`) for each receiver's packet id. */
   readonly idAt: number;
-  /** The payload, if it is not in `head`. */
+  /** A large payload, sent after the rest of the packet (`head`). A small one is part of `head`. */
   readonly tail: Uint8Array;
 }
 

@@ -1,4 +1,7 @@
-/** What a connection sends: one write for each turn of the event loop, and no more than its client reads. */
+/**
+ * The outgoing side of an MQTT connection. It batches packets into one socket write per event loop
+ * turn, and applies back-pressure when the client reads slowly.
+ */
 import type { Holder } from '@relevo/base/held-bytes';
 import type { Socket, Timers } from '@relevo/base/ports';
 import type { Traffic } from '../../services/mqtt/broker-status.ts';

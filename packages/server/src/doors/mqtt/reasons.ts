@@ -1,4 +1,4 @@
-/** The reason codes of MQTT 5 (section 2.4), and which of them an error of the services gets. */
+/** The reason codes of MQTT 5 (section 2.4), and the mapping from the broker's errors to them. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 

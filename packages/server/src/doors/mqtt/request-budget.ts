@@ -1,4 +1,4 @@
-/** Limits the requests that wait for the services: for each connection, and for all together. */
+/** Limits unanswered MQTT requests, both per connection and for the whole broker. */
 
 /** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
 export const REQUESTS_MAX = 1024;
@@ -8,7 +8,7 @@ const BYTES_MAX = 64 * 1024 * 1024;
 const OVERHEAD_BYTES = 1024;
 
 export interface Requester {
-  /** Called when the budget may have room again, so that the connection retries its request. */
+  /** Called when the limits on unanswered requests may allow another, so the connection retries. */
   wake(): void;
 }
 

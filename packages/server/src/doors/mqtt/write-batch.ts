@@ -4,7 +4,7 @@ import type { Template } from './encode.ts';
 /** The packets for one write to a socket. They are copied into one buffer, except for large payloads. */
 export class WriteBatch {
   bytes = 0;
-  /** How many of `bytes` belong to PUBLISH packets. */
+  /** How many of this write's bytes belong to PUBLISH packets. */
   deliveredBytes = 0;
   readonly #parts: Uint8Array[] = [];
   #run: Uint8Array[] = [];

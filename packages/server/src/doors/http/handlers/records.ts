@@ -16,7 +16,7 @@ import { writeRecords } from './write-records.ts';
 
 /** How often an idle event stream sends a keep-alive and looks for new partitions. */
 const QUIET_MS = 5_000;
-/** The largest offset that a cursor holds. */
+/** An offset beyond the end of any log. It is the largest that a paging cursor can hold. */
 const BEYOND_ANY_LOG = 10 ** 15 - 1;
 
 type Reading = CheckedInput<'followRecords'>;
@@ -31,8 +31,8 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
       : [...at.positions].flatMap(([partition, { offset }]) =>
           deletedBefore(startIn(input.from), partition, offset),
         );
-    // Look for unreadable ranges only at the end or after a short page, so that readers that
-    // are catching up or waiting for the next record do not pay for the look-ups.
+    // Look up offset ranges that cannot be read, to report them as skipped. Do so only at the end
+    // or after a short page, so that clients that are catching up or long-polling are not slowed.
     if (atEnd || (input.waitMs === 0 && records.length < input.limit))
       skipped.push(
         ...(await deps.pages.readable(at.topic, 'latest', positions.keys(), at.upTo)).skipped,
@@ -48,7 +48,7 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
   readNewestRecords: (input, call) => readNewest(deps, input, call),
   searchRecords: (input, call) => searchRecords(deps, input, call),
   emptyTopic: async ({ topic, partitions }, { caller, body }) => {
-    // Ignoring a body that chooses partitions would delete too much.
+    // Refuse a body: it may list partitions, and ignoring it would delete records from others too.
     if (body.length > 0) throw invalid('this route takes no body: choose with ?partitions=0,1,2');
     const ranges = await deps.purges.empty(caller, topic, partitions);
     return { deleted: ranges.map((range) => ({ ...range, to: range.end })) };
@@ -176,7 +176,10 @@ function checkCursorSize(partitions: readonly number[]): void {
     );
 }
 
-/** Where the next page begins. A partition that is new to the cursor is read from its beginning. */
+/**
+ * Resolves the offset in each partition at which the next page of records begins. A partition that
+ * was added after the paging cursor was issued is read from its beginning.
+ */
 async function place(
   { pages }: HttpDoorDeps,
   input: Reading,

@@ -108,7 +108,10 @@ type Flag =
   | 'defaultToGlobal'
   | 'force';
 
-/** The path, the query and the body of a request. What the path lacks is empty or 0. */
+/**
+ * The parsed path, query and body of a schema registry request. Path parameters that the route does
+ * not have are "" or 0.
+ */
 export interface Input extends Readonly<Record<Flag, boolean>> {
   readonly subject: string;
   readonly version: number;

@@ -1,4 +1,7 @@
-/** Puts Confluent's API into fastify, beside `/v1`. It has its own media type and its own form of errors. */
+/**
+ * Registers Confluent's schema registry API with fastify, beside Relevo's own API under `/v1`. It
+ * has its own media type and its own form of errors.
+ */
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import type { Origin } from '@relevo/base/ports';
@@ -15,7 +18,7 @@ const MEDIA_TYPE = 'application/vnd.schemaregistry.v1+json';
 const BODY_BYTES_MAX = 3 * SCHEMA_BYTES_MAX;
 /**
  * Unknown paths under these prefixes get Confluent's 404 instead of the web console's page.
- * Serializers rely on that for `associations`.
+ * Serializers rely on that 404 when they request `/associations`.
  */
 const PREFIXES = [
   'subjects',

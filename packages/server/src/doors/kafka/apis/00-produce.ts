@@ -131,7 +131,8 @@ class Produced {
       partition,
       leaderEpoch: -1,
       acks: this.#request.acks,
-      // To Kafka clients 0 means "do not wait", but the service would read it as its default.
+      // To Kafka clients 0 means "do not wait", but the produce service would read it as its
+      // default.
       timeoutMs: Math.max(1, this.#request.timeoutMs),
       producerKind: verifyOnly ? 'kafkaTransactionsV1' : 'kafka',
       transactionalId,
@@ -192,7 +193,8 @@ class Produced {
       }));
       return partitionProduceResponse({ ...failed, recordErrors });
     }
-    // Without a log start, Java's producer repeats the batch unchanged, and never starts a new epoch.
+    // Send 0 as the log start offset with this error. Without one, Java's producer repeats the
+    // batch unchanged, and never starts a new epoch.
     if (code === 'UNKNOWN_PRODUCER_ID')
       return partitionProduceResponse({ ...failed, logStartOffset: 0 });
     if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {
@@ -210,7 +212,7 @@ class Produced {
     this.#waiting -= 1;
     if (this.#waiting > 0) return;
     if (this.#request.acks === 0) {
-      // The client reads no response, and learns of an error by the end of its connection.
+      // With acks=0 there is no response, so report an error by closing the connection.
       if (this.#failure !== undefined) this.#call.client.close(this.#failure.message);
       this.#respond(undefined);
       return;

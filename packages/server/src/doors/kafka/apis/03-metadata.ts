@@ -89,7 +89,8 @@ export function controllerAmong(
 ): number {
   const active = topics.stamp.controllerId;
   const found = [active, brokerId].flatMap((id) => brokers.filter(({ nodeId }) => nodeId === id));
-  // A client of `kafka.proxy` sees only one broker, whose id may match neither candidate.
+  // Fall back to the first broker: a client of `kafka.proxy` sees only one, whose id may be neither
+  // the controller's nor this broker's.
   return (found[0] ?? brokers[0])?.nodeId ?? brokerId;
 }
 

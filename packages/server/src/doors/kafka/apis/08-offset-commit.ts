@@ -1,4 +1,4 @@
-/** OffsetCommit: how far a group has read. */
+/** OffsetCommit: stores a consumer group's committed offsets. */
 import { partitionName } from '@relevo/base/ids';
 import { OffsetCommitApi } from '@relevo/kafka/gen/apis';
 import type {

@@ -1,4 +1,4 @@
-/** Heartbeat: a member of a classic group is alive, and learns that it must join again. */
+/** Heartbeat: keeps a classic group member's session alive, and tells it when to rejoin. */
 import { HeartbeatApi } from '@relevo/kafka/gen/apis';
 import type { HeartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
 import { heartbeatResponse } from '@relevo/kafka/gen/heartbeat-response';

@@ -1,4 +1,4 @@
-/** LeaveGroup: members of a classic group go, or are removed by an administrator. */
+/** LeaveGroup: members of a classic group leave it, or are removed by an administrator. */
 import { LeaveGroupApi } from '@relevo/kafka/gen/apis';
 import { memberIdentity } from '@relevo/kafka/gen/leave-group-request';
 import type { LeaveGroupRequest } from '@relevo/kafka/gen/leave-group-request';

@@ -34,7 +34,8 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
-          // Only a KIP-848 group can fail topic authorization, so report it as not classic.
+          // Only describing a KIP-848 group can fail with TOPIC_AUTHORIZATION_FAILED. Answer as for
+          // any such group: with the error that it is not a classic group.
           const isHidden =
             thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
           const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);

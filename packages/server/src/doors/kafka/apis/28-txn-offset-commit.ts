@@ -1,4 +1,7 @@
-/** TxnOffsetCommit: offsets of a group that count when the producer's transaction is committed (KIP-447). */
+/**
+ * TxnOffsetCommit: stores group offsets that take effect when the producer's transaction is
+ * committed (KIP-447).
+ */
 import type { ErrorCode } from '@relevo/base/errors';
 import { errorCodeOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';

@@ -42,7 +42,8 @@ function topicsOf(
   found: LogDir,
   asked: DescribeLogDirsRequest['topics'],
 ): readonly DescribeLogDirsTopic[] {
-  // An empty list asks for no topics, but the service has read it as "all topics".
+  // Drop the results for an empty topic list. It means "no topics" in Kafka's protocol, but the
+  // internal service has returned all topics.
   if (asked?.length === 0) return [];
   const wanted = new Map(
     (asked ?? []).map(({ topic, partitions }) => [topic, new Set(partitions)]),

@@ -1,4 +1,4 @@
-/** DeleteGroups: groups without members go, with their offsets. Their settings stay, as in Kafka. */
+/** DeleteGroups: deletes empty groups and their offsets. Their settings stay, as in Kafka. */
 import type { Logger } from '@relevo/base/ports';
 import { DeleteGroupsApi } from '@relevo/kafka/gen/apis';
 import {

@@ -1,4 +1,7 @@
-/** IncrementalAlterConfigs: changes some settings of a topic, broker or group, and parts of those that are lists. */
+/**
+ * IncrementalAlterConfigs: sets or unsets individual settings of a topic, broker or group, or adds
+ * and removes items in list settings.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka/gen/incremental-alter-configs-request';

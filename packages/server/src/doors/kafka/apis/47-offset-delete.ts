@@ -1,4 +1,4 @@
-/** OffsetDelete: a group forgets how far it has read topics that no member reads any more. */
+/** OffsetDelete: deletes a group's committed offsets for topics that no member still reads. */
 import { partitionName } from '@relevo/base/ids';
 import { OffsetDeleteApi } from '@relevo/kafka/gen/apis';
 import type { OffsetDeleteRequest } from '@relevo/kafka/gen/offset-delete-request';

@@ -1,4 +1,4 @@
-/** DescribeQuorum: the controllers, and how far each node has the metadata log. */
+/** DescribeQuorum: the controllers, and how far each node has replicated the metadata log. */
 import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
@@ -18,7 +18,7 @@ import { api } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { errorNumber } from '../error-numbers.ts';
 
-/** Kafka's name of the log. Its only partition is 0. */
+/** Kafka's topic name for the metadata log. Its only partition is 0. */
 const METADATA_TOPIC = '__cluster_metadata';
 /** The listener name reported for controllers, which talk to each other over gRPC. */
 const LISTENER = 'GRPC';

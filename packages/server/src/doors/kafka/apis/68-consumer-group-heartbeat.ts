@@ -1,6 +1,7 @@
 /**
- * ConsumerGroupHeartbeat: how members of consumer groups (KIP-848) join, say what they have, learn what they should have,
- * and leave. Fields that have not changed since the last heartbeat are null.
+ * ConsumerGroupHeartbeat: how members of consumer groups (KIP-848) join, report the partitions they
+ * own, receive their assignment, and leave. Fields that have not changed since the last heartbeat
+ * are null.
  */
 import { ConsumerGroupHeartbeatApi } from '@relevo/kafka/gen/apis';
 import type { ConsumerGroupHeartbeatRequest } from '@relevo/kafka/gen/consumer-group-heartbeat-request';

@@ -65,7 +65,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
     groupId,
     groupState,
     assignorName: assignor,
-    // Both epochs are equal, because each change of the group is made together with its assignment.
+    // The group epoch equals the assignment epoch: a group and its assignment change atomically.
     groupEpoch: epoch,
     assignmentEpoch: epoch,
     members: members.map(memberOf),

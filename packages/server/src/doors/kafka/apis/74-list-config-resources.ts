@@ -1,4 +1,4 @@
-/** ListConfigResources: everything that has settings. Tools describe the settings of each then. */
+/** ListConfigResources: lists the resources that have settings, for tools to describe each one. */
 import { ListConfigResourcesApi } from '@relevo/kafka/gen/apis';
 import {
   configResource,

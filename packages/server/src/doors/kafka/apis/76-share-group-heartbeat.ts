@@ -18,7 +18,8 @@ export const SHARE_GROUP_HEARTBEAT: GroupApi<
     memberId,
     memberEpoch,
     rack: rackId ?? undefined,
-    // To join, a member must name a topic, even if it is one that cannot exist.
+    // A joining member (epoch 0) must subscribe to a topic, so its empty list counts as missing. A
+    // list with only invalid topic names is accepted.
     topics:
       memberEpoch === 0 && subscribedTopicNames?.length === 0
         ? undefined

@@ -1,4 +1,7 @@
-/** AddRaftVoter (KIP-853): gives an observer a vote. The node has already told the quorum its address, so `listeners` are not used. */
+/**
+ * AddRaftVoter (KIP-853): makes an observer a voter of the controller quorum. The node has already
+ * told the quorum its address, so `listeners` are not used.
+ */
 import { AddRaftVoterApi } from '@relevo/kafka/gen/apis';
 import { addRaftVoterResponse } from '@relevo/kafka/gen/add-raft-voter-response';
 import type { ApiDeps } from '../api-deps.ts';

@@ -1,4 +1,4 @@
-/** RemoveRaftVoter (KIP-853): takes the vote from a controller. */
+/** RemoveRaftVoter (KIP-853): removes a voter from the controller quorum. */
 import { RemoveRaftVoterApi } from '@relevo/kafka/gen/apis';
 import { removeRaftVoterResponse } from '@relevo/kafka/gen/remove-raft-voter-response';
 import type { ApiDeps } from '../api-deps.ts';

@@ -1,4 +1,7 @@
-/** DeleteShareGroupOffsets: a share group without members forgets these topics. Any broker answers it. */
+/**
+ * DeleteShareGroupOffsets: deletes an empty share group's offsets for the given topics. Any broker
+ * answers it.
+ */
 import { DeleteShareGroupOffsetsApi } from '@relevo/kafka/gen/apis';
 import {
   deleteShareGroupOffsetsResponse,

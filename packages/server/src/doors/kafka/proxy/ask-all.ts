@@ -15,13 +15,13 @@ export interface AskAllOptions {
   readonly api: KafkaApi;
   readonly ask: Ask;
   readonly deps: AskAllDeps;
-  /** The error for what was asked of a broker that does not answer. */
+  /** The error to report for a broker's part of the request if that broker does not answer. */
   readonly unreached: ConstructorParameters<typeof ApiError>;
 }
 
 /**
- * Asks several brokers, each for its part. `done` gets all responses, in the order of `requests`: none, if there is nobody
- * to ask.
+ * Sends each broker its request in parallel, and calls `done` with all responses, in the order of
+ * `requests`. If there are no requests, `done` gets an empty list.
  */
 export function askAll<Request, Response>(
   { api, ask, deps, unreached }: AskAllOptions,

@@ -9,8 +9,8 @@ export interface AskDeps {
 }
 
 /**
- * Asks a broker, this one or another. `done` may be called at once. The returned function cancels the request; then
- * `done` is not called.
+ * Sends a Kafka request to this or another broker. `done` gets the answer, possibly synchronously.
+ * The returned function cancels the request; then `done` is not called.
  */
 export type Ask = <Request, Response>(
   broker: BrokerId,

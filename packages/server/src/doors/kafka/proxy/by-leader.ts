@@ -1,4 +1,7 @@
-/** APIs of `kafka.proxy` that ask the leaders of partitions, once each. */
+/**
+ * Routes requests for `kafka.proxy` by partition leader: each leader gets one request with its
+ * partitions, and the responses are merged.
+ */
 import type { ApiError } from '@relevo/base/errors';
 import type { DeleteRecordsRequest } from '@relevo/kafka/gen/delete-records-request';
 import { deleteRecordsResponse } from '@relevo/kafka/gen/delete-records-response';

@@ -110,14 +110,17 @@ class ProxiedFetch {
     else this.#look();
   }
 
-  /** Ends the wait: cancels the open requests, and asks all leaders for what they have now. */
+  /**
+   * Ends the long poll early: cancels the open requests, and asks all leaders for what they have
+   * now.
+   */
   #hurry(): void {
     this.#deadlineMs = -Infinity;
     this.#discard();
     this.#look();
   }
 
-  /** The first round: asks each leader for the records that it has now, without waiting. */
+  /** Asks each partition leader for the records that it has now, without waiting. */
   #look(): void {
     for (const [broker, topics] of this.#topics) {
       const request = { ...this.#request, topics, maxWaitMs: 0, minBytes: 0 };
@@ -136,7 +139,7 @@ class ProxiedFetch {
 
   /**
    * Long-polls all leaders, and responds when one has records or an error, or all have answered.
-   * This is the second round, or the only one if there is a single leader.
+   * With several leaders, this follows a fetch without waiting that returned too little.
    */
   #wait(): void {
     const maxWaitMs = this.#leftMs();

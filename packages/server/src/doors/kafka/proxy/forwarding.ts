@@ -1,6 +1,7 @@
 /**
- * Passes requests of Kafka clients on to other brokers, and serves those that they pass on. There are two streams to each
- * broker, for all clients: one for producers, which can be held back, and one for everything else.
+ * Passes requests of Kafka clients on to other brokers, and serves those that they pass on. There
+ * are two streams to each broker, for all clients: one for producers, which back-pressure can
+ * pause, and one for everything else.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -179,8 +180,8 @@ export class Forwarding {
         else stream.send(forwardedResponse({ id, message: bytes }));
       });
     } catch (thrown) {
-      // The forwarding broker runs another version of Relevo, or the client sent something that the
-      // forwarding broker could not check.
+      // A forwarded request can fail here if the forwarding broker runs another version of Relevo,
+      // or if the client sent something that the forwarding broker could not validate.
       const facts = { api: apiKey, version, client: clientAddress, reason: messageOf(thrown) };
       this.#deps.logger.warn('a forwarded request cannot be served', facts);
       close();

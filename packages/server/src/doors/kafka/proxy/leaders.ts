@@ -1,7 +1,10 @@
 /** Sorts the partitions in a request by the brokers that lead them. */
 import type { BrokerId } from '@relevo/base/ids';
 
-/** `splitTopics` for topics that have a field `partitions`. */
+/**
+ * Splits a request's topics by the broker that each partition goes to. It is a shorthand for
+ * `splitTopics`, for topics with a `partitions` field.
+ */
 export const splitPartitions = <Topic extends { readonly partitions: readonly unknown[] }>(
   topics: readonly Topic[],
   brokerOf: (topic: Topic, partition: Topic['partitions'][number]) => BrokerId,

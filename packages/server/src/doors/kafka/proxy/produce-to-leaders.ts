@@ -27,7 +27,7 @@ import type { Answer } from './forwarding.ts';
 import { splitTopics } from './leaders.ts';
 
 const PRODUCE = 0;
-/** Batches share a message to another broker up to this size. */
+/** Target size for one message that forwards produced batches to another broker. */
 const MESSAGE_BYTES_AIM = 8 * 1024 * 1024;
 
 /** The broker to which a partition's unanswered batches were sent, and how many there are. */
@@ -152,7 +152,7 @@ class ProxiedProduce {
     if (this.#waiting > 0) return;
     const { client } = this.#call;
     if (this.#request.acks === 0) {
-      // The client reads no response, and learns of an error by the end of its connection.
+      // With acks=0 there is no response, so report an error by closing the connection.
       if (this.#results.length > 0) client.close();
       this.#respond(undefined);
       return;

@@ -27,7 +27,10 @@ import type { Forwarding } from './forwarding.ts';
 import { withOwnName } from './own-name.ts';
 import { produceToLeaders } from './produce-to-leaders.ts';
 
-/** The id of the only broker that clients see. It stays the same when they reach another one. */
+/**
+ * The id of the single broker that clients of `kafka.proxy` see. It is the same whichever real
+ * broker they connect to.
+ */
 export const ONLY_BROKER_ID = 1;
 
 export interface ProxyDeps {

@@ -1,4 +1,4 @@
-/** The session and the acknowledgements in ShareFetch and ShareAcknowledge. */
+/** Parses the share session fields and acknowledgements of ShareFetch and ShareAcknowledge. */
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
 import type {
   AcknowledgementBatch,
