@@ -1,4 +1,4 @@
-/** A tiered topic becomes ten times as large as the disks. Three clients read it back, at a tenth of that size and at the end. */
+/** A tiered topic becomes ten times as large as the disks. Three clients read it back, early and at the end. */
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -39,10 +39,18 @@ export async function tieredDisks(stage: Stage, directory: string): Promise<void
   const producer = relevo.producer({ compression: 'none' });
   const peaks: number[] = [];
   let written = 0;
-  for (const count of [1, 10].map((disks) => (disks * DISK_BYTES) / VALUE_BYTES)) {
-    const send = () =>
-      producer.send({ topic: TOPIC, partition: written % PARTITIONS, value: valueOf(written++) });
-    while (written < count) await Promise.all(Array.from({ length: 256 }, send));
+  const send = () =>
+    producer.send({ topic: TOPIC, partition: written % PARTITIONS, value: valueOf(written++) });
+  const fill = async (disks: number): Promise<number> => {
+    while (written < (disks * DISK_BYTES) / VALUE_BYTES)
+      await Promise.all(Array.from({ length: 256 }, send));
+    return written;
+  };
+  // This fills the brokers' caches of remote records. So both peaks are those of writes beside a full cache.
+  await fill(1);
+  await check('the SDK', written, fromSdk(stage, written));
+  for (const disks of [1.5, 10]) {
+    const count = await fill(disks);
     await check('the SDK', count, fromSdk(stage, count));
     await check('kcat', count, printedBy('kcat', '-Cqe', '-b', cluster.kafka, '-t', TOPIC));
     const java = ['-cp', kafkaClassPath(), 'org.apache.kafka.tools.consumer.ConsoleConsumer'];
