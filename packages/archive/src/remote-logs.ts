@@ -1,4 +1,7 @@
-/** Reads the uploaded records of partitions, through one cache for blocks and one for the pages of manifests. */
+/**
+ * Reads partitions' records from the object store. One cache holds blocks of record batches, and
+ * another holds pages of manifests, the indexes that list those blocks.
+ */
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Ports } from '@relevo/base/ports';
@@ -31,9 +34,14 @@ export interface RemoteLog {
 }
 
 export interface RemoteLogsOptions {
-  /** `archive.cache.bytes`. */
+  /**
+   * Size limit of the cache for record batches read from the object store (`archive.cache.bytes`).
+   */
   readonly cacheBytes: number;
-  /** `remote.log.manager.fetch.max.bytes.per.second`. */
+  /**
+   * Rate limit for reading records from the object store
+   * (`remote.log.manager.fetch.max.bytes.per.second`).
+   */
   readonly fetchBytesPerSecond: number;
 }
 
@@ -139,8 +147,8 @@ export class RemoteLogs {
 
   /** Returns the largest timestamp of the uploaded records, or -1 if none has a timestamp. */
   async latestTimestamp({ manifest, startOffset: from }: RemoteLog): Promise<number> {
-    // Whether a manifest entry may include records below the log start. One that starts exactly
-    // there may too, within its first batch.
+    // Whether a manifest entry may include records below the log start offset. That includes an
+    // entry that starts exactly at that offset, because its first batch may begin earlier.
     const isPartial = ({ startOffset }: ManifestEntry): boolean => startOffset <= from;
     let latest = -1;
     for await (const entry of walk(this.page, manifest, from, isPartial)) {

@@ -34,7 +34,8 @@ export type FollowerPhase =
   'detached' | 'preparing' | 'subscribing' | 'following' | 'truncating' | 'refused' | 'stopped';
 
 /**
- * How the durable log compares with the leader's at the time of its answer.
+ * How the follower's synced log compares with the log that the leader had when it accepted the
+ * follower's subscription.
  *
  *     unanswered   the leader has not accepted a subscription, or it has ended
  *     lacking      committed records are missing, or the leader is too old to say where its log ends
@@ -107,7 +108,7 @@ export interface FollowerStart {
   readonly committedMayBeLost: boolean;
 }
 
-/** A subscription without an answer is repeated after this time. */
+/** A follower subscribes to its leader again if the leader has not answered within this time. */
 export const SUBSCRIPTION_TIMEOUT_MS = 5_000;
 export const REFUSED_RETRY_MIN_MS = 20;
 export const REFUSED_RETRY_MAX_MS = 1_000;
@@ -140,7 +141,10 @@ export class FollowerReplica {
     this.#syncedEnd = start.syncedEndOffset;
   }
 
-  /** The leader has answered in this epoch: its log is open, and the positions match. */
+  /**
+   * Whether the leader has accepted this follower's subscription in this epoch. That shows that the
+   * leader's log is open, and that the follower's log does not diverge from it.
+   */
   get hasAnswer(): boolean {
     return this.#phase === 'following';
   }
@@ -264,8 +268,9 @@ export class FollowerReplica {
   }
 
   /**
-   * The log was truncated or restarted as the last effect requested. It may end below the requested
-   * offset: after an unclean election, that may lie in a gap that compaction has left.
+   * Call this after truncating or emptying the log as the last `FollowerEffect` requested.
+   * `endOffset` may be below the requested offset, which after an unclean election can lie in a gap
+   * left by compaction.
    */
   truncated(endOffset: Offset): FollowerEffect {
     assert(this.#phase === 'truncating', 'truncated needs phase "truncating"', {
@@ -346,7 +351,10 @@ export class FollowerReplica {
     return NONE;
   }
 
-  /** The log is never truncated below the high watermark, except after an unclean election (P5). */
+  /**
+   * Whether the log may be truncated to `to`. Invariant P5 forbids truncating below the high
+   * watermark, except after an unclean election.
+   */
   #mayFallTo(to: Offset): boolean {
     return to >= this.#highWatermark || this.#committedMayBeLost;
   }

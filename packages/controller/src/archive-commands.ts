@@ -20,8 +20,9 @@ import type { PointerChange } from './parts/archive.ts';
 import { labelOf } from './topic-image.ts';
 
 /**
- * Accepts the archive pointers that leaders propose, and ignores outdated ones. A proposal that is
- * refused once is refused for ever, so a late copy of it does nothing.
+ * Commits the leaders' updates to their partitions' pointers, which say which records are in the
+ * object store. Outdated proposals are ignored. They can never become valid again, so a delayed
+ * duplicate has no effect.
  */
 export function decideCommitPointers(
   image: ClusterImage,

@@ -33,8 +33,8 @@ export function decideRemoval(
       `broker ${brokerId} is running at ${broker.peerAddress}: stop it first, or it would register again`,
     );
   }
-  // Deleted topics that still have replicas on the broker are purged. Operators delete the last
-  // topics of a broker in order to remove it, so those must not stand in the way.
+  // Purge the deleted but still restorable topics that have replicas on the broker. Operators
+  // delete a broker's last topics in order to remove it, so these must not block the removal.
   const purges = [...image.hiddenTopics.values()]
     .filter(({ partitions }) => partitions.some(({ replicas }) => replicas.includes(brokerId)))
     .map(({ id }): MetadataRecord => ({ kind: 'topicRemoval', topicId: id }));

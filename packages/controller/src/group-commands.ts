@@ -1,4 +1,7 @@
-/** Changes the settings of a group. The group need not exist: its settings must be there before it first reads. */
+/**
+ * Changes the settings of a group. The group need not exist yet, so that it can be configured
+ * before its first read.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
 import type { AlterGroupConfig, Decision, Nothing } from './commands.ts';
@@ -53,7 +56,11 @@ export function decideAlterGroupConfig(
   return { records: [...records, ...ownerChange(image, change)], atomic: true, response: {} };
 }
 
-/** Whoever sets the dead-letter topic becomes its owner, even if the name stays the same. */
+/**
+ * Returns the metadata record, if one is needed, that updates the owner of a group's dead-letter
+ * topic: the user whose write permission is checked for dead letters. Whoever sets the topic
+ * becomes the owner, even if its name stays the same.
+ */
 function ownerChange(
   image: ClusterImage,
   { group, set, unset, onlyIfUnset, owner: caller }: Omit<AlterGroupConfig, 'kind'>,

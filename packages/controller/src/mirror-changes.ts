@@ -9,8 +9,8 @@ export interface MirrorChange {
    */
   readonly basis: string;
   /**
-   * The mirror's `changeId` after this change. Changes that brokers make by themselves keep the
-   * present one.
+   * The mirror's `changeId` after this change. Only an administrator's change sets a new id;
+   * brokers' automatic changes keep the current id.
    */
   readonly id: string;
   readonly change:
@@ -48,7 +48,10 @@ export interface MirrorTransition {
   readonly closes: boolean;
 }
 
-/** Deletes mirrored topics. Unless the mirror is removed too, it then creates them again. */
+/**
+ * A request to delete mirrored topics. If their mirror is not removed too, the mirror creates the
+ * topics again.
+ */
 export interface MirrorRemoval {
   readonly topicIds: readonly string[];
   readonly removesMirror: boolean;
@@ -58,8 +61,8 @@ export interface AlterMirror extends MirrorChange {
   readonly kind: 'alterMirror';
   readonly seed: number;
   /**
-   * If set, topics that this change deletes are only hidden, as deleted at this wall time, and can
-   * be restored.
+   * If set, the topics that this change deletes keep their data and can be restored. The value is
+   * the wall time that is recorded for their deletion.
    */
   readonly hideAtMs?: number;
 }

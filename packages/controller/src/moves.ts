@@ -7,9 +7,10 @@
  *   at rest │ moving                               │ refused            │ -
  *   moving  │ moving, from the same old replicas   │ at rest, at `from` │ at rest, at `to`
  *
- * A replica that may believe that it leads would report an old end of the log once the others commit
- * without it (P7). So only a proposal of the leader removes such a replica, and a cancel that would
- * remove one becomes a move back.
+ * If a replica were removed while it still believes that it leads, the other replicas could commit
+ * without it, and it would report a stale log end, which invariant P7 forbids. So such a replica is
+ * removed only on the leader's proposal, and a cancel that would remove it becomes a reassignment
+ * back to the old replicas.
  *
  * Until a move is done, the old replication factor counts: new replicas that are still empty do not
  * raise what acks=all needs. `changePartition` in `elections.ts` applies these rules to every change.
@@ -22,7 +23,10 @@ import type { PartitionImage } from './parts/partitions.ts';
 import { minInSync } from './topic-config.ts';
 import type { TopicSettings } from './topic-config.ts';
 
-/** The replicas once the move, if there is one, is done. */
+/**
+ * The partition's replicas after its current reassignment, or its present replicas if none is
+ * running.
+ */
 export const targetOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
   move?.to ?? replicas;
 
@@ -30,11 +34,14 @@ export const targetOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
 export const addingOf = ({ move }: Assignment): readonly BrokerId[] =>
   move?.to.filter((id) => !move.from.includes(id)) ?? [];
 
-/** Whether the move adds this replica, and it is not known to have all acknowledged records. */
+/**
+ * Whether a reassignment is adding this replica, and the replica may still lack acknowledged
+ * records: it is neither in sync nor an eligible leader.
+ */
 export const isNewReplica = (partition: PartitionImage, id: BrokerId): boolean =>
   addingOf(partition).includes(id) && !partition.isr.includes(id) && !partition.elr.includes(id);
 
-/** The replicas that are removed when the move is done. */
+/** The replicas that the partition loses when its reassignment completes. */
 export const removingOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
   move === undefined ? [] : replicas.slice(move.to.length);
 
@@ -50,9 +57,9 @@ export const minInSyncOf = (settings: TopicSettings, partition: Assignment): num
   minInSync(settings, replicationFactorOf(partition));
 
 /**
- * The assignment that starts a move, or redirects a running one. Replicas that only the earlier
- * target had are dropped at once, unless they have all acknowledged records: then they stay until
- * the move ends.
+ * Returns the assignment that starts a reassignment, or gives a running one a new target. Replicas
+ * that were added only for the old target are dropped at once, except in-sync replicas and eligible
+ * leaders: these hold all acknowledged records, and stay until the reassignment ends.
  */
 export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): Assignment {
   const { replicas, isr, elr, placedByHand } = partition;
@@ -86,12 +93,13 @@ export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: numbe
   const keeps = (ids: readonly BrokerId[], enough: number): boolean =>
     ids.filter((id) => to.includes(id)).length >=
     Math.max(1, Math.min(ids.length - adding.length, enough));
-  // A cancel does not wait for old replicas that are down.
+  // A cancelled reassignment returns to the original replicas. One of them in sync is enough, so
+  // that the cancel does not wait for replicas that are down.
   const serving = assignment.move?.reason === 'cancel' ? 1 : to.length;
   return keeps(copies.serving, serving) && keeps(copies.complete, minIsr);
 }
 
-/** The assignment when its move is done. */
+/** Returns the partition's replica assignment once its reassignment has completed. */
 export const afterMove = (assignment: Assignment): Assignment =>
   assignmentOf({
     replicas: targetOf(assignment),

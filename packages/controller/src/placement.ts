@@ -44,9 +44,14 @@ interface Load {
   readonly id: BrokerId;
   readonly rack: string;
   readonly leaderRank: number;
-  /** It is 1 if the topic needs several racks and the broker has none, and else 0. */
+  /**
+   * A placement penalty: 1 if the topic needs several racks and this broker has no rack, otherwise
+   * 0.
+   */
   readonly lacksRack: number;
-  /** Position in the order given by the seed; breaks ties. */
+  /**
+   * The broker's position in a seeded random order. It breaks ties between equally loaded brokers.
+   */
   readonly rank: number;
   topicLeaders: number;
   topicReplicas: number;

@@ -1,4 +1,7 @@
-/** Restores and purges hidden topics. Both commands can be repeated. */
+/**
+ * Commands that restore or permanently remove a hidden topic, that is, a deleted topic whose data
+ * is still kept. Both are safe to retry.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import { unchanged } from './activation.ts';
@@ -26,8 +29,8 @@ export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): 
 }
 
 /**
- * The records that make a topic live under `name`. They start new leader epochs, by which every
- * replica can tell batches from before the restore from later ones.
+ * Returns the metadata records that restore a deleted topic under `name`. They start new leader
+ * epochs, so every replica can tell whether a batch was written before or after the restore.
  */
 export function restorationOf(
   { id: topicId, partitions }: StoredTopic,

@@ -177,8 +177,8 @@ class Verification {
   }
 
   async #prepare(tasks: readonly Task[]): Promise<void> {
-    // Read the copy's log start before the source's: it follows the source's, and could otherwise
-    // seem to be ahead.
+    // Read the copy's log start offset first. It trails the source's, so reading it second could
+    // make the copy seem ahead of the source.
     const ownStarts = await this.#offsets('copy', tasks, 'earliest');
     const starts = await this.#offsets('source', tasks, 'earliest');
     const ends = await this.#offsets('source', tasks, 'latest');

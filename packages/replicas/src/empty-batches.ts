@@ -1,7 +1,9 @@
 /**
- * Compaction leaves batches without records: the last one of a segment or of an epoch, and the last ones of a producer.
- * Replicas need them, but some Kafka clients cannot read them. So they are left out, and the read goes on until it finds
- * records. If it finds none, the last empty batch can stay, because it takes the consumer's position to the end.
+ * Removes empty batches from what consumers fetch. Compaction keeps some batches even when all
+ * their records are gone: the last batch of a segment or epoch, and a producer's last batches.
+ * Replicas need these, but some Kafka clients cannot read them, so the fetch skips ahead until it
+ * finds records. If it finds no records, it may return the last empty batch, which advances the
+ * consumer's position to the end.
  */
 import { concatBytes } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';

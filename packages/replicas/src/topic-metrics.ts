@@ -26,7 +26,7 @@ export interface TopicMetricsDeps {
 
 export class TopicMetrics {
   readonly #deps: TopicMetricsDeps;
-  /** `metrics.topics.max`. */
+  /** The most topics that get metric series of their own (`metrics.topics.max`). */
   readonly #topicsMax: number;
   readonly #topics = new Map<Uuid, { readonly name: string; readonly traffic: TopicTraffic }>();
   readonly #others = new Traffic();
@@ -127,7 +127,7 @@ export class TopicMetrics {
     const names = [...topicsByName.keys()];
     const shown = new Set(this.#hasOthers ? names.sort().slice(0, this.#topicsMax) : names);
     for (const [id, { traffic }] of this.#topics) {
-      // A topic may have been hidden, or restored under another name.
+      // Look up the name again: the topic may have been deleted, or restored under another name.
       const stored = storedTopics.get(id);
       const name = stored && labelOf(stored);
       if (name === undefined) {

@@ -13,7 +13,10 @@ import type { Tolerance } from './evening.ts';
 import { lowest } from './layout.ts';
 import type { Broker, Layout, Partition, Replica, Steps } from './layout.ts';
 
-/** How many partitions are compared to choose the leadership that a broker passes on. */
+/**
+ * How many candidate partitions the balancer compares when it picks a leadership to transfer from
+ * one broker to another.
+ */
 const SAMPLE = 32;
 
 interface Leader {
@@ -91,8 +94,9 @@ export function* evenLeaders(
 }
 
 /**
- * The replicas that may be the preferred leader: those in the best preferred rack, or all if no
- * rack is preferred. The controller will choose the first in this list.
+ * Returns the replicas that may become the preferred leader: those whose rack ranks highest in
+ * `leader.preferred.racks`, or all if that is not set. The controller will choose the first of the
+ * returned replicas.
  */
 function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
   if (racks.preferred.length === 0) return replicas;
@@ -124,8 +128,9 @@ function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader
 }
 
 /**
- * Chooses the partition whose leadership `from` passes to `to`. It prefers one that changes anyway,
- * and then the topic whose leaders are most uneven between the two brokers.
+ * Chooses the partition whose leadership `from` passes to `to`. It prefers a partition that the
+ * plan already changes, and next a partition of the topic whose leaders are most uneven between the
+ * two brokers.
  */
 function bestOffer(from: Leader, to: Leader): Partition {
   const sample: Partition[] = [];

@@ -1,4 +1,7 @@
-/** What the cluster has in its object store: one pointer for each partition, and the restore points. */
+/**
+ * The metadata about the object store: a pointer for each partition, which says which of its
+ * records are stored there, and the restore points (backups).
+ */
 import { uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { validateText } from './limits.ts';
@@ -13,8 +16,8 @@ export interface ArchiveState {
   /** The restore points by id, oldest first. */
   readonly points: ReadonlyMap<string, PointChange>;
   /**
-   * The pointers to the uploaded records, by topic and partition. They are kept outside the topics,
-   * so that an upload does not look like a change of a topic.
+   * Where each partition's records are in the object store, by topic id and partition. This is kept
+   * apart from the topics' metadata, so that an upload does not look like a topic change.
    */
   readonly pointers: ReadonlyMap<Uuid, ReadonlyMap<number, ArchivePointer>>;
 }

@@ -59,7 +59,10 @@ export interface MirroredTopic {
   readonly name: string;
   readonly sourceTopicId: string;
   readonly phase: MirrorPhase;
-  /** During a promotion, the offset at which each partition of the source must end. */
+  /**
+   * During a promotion, the expected end offset of each source partition. Nothing beyond it is
+   * copied.
+   */
   readonly ends: readonly number[];
   /** Why the topic's last promotion was cancelled. */
   readonly problem: string;

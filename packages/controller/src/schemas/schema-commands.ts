@@ -123,7 +123,7 @@ export function decideAlterSchemas(
   change: SchemaChange,
 ): Plan & { readonly atomic: boolean } {
   try {
-    // The deletion of a large subject may not fit into one log entry.
+    // A deletion is not atomic, because a large subject's may not fit into one metadata log entry.
     return { ...planSchemaChange(image, change), atomic: change.change.case !== 'deletion' };
   } catch (error) {
     if (error instanceof RegistryError) return { ...STALE, atomic: true };
@@ -154,8 +154,8 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
     if (record.kind === 'schemaIds') continue;
-    // Changes of existing settings do not count as growth: a full registry must still be able to
-    // leave the mode READONLY.
+    // Changes of existing settings do not count towards the registry's size limit. Otherwise a full
+    // registry could not leave the mode READONLY.
     const isKnown =
       subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
     if (record.kind !== 'subjectSetting' || !isKnown) growth += sizeOf(record);
@@ -167,8 +167,8 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
 }
 
 /**
- * Throws unless the subject's mode accepts a schema with this id. An id of 0 means that the client
- * gave none.
+ * Throws unless the subject's mode allows registering a schema: IMPORT requires an explicit `id`,
+ * READWRITE forbids it, and read-only modes allow nothing. 0 means that the client gave no id.
  */
 export function checkMode(state: SchemasState, subject: string, id: number): void {
   const isImport = writableMode(state, subject) === 'IMPORT';
@@ -188,7 +188,10 @@ function writableMode(state: SchemasState, subject: string): string {
   throw notPermitted(`Subject ${subject} is in read-only mode: set the mode READWRITE first`);
 }
 
-/** Whether the subject belongs to a topic that was created or promoted here. No mirror changes it. */
+/**
+ * Whether the subject belongs to a topic that was created in this cluster, or that was mirrored and
+ * has been promoted. Mirrors do not change such subjects.
+ */
 export function isLocalSubject(image: ClusterImage, subject: string): boolean {
   const topic = image.topicsByName.get(/^(.+)-(?:key|value)$/.exec(subject)?.[1] ?? '');
   const entry = topic && image.mirroredTopics.get(topic.id);
@@ -306,7 +309,8 @@ function planDeletion(
   if (doomed.size === 0) return { records: [], response: DONE };
   if (basis !== basisOf(state, subject)) return STALE;
   writableMode(state, subject);
-  // A soft-deleted schema can still be read, so it needs its references.
+  // Look for a schema that references a version being deleted. Soft-deleted schemas can still be
+  // read, so their references block a permanent deletion too.
   const referrer = referrersOf(state, subject, numbers).find(
     (one) => !doomed.has(one) && (permanent || !one.deleted),
   );

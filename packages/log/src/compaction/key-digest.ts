@@ -38,7 +38,7 @@ export class KeyDigest {
     const K1 = secret[3] ?? 0;
     let a = k0 ^ 0x70736575;
     let A = K0 ^ 0x736f6d65;
-    // 0xee stands for a result of 128 bits.
+    // SipHash mixes in the constant 0xee when its output has 128 bits.
     let b = k1 ^ 0x6e646f6d ^ 0xee;
     let B = K1 ^ 0x646f7261;
     let c = k0 ^ 0x6e657261;
@@ -117,7 +117,7 @@ const wordAt = (bytes: Uint8Array, at: number): number =>
   ((bytes[at + 2] ?? 0) << 16) |
   ((bytes[at + 3] ?? 0) << 24);
 
-/** Like `wordAt`, but only with the bytes before `to`. */
+/** Reads a little-endian 32-bit number at `at`. Bytes from index `to` on count as zero. */
 function restAt(bytes: Uint8Array, at: number, to: number): number {
   const count = Math.min(4, to - at);
   let word = 0;

@@ -21,7 +21,7 @@ import type { FoundProperties } from './meta-properties.ts';
 import { isOrdinaryTopic, partitionDirectory } from '../files/partition-directory.ts';
 import { readTopicId, replaceMetadataNow } from '../files/partition-metadata.ts';
 
-/** The quorum's directory in layout 1. */
+/** The directory of the metadata log in version 1 of the data directory's layout. */
 const OLD_QUORUM_DIRECTORY = '__cluster_metadata-0';
 const QUORUM_FILE = /^quorum-state$|\.checkpoint$/;
 

@@ -71,9 +71,9 @@ export function writeFailedLogs(
 const draftPath = (root: string): string => `${root}/${FAILED_LOGS_FILE}${TEMPORARY_SUFFIX}`;
 
 /**
- * The `failed` entries in the temporary file that an unfinished write of `failed-logs` has left.
- * They warn that the page cache may hold data that the disk lacks. A torn file is ignored, because
- * the power cut that tore it has also emptied the page cache.
+ * Returns the logs that are marked `failed` in the temporary file left by an unfinished write of
+ * `failed-logs`. For these logs, the page cache may hold data that the disk lacks. A torn temporary
+ * file is ignored, because the power cut that tore it has also emptied the page cache.
  */
 function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
   const draft = disk.exists(draftPath(root)) ? readList(disk, draftPath(root)) : undefined;
@@ -81,8 +81,8 @@ function draftedFailures(disk: Disk, root: string): [string, FailedLog][] {
 }
 
 /**
- * Removes the temporary file of `failed-logs`, and returns whether there was one. An outdated one
- * would mark a log as failed that has since been replaced.
+ * Removes the temporary file of `failed-logs`, and returns whether there was one. Its entries count
+ * at start-up, so a leftover file could mark a log as failed that has since been replaced.
  */
 function removeDraft(disk: Disk, root: string): boolean {
   const exists = disk.exists(draftPath(root));
@@ -126,7 +126,10 @@ export class FailedLogs {
   #changes = 0;
   #durableChanges = 0;
 
-  /** `present`: the logs that exist at start-up. */
+  /**
+   * Loads the file `failed-logs`. If it is damaged, all logs that exist at start-up (`present`) are
+   * marked as failed.
+   */
   constructor(
     disk: Disk,
     root: string,
@@ -218,7 +221,8 @@ export class FailedLogs {
 
   /**
    * Call it when the log is healthy and the cluster metadata agree. Removes the log from
-   * `failed-logs`, unless its reason is `failed` or `cut`.
+   * `failed-logs`, unless it is listed for a failed write or sync (`failed`), or for a truncation
+   * by recovery (`cut`).
    */
   settled(name: string): void {
     const why = this.#logs.get(name)?.why;
@@ -241,8 +245,8 @@ export class FailedLogs {
   }
 
   /**
-   * Clears the log's `cut` mark, once the truncation by recovery can do no more harm. The log stays
-   * listed until `settled`.
+   * Clears the mark that recovery has truncated this log (`cut`). Call it once the possible loss of
+   * synced records can do no more harm. The log stays in `failed-logs` until `settled` is called.
    */
   clearTruncated(name: string): void {
     const log = this.#logs.get(name);

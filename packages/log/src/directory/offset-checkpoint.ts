@@ -27,12 +27,13 @@ export class OffsetCheckpoint {
   /** Partitions that may be in the file. */
   readonly #written: Set<string>;
   /**
-   * The offsets that are durably in the file, except those that an older version of Relevo wrote.
+   * The offsets that are durably in the checkpoint file: a log that contradicts its offset is
+   * damaged. Offsets written by older versions of Relevo lack that guarantee, and are left out.
    */
   #proofs: ReadonlyMap<string, Offset>;
   /**
-   * Partitions whose offset was written by an older version of Relevo, and so proves nothing about
-   * the log.
+   * Partitions whose checkpointed offset was written by an older version of Relevo. Those versions
+   * changed the log before the checkpoint, so a mismatch does not show that the log is damaged.
    */
   readonly #unproven: Set<string>;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
@@ -62,8 +63,9 @@ export class OffsetCheckpoint {
   }
 
   /**
-   * The offset that is durably in the file. A log that contradicts it is damaged. Undefined if an
-   * older version wrote it: those versions changed the log before the file.
+   * Returns the partition's offset as durably stored in the checkpoint file. A log that contradicts
+   * this offset is damaged. Undefined if an older version of Relevo wrote the offset, because those
+   * versions changed the log before the checkpoint.
    */
   proof(name: string): Offset | undefined {
     return this.#proofs.get(name);

@@ -1,7 +1,7 @@
 /**
- * The first segment of a journal-backed log, as a `DiskFile`. Its bytes are in memory, and the
- * journal of the data directory makes them durable. When the log gets its own file with the same
- * bytes, that one is used instead.
+ * An in-memory `DiskFile` for the first segment of a new log that has no files of its own yet (a
+ * journal-backed log). The write-ahead journal that all logs share makes its bytes durable. Once
+ * the log has a real segment file with the same bytes, calls go to that file.
  */
 import { isMutated } from '@relevo/base/mutations';
 import type { DiskFile } from '@relevo/base/ports';
@@ -13,13 +13,22 @@ import type { JournalFiles } from './journal-files.ts';
  * starting in the journal.
  */
 const FIRST_BYTES_MAX = 64 * 2 ** 10;
-/** Above this size a journal-backed log gets its own files soon. */
+/**
+ * A new log starts in memory and in the shared journal. Once it exceeds this size, it soon gets
+ * files of its own.
+ */
 export const JOURNAL_BACKED_LOG_BYTES: number = 16 * 2 ** 10;
-/** The size that a journal-backed log may reach while it waits for its own files. */
+/**
+ * Size limit of a new log that is still only in memory and in the shared journal, while it waits
+ * for its own files to be created.
+ */
 const LOG_BYTES_MAX = 2 ** 20;
 const NOTHING = new Uint8Array(0);
 
-/** Limits the size of all journal-backed logs together. */
+/**
+ * Limits the total memory of journal-backed logs: new logs that have no files of their own yet, and
+ * keep their records in memory and in the shared journal.
+ */
 export class JournalBackedMemory {
   usedBytes = 0;
   readonly #bytesMax: number;
@@ -31,8 +40,9 @@ export class JournalBackedMemory {
   }
 
   /**
-   * Whether a journal-backed log may grow by this many bytes. Without `file`: whether a new log may
-   * begin with them.
+   * Whether a journal-backed log (a new log held in memory and in the shared journal, without files
+   * of its own) may grow by `bytes`. If `file` is undefined, whether such a log may be created with
+   * that many bytes.
    */
   acceptsNow(bytes: number, file: JournalBackedFile | undefined): boolean {
     if (!this.#files.hasRoom) return false;
@@ -70,7 +80,10 @@ export class JournalBackedFile implements DiskFile {
     return this.#bytes.slice(from, this.#size);
   }
 
-  /** Switches to `real`, which durably has the same bytes. */
+  /**
+   * Frees the bytes held in memory, and uses the disk file `real` from now on. That file must
+   * already have the same bytes, synced.
+   */
   moveTo(real: DiskFile): void {
     this.#real = real;
     this.#bytes = NOTHING;

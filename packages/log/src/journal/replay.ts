@@ -21,7 +21,10 @@ import type { Entry, LogKey } from './entries.ts';
 import { endOf } from './journal-reader.ts';
 import type { FoundLog } from './journal-reader.ts';
 
-/** Neighbouring entries are read and written together, up to about this size. */
+/**
+ * Replay reads and writes journal entries together if they are adjacent in their segment, up to
+ * about this many bytes at a time.
+ */
 const RUN_BYTES = 2 ** 20;
 
 interface Target {
@@ -53,7 +56,7 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
       yield syncDirectoryStep(disk, aside);
       disk.rename(aside, directory);
     } catch (error) {
-      // Clean up now, because the log may be deleted before the next attempt.
+      // Remove the half-built directory now: the log may be deleted before replay is tried again.
       disk.removeTree(aside);
       throw error;
     }
@@ -109,9 +112,10 @@ function runsOf(entries: readonly Entry[]): Run[] {
 }
 
 /**
- * Writes journal entries into a segment where a power cut has left zeros or a short file. Bytes
- * that differ otherwise are never replaced, because the entry may be what is wrong. Equal bytes are
- * written again: after a failed sync, only the page cache has them.
+ * Writes journal entries into a segment where a power cut has left zeros or a short file. An entry
+ * that conflicts with non-zero bytes of the segment is skipped, because the entry may be the
+ * damaged copy. Bytes that already match are written again, because after a failed sync only the
+ * page cache has them.
  */
 function fillIn(file: DiskFile, { position, end, entries }: Run): void {
   const stored = new Uint8Array(end - position);
@@ -129,8 +133,9 @@ function fillIn(file: DiskFile, { position, end, entries }: Run): void {
 }
 
 /**
- * The length of the common prefix of two arrays, in bytes, compared four at a time. After a killed
- * process, nearly all replayed bytes equal those in the segment.
+ * The length in bytes of the common prefix of two arrays, rounded down to a multiple of four. It
+ * speeds up replay after a killed process, when nearly all journaled bytes are already in the
+ * segment.
  */
 function equalWords(one: Uint8Array, other: Uint8Array, length: number): number {
   const a = new DataView(one.buffer, one.byteOffset);

@@ -10,7 +10,8 @@ import { LogError } from '../files/log-error.ts';
 
 /**
  * Checks the batches that a leader sent and returns their headers. They must be complete, have
- * valid CRCs and continue the log (L1). Throws a LogError.
+ * valid CRCs and continue the log (invariant L1: offsets rise, only compaction leaves gaps, and
+ * leader epochs never decrease). Throws a LogError.
  */
 export function checkFollowerBatches(
   bytes: Uint8Array,
@@ -66,8 +67,9 @@ function headerAt(bytes: Uint8Array, at: number, crc32c: Crc32c): BatchHeader {
 }
 
 /**
- * Splits the batches into runs, one per segment. `fits` is asked about the segment that is active
- * after the previous run was appended. A single batch that is too large still gets a run.
+ * Splits consecutive batches into groups that each go into one segment. Append each group before
+ * taking the next, because `fits` must test the segment that is active by then. A batch that does
+ * not fit even alone forms a group of its own.
  */
 export function* segmentRuns(
   batches: Uint8Array,

@@ -153,8 +153,8 @@ export class PartitionLog {
    */
   get syncedEndOffset(): Offset {
     const parts = this.#parts;
-    // In mode `os` written records count as synced, but appends from before a change of the mode
-    // may still be buffered in memory.
+    // With `flush.mode=os`, records count as synced once they are written to the file. But records
+    // appended before a switch to that mode may still be buffered in this process (`hasTail`).
     const isWritten =
       parts.config.flushMode === 'os' && (!parts.hasTail || isMutated('tail-acknowledged'));
     return isWritten ? parts.endOffset : parts.durability.end;
@@ -243,8 +243,8 @@ export class PartitionLog {
   }
 
   /**
-   * The producer state in the format of a snapshot file. At the same offset it is equal on all
-   * replicas, except for expired producers (I3).
+   * Encodes the producer state in the format of a snapshot file. Invariant I3 demands that all
+   * replicas have the same state at the same offset, except for expired producers.
    */
   producerSnapshot(): Uint8Array {
     return encodeSnapshot(this.#parts.producers.entriesBelow(Infinity), this.#parts.deps.crc32c);
@@ -259,8 +259,8 @@ export class PartitionLog {
   }
 
   /**
-   * False if the log is new and an append of this size would block to create its files. Call `make`
-   * first.
+   * Whether `bytes` can be appended without blocking to create the files of a new log. If not, call
+   * `make` first, which creates them asynchronously.
    */
   acceptsNow(bytes: number): boolean {
     return this.#parts.files.acceptsNow(bytes);
@@ -276,16 +276,17 @@ export class PartitionLog {
   }
 
   /**
-   * Makes the records that so far rely on the journal durable in the log's own files. A LogError is
-   * ignored, because the flush will be tried again.
+   * Syncs to the log's own files the records that so far are durable only in the shared write-ahead
+   * journal. A LogError is ignored, because the flush will be tried again.
    */
   flush(): Promise<void> {
     return this.#parts.flush();
   }
 
   /**
-   * Allows gaps below the offset, before a follower appends what the leader's compaction has left.
-   * Tombstones may be missing there too. Durable when it resolves. Rejects like `make`.
+   * Allows offset gaps and missing tombstones before the offset `below`. A follower calls this
+   * before it appends batches that its leader has compacted. The change is durable when this
+   * resolves. Rejects with a LogError: `diskFull` can be retried, any other leaves the log offline.
    */
   allowGapsBelow(below: Offset, markersRemovedBelow: Offset = ZERO): Promise<void> {
     return this.#parts.gapsFile.allow({
@@ -422,8 +423,8 @@ export class PartitionLog {
   }
 
   /**
-   * Starts a pass that checks all stored data, with the checks of `read`. `startAt`, from 0 to
-   * below 1, selects the first segment. The caller must close it.
+   * Starts a scrub, which verifies all stored batches as `read` would. `startAt`, in [0, 1), says
+   * how far into the list of segments it begins. The caller must close the returned scrub.
    */
   scrub(startAt: number): LogScrub {
     return new LogScrub(this.#scrubHost, startAt);
@@ -434,7 +435,10 @@ export class PartitionLog {
     return this.#parts.epochs.endOffset(epoch, this.#parts.endOffset);
   }
 
-  /** The first record below `upTo` with this timestamp or a later one, or with the latest of all. Rejects like `read`. */
+  /**
+   * Finds the first record below `upTo` whose timestamp is at least `timestampMs`. With `latest`,
+   * finds the first record with the largest timestamp. Rejects with the same errors as `read`.
+   */
   offsetForTimestamp(
     timestampMs: number | 'latest',
     upTo: Offset,
@@ -458,8 +462,8 @@ export class PartitionLog {
   }
 
   /**
-   * Empties the log. It then starts and ends at `offset`. Blocking. `producers`: from `producersBelow` on the leader;
-   * ignored if it is damaged.
+   * Empties the log, which then starts and ends at `offset`. Blocking. `producers` is the producer
+   * state to start with, as the leader's `producersBelow` has encoded it; it is ignored if damaged.
    */
   truncateFullyAndStartAt(offset: Offset, producers?: Uint8Array): void {
     this.#truncation.restartAt(offset, producers);
@@ -541,16 +545,16 @@ export class PartitionLog {
 }
 
 /**
- * While a log is being opened, syncs its journaled records and cancels their journal entries if
- * necessary. Afterwards no record relies on the journal, and no entry can be replayed at a position
- * that the log may still write to.
+ * Makes a log independent of the shared write-ahead journal while the log is being opened. Syncs
+ * any records that are durable only in the journal. Cancels the log's journal entries if necessary,
+ * so that a replay cannot overwrite what the log appends later.
  */
 function* settleJournal(account: JournalAccount, segments: readonly Segment[]): Steps<void> {
   const last = account.lastAppend;
   if (last === undefined) return;
   const segment = segments.find((each) => each.baseOffset === last.segment && each.sizeBytes > 0);
-  // Records still rely on the journal only if the log went offline, and is opened again without a
-  // restart.
+  // Check for records that are durable only in the journal. They exist only if the log went offline
+  // and is being reopened without a broker restart.
   const isNeeded = account.neededFrom < Infinity;
   if (isNeeded && segment !== undefined) yield syncStep(segment.file());
   if (isNeeded || (segment?.sizeBytes ?? 0) < last.end)

@@ -43,8 +43,9 @@ export class RecoveryPoint {
     this.#offset = found.recoveryPoint;
     this.#isLowered = found.truncation !== undefined;
     this.#isEmptied = found.truncation?.isEmptied === true;
-    // While `truncation-checkpoint` exists, the recovery point that was found does not count as
-    // durable: a start after a clean shutdown ignores that file, but one after a crash applies it.
+    // If the file `truncation-checkpoint` exists, do not count the recovery point found at start-up
+    // as durable. A start after a clean shutdown ignores the file, but a later start after a crash
+    // would apply it and lower the recovery point.
     this.#written = this.#isLowered ? (0 as Offset) : found.recoveryPoint;
   }
 
@@ -65,15 +66,19 @@ export class RecoveryPoint {
   }
 
   /**
-   * Durably lowers the recovery point. Call it before the log is truncated to `offset`. `known`:
-   * the offset that the log must reach according to its `N.synced` file; a truncation below that is
-   * recorded too. Throws a LogError `diskFull` and changes nothing, or a DiskError.
+   * Durably lowers the recovery point. Call it before truncating the log to `offset`. `known` is
+   * the offset up to which the marker file `N.synced` says that the log was synced; a truncation
+   * below `known` is recorded even if it is above the recovery point. Throws a DiskError, or a
+   * LogError `diskFull`, in which case nothing has changed.
    */
   lower(offset: Offset, known: number): void {
     if (offset < Math.max(this.#offset, known)) this.#lower(offset, this.#isEmptied);
   }
 
-  /** Like `lower`, but for a log that is emptied and may then start at any offset. */
+  /**
+   * Durably resets the recovery point to 0, and records that the log may restart at any offset.
+   * Call it before emptying the log. Throws the same errors as `lower`.
+   */
   beforeEmptying(): void {
     this.#lower(0 as Offset, true);
   }
@@ -114,21 +119,27 @@ export class RecoveryPoint {
   }
 }
 
-/** What may be missing because of a truncation that is not in the checkpoints yet. */
+/**
+ * A log truncation that the data directory's checkpoints do not reflect yet. It tells recovery
+ * which records may rightly be missing.
+ */
 export interface Truncation {
-  /** Everything from this offset on may be missing. */
+  /** The offset to which the log was truncated. Missing records from here on are not damage. */
   readonly to: Offset;
   /** The log was emptied and may start at any offset. */
   readonly isEmptied: boolean;
 }
 
-/** Reads a log's `truncation-checkpoint`. If it is damaged, everything may be missing. */
+/**
+ * Reads a log's `truncation-checkpoint`. A damaged file is read as a truncation to offset 0, so
+ * recovery accepts that any record may be missing.
+ */
 export function readTruncation(disk: Disk, directory: string): Truncation {
   const [first = '', ...more] =
     decodeCheckpoint(readHint(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];
   const stated = /^(to )?(\d+)$/.exec(first);
   const to = Number(stated?.[2] ?? 0) as Offset;
-  // In older versions a single 0 meant that the log was emptied.
+  // Older versions wrote only the offset, without "to". In that format, 0 means an emptied log.
   const isOlder = stated?.[1] === undefined;
   return { to, isEmptied: more.includes('anew') || (isOlder && to === 0) };
 }

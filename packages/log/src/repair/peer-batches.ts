@@ -2,7 +2,8 @@
  * Gets the batches that are damaged here from other replicas. A batch is accepted only if it is the
  * one that this log had:
  *
- *     neither log was compacted there   it has the expected offset and leader epoch (P2)
+ *     neither log was compacted there   it has the expected offset and leader epoch, which together
+ *                                       always identify the same record (invariant P2)
  *     one of them was                   also, the damaged bytes still show its offset, and its CRC or content
  *
  * Replicas compact at different times, so a peer may have other batches: see `peer-range.ts`.

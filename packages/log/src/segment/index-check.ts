@@ -52,7 +52,8 @@ export class IndexCheck {
    */
   problem(): string | undefined {
     this.rebuilt.complete();
-    // If no record has a timestamp, the time index is empty, which looks like a lost one.
+    // Do not report missing indexes if no record has a timestamp: the time index is then rightly
+    // empty, and cannot be told from a lost index.
     if (this.#latest === NO_TIMESTAMP && this.#stored === undefined) return undefined;
     if (this.#stored === undefined) return 'they are missing or damaged';
     if (this.#problem !== undefined) return this.#problem;

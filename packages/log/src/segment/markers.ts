@@ -5,7 +5,10 @@ import { BatchError } from '@relevo/record/batch-error';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 
-/** The coordinator epoch of a producer without markers, and of a marker from an operator. */
+/**
+ * The placeholder for "no coordinator epoch". It is used for a producer that has no transaction
+ * marker in the log yet, and in markers that an operator writes.
+ */
 export const NO_COORDINATOR_EPOCH = -1;
 /** From this `transaction.version` on, each marker bumps the producer's epoch (KIP-890). */
 export const EPOCH_BUMP_VERSION = 2;

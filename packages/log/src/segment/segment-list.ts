@@ -94,7 +94,10 @@ export class SegmentList {
     return this.#deps.newSegment(baseOffset);
   }
 
-  /** Replaces neighbouring segments with one that has their records. Their files stay. */
+  /**
+   * Replaces the adjacent segments `old` with `by`, which has their records. The old segments'
+   * files are not deleted.
+   */
   replace(old: readonly Segment[], by: Segment): void {
     const at = this.#segments.findIndex((segment) => segment === old[0]);
     assert(at !== -1, 'the replaced segments are in the log', { base: by.baseOffset });
@@ -114,7 +117,10 @@ export class SegmentList {
     this.#deps.durability.replaced(segment.path(TIME_INDEX_SUFFIX));
   }
 
-  /** Where a truncation to `offset` ends. Throws a LogError if the batches there are damaged. */
+  /**
+   * Returns the log end offset that a truncation to `offset` would leave, which may be lower than
+   * `offset`. Throws a LogError if the batches there are damaged.
+   */
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
     if (offset <= this.first.baseOffset) return offset;
     const end = this.of((offset - 1) as Offset).endBelow(offset, crc32c);
@@ -133,7 +139,8 @@ export class SegmentList {
       segment.markDeleted();
       dropped.push(segment);
     }
-    // The dropped segments must not come back after new records are appended.
+    // Sync the deletions now, so that a power cut cannot bring the dropped segments back after new
+    // records were appended.
     if (dropped.length > 0) disk.syncDirectoryNow(directory);
     for (const segment of dropped) durability.removed(segment);
     const { active } = this;
@@ -141,8 +148,8 @@ export class SegmentList {
     durability.releaseJournaled();
     if (active.sizeBytes > 0) durability.truncated(active, end);
     else {
-      // The next append must use this file, because a new one would have the same name. So make the
-      // truncation durable now.
+      // The active segment is empty now, so the next append cannot roll to a new segment: that
+      // would have the same file name. Sync the truncation before this file is written again.
       active.file().datasyncNow();
       durability.lower(end);
     }
@@ -167,8 +174,8 @@ export class SegmentList {
   dropOldest(count: number, oneByOne: boolean): void {
     const { disk, directory, durability } = this.#deps;
     assert(count < this.#segments.length, 'the active segment is never dropped', { count });
-    // Changes of the `N.synced` files (`synced-segment.ts`) must be durable before a segment is
-    // deleted.
+    // A marker file `N.synced` states that segment N exists (`synced-segment.ts`). So changes to
+    // these files must be durable before any segment is deleted.
     if (oneByOne) disk.syncDirectoryNow(directory);
     for (const segment of this.#segments.splice(0, count)) {
       segment.markDeleted();

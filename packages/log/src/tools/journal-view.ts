@@ -10,7 +10,7 @@ import { OverlayDisk } from './overlay-disk.ts';
 
 export interface JournalView {
   readonly disk: Disk;
-  /** Paths of logs that lack synced records. */
+  /** Paths of the logs that have lost records which were already synced. */
   readonly damaged: ReadonlySet<string>;
 }
 
@@ -22,7 +22,7 @@ export function withJournal(disk: Disk, root: string): JournalView {
     try {
       runNow(replay(log, { disk: view, root, names }));
     } catch (error) {
-      // The tool finds the same error when it reads that log.
+      // Ignore a disk error here: the calling tool gets the same error when it reads this log.
       if (!(error instanceof DiskError)) throw error;
     }
     if (log.isDamaged) damaged.add(`${root}/${names.of(log)}`);

@@ -38,8 +38,8 @@ export interface Comparison extends Record<Side, ComparedLog> {
 
 export interface Finding {
   /**
-   * How sure it is that the logs differ. A compaction between two reads can cause a `suspected`
-   * difference, but not the same one twice.
+   * How sure it is that the logs differ. A `suspected` difference may only be the effect of a
+   * compaction that ran between two reads. It is real if a second comparison finds it again.
    */
   readonly kind: 'certain' | 'suspected' | 'unknown';
   readonly text: string;
@@ -206,9 +206,9 @@ class Pass {
   }
 
   /**
-   * Returns the records that the log named by `side` lacks, and that are the latest of their keys
-   * in the other log. If it lacks a tombstone, and it is not yet known whether it still has an
-   * older value, the key is added to `deleted` instead, to be checked in a second scan.
+   * Returns the records that the log `side` lacks although each is the latest of its key in the
+   * other log. A missing tombstone matters only if `side` still has an older value of the key.
+   * Where that is unknown, the key is added to `deleted`, to be checked in a second scan.
    */
   #missingIn(side: Side, deleted: string[]): Missing[] {
     const [own, other] = [this.#values[side], this.#values[OTHER[side]]];

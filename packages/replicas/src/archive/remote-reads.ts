@@ -50,7 +50,8 @@ export class RemoteReads {
     const { log, pointer, localLogStartOffset, logStartOffset, name } = partition;
     const isRemote = logStartOffset < localLogStartOffset;
     let found = await log.offsetForTimestamp(wanted, upTo);
-    // Local retention may have deleted segments during the search.
+    // Local retention may have deleted segments during the local search. If the search of the
+    // object store would not cover them either, the client must retry.
     const searchedBelow = isRemote
       ? Math.max(pointer.endOffset, localLogStartOffset)
       : localLogStartOffset;

@@ -38,8 +38,8 @@ export interface MinOffsetReportsDeps {
 export class MinOffsetReports {
   readonly #deps: MinOffsetReportsDeps;
   /**
-   * The reported minimum committed offsets. They are kept by leadership, and forgotten when it
-   * ends.
+   * The minimum committed offsets that group coordinators have reported for each partition that
+   * this broker leads. They are forgotten when the broker stops leading the partition.
    */
   readonly #minOffsets = new WeakMap<LeaderRole, Record<CoordinatorTopic, MinCommittedOffsets>>();
 

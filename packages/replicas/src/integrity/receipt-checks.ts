@@ -1,6 +1,7 @@
 /**
- * Limits the work of verifying produce receipts, which any client can cause: one request at a time,
- * for a limited time, at a limited rate.
+ * Verifies produce receipts, with which clients check that their records are still stored. Any
+ * client can ask for this, so requests run one at a time, with a time limit and a limited read
+ * rate.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Clock, Timers } from '@relevo/base/ports';
@@ -11,7 +12,7 @@ import type { ReceiptCheck, ReceiptReaderDeps } from './receipt-reader.ts';
 
 /** The most requests to verify receipts that may run or wait at a time. */
 const REQUESTS_MAX = 8;
-/** After this time a request is answered with the findings so far. */
+/** Time limit for a request to verify produce receipts. It then returns the results so far. */
 const REQUEST_MS = 500;
 /** The rate limit for reading records to verify receipts: about 64 MiB/s. */
 const BYTES_PER_MS = 64 * 1024;

@@ -25,13 +25,16 @@ export const SCRUB_PIECE_BYTES: number = 128 * 1024;
 /** The shortest interval at which the scrubber looks for logs that are new or due to be checked. */
 const LOOK_MIN_MS = 250;
 const LOOK_MAX_MS = 60_000;
-/** Empty logs skipped per event-loop turn. */
+/** How many empty logs the scrubber skips before it yields to the event loop. */
 const EMPTY_PER_TURN = 100;
 
 export interface ScrubberOptions {
-  /** `log.scrub.interval.ms`; 0: off. */
+  /**
+   * The interval between background integrity checks of a log (`log.scrub.interval.ms`). 0 disables
+   * them.
+   */
   readonly intervalMs: number;
-  /** `log.scrub.io.max.bytes.per.second`. */
+  /** Rate limit for reading logs to find damage (`log.scrub.io.max.bytes.per.second`). */
   readonly bytesPerSecond: number;
 }
 
@@ -43,7 +46,7 @@ export interface ScrubberDeps {
   readonly logger: Logger;
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
-  /** Logs of the last run are being opened. Scrubbing waits for that. */
+  /** Whether the broker is still opening its logs after a start. Scrubbing waits until then. */
   readonly isRecovering: () => boolean;
 }
 

@@ -1,7 +1,8 @@
 /**
- * Says whether this replica may answer a read (P7, P8). A leader answers only under a valid lease.
- * Answers about the ends of its log ("latest", "out of range", "diverging") need the stronger,
- * certain lease: see `Lease`. A follower answers only with records: see `follower-reads.ts`.
+ * Decides whether this replica may answer a read (invariants P7 and P8). A leader needs a valid
+ * lease from the controller. To answer about the ends of its log ("latest", "out of range",
+ * "diverging"), it must also be certain that no other leader was elected: see `Lease`. A follower
+ * returns only records, never such answers: see `follower-reads.ts`.
  */
 import { Loading } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
@@ -67,7 +68,7 @@ export class ReadChecks {
 
   /**
    * Where the client's records diverge from this log, by the epoch of its last record (KIP-320).
-   * Undefined: they do not, or cannot be compared.
+   * Returns undefined if there is no divergence, or no comparison is possible.
    */
   divergence(
     partition: Partition,
@@ -93,18 +94,18 @@ export class ReadChecks {
     );
     if (verdict.kind !== 'diverging') return undefined;
     this.#assertCertain(partition);
-    // An unverified leader reports no divergence, because its own log may be the one that has lost
-    // records.
+    // Report no divergence until this leader's log is known to have all acknowledged records
+    // (`isVerified`). Until then, the leader may be the one that is wrong, not the client.
     if (!partition.state.isVerified && !isMutated('unconfirmed-leader-diverges'))
       assertKnowsLatest(partition);
     return verdict.from;
   }
 
   /**
-   * Throws if `offset` is outside the log. Nothing is served between the high watermark and the log
-   * end, but that is no error: a new leader may not know yet how far the old one had committed. An
-   * offset outside the log is only out of range if this broker knows that it still leads, and what
-   * was committed before its epoch.
+   * Throws if `offset` is outside the log. An offset between the high watermark and the log end is
+   * no error, because a new leader's high watermark may lag behind the old leader's. The error is
+   * OFFSET_OUT_OF_RANGE only if this broker is sure that it still leads, and knows what was
+   * committed before its epoch. Otherwise it is the retriable OFFSET_NOT_AVAILABLE.
    */
   checkRange(partition: Partition, offset: Offset): void {
     const { logStartOffset, logEndOffset, name } = partition;

@@ -14,10 +14,10 @@ import { bytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
-/** The rate of a copy is the average over about this time. */
+/** The rate at which a new replica catches up is averaged over about this time. */
 const RATE_WINDOW_MS = 5000;
 /**
- * A new replica that leaves its leader waiting for this long is reported as an obstacle to its
+ * If a new replica confirms no progress to its leader for this long, it is reported as blocking its
  * reassignment.
  */
 const SILENCE_MAX_MS = 5000;

@@ -67,7 +67,7 @@ export class EventLog {
       'no leader can be elected',
       elected.filter(({ after }) => after.leader === NO_BROKER),
     );
-    // An in-sync set does not count as shrunk if it has only lost replicas that a move removed.
+    // Find the partitions whose ISR has shrunk, ignoring replicas that a reassignment removed.
     const shrunk = known.filter(
       ({ before, after }) =>
         after.replicas.filter((id) => before?.isr.includes(id)).length > size(after),

@@ -5,7 +5,8 @@
  * (the speculative image). Its answer waits until its records are committed. While an entry is
  * being committed, further decisions collect for the next entry.
  *
- * A refusal, or a decision that changes nothing, is an answer too (invariant K3). It waits until
+ * Invariant K3 demands that only a controller whose leadership is confirmed answers. That includes
+ * refusals, and decisions that change nothing. So such an answer waits until
  * everything it is based on is committed ("the topic exists" is only true once the topic does), and
  * until a majority confirms that this node was still the leader after the request arrived: a
  * controller that was cut off or frozen may have stale metadata.
@@ -141,8 +142,8 @@ export class Proposals {
     }
     const { records, atomic, splits = [], response } = decision;
     if (records.length === 0) {
-      // An activation skips the confirmation of leadership: it has no caller to answer, and would
-      // delay the failover.
+      // The `activate` command, which a newly elected controller runs, does not wait for the quorum
+      // to confirm its leadership: no caller needs an answer, and waiting would delay the failover.
       if (command.kind !== 'activate') await this.#settled();
       return response;
     }
@@ -173,7 +174,10 @@ export class Proposals {
     if (generation !== this.#generation) throw outcomeUnknown('it lost leadership meanwhile');
   }
 
-  /** Resolves when all decisions so far are committed and leadership is confirmed from now on. */
+  /**
+   * Resolves when all decisions so far are committed, and a majority of voters has confirmed, after
+   * this call, that this node is still the active controller.
+   */
   async #settled(): Promise<void> {
     // If decisions are waiting to be proposed, their commit also proves that this node still leads.
     // An entry that is already in flight does not: a majority may have acknowledged it before the
@@ -194,8 +198,8 @@ export class Proposals {
   }
 
   /**
-   * Replaces the speculative image with the committed one if no decision is pending. The two are
-   * equal then, and this lets them share memory.
+   * If no decision is pending, replaces the speculative image (the metadata including uncommitted
+   * decisions) with the committed image. The two are equal then, so this saves memory.
    */
   #rejoin(): void {
     const mine = this.#speculative;

@@ -1,7 +1,8 @@
 /**
  * Decides whether a client's admin change may follow another change of the same subject, so that a
- * delayed change never undoes a later one (K9). It may if this broker knew of the other change when
- * the request arrived, or a moment later: the broker's metadata always lags a little.
+ * delayed change never undoes a later one (invariant K9). The request is allowed if this broker
+ * knew of the other change when the request arrived, or learned of it a moment later, since the
+ * broker's metadata always lags a little.
  *
  * A request may have lain unread in a socket while the process was frozen. So it counts as having
  * arrived two ticks of a timer before it was read, however long these ticks took.
@@ -11,8 +12,9 @@ import type { ClusterImage } from '@relevo/controller/image';
 
 const TICK_MS = 100;
 /**
- * The length, in timer ticks, of the history of which admin changes this broker knew when. A
- * request that is older than this history loses against a conflicting change.
+ * At each timer tick, the broker notes the latest admin change in its metadata, to order requests
+ * against conflicting changes. It keeps this many ticks. A request older than all of them loses any
+ * conflict.
  */
 const TICKS_KEPT = 1200;
 /**
@@ -72,14 +74,15 @@ export class ChangeOrder {
   }
 
   mayFollow({ atMs, isAbandoned, pipeline }: Arrival, sequence: number): boolean {
-    // If the client has given up, the network may have delayed its request for any length of time.
+    // Refuse a request that its client has given up on. The network may have delayed it for any
+    // length of time, so it could be older than the conflicting change.
     if (isAbandoned) return false;
-    // Allow a request that was read after this broker got the answer to the conflicting change. A
-    // client that changes one thing again and again must also succeed on a broker that stalls.
+    // Allow a request that was read after this broker got the answer to the conflicting change.
+    // Otherwise a stalling broker could refuse a client that changes the same thing repeatedly.
     const forwarded = this.#forwarded.get(sequence);
     if ((forwarded?.atMs ?? Infinity) <= atMs) return true;
-    // The request has waited behind the conflicting change, which came first on the same
-    // connection.
+    // Allow a request that was queued behind the conflicting admin change on the same connection:
+    // the client sent the two in this order.
     if (pipeline !== undefined && forwarded?.pipeline === pipeline) return true;
     const before = this.#ticks.findLastIndex((tick) => tick.atMs <= atMs);
     const earliestMs = (this.#ticks[before - 1] ?? this.#ticks[before])?.atMs ?? -Infinity;

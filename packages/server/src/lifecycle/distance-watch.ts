@@ -7,13 +7,13 @@ import { stretched, type LocalHealthDeps } from '@relevo/base/local-health';
 import type { Ports } from '@relevo/base/ports';
 
 /**
- * How long all heartbeat confirmations must be late before the warning. Load delays only some
- * confirmations, while distance delays all.
+ * How long every heartbeat must be confirmed late before the node warns that round trips exceed
+ * `cluster.round.trip.ms`. Load delays only some heartbeats, while network distance delays all.
  */
 const LATE_FOR_MS = 10_000;
 /**
- * How many heartbeat confirmations in a row must be late before the warning. One before an outage
- * and another after it would prove nothing.
+ * How many heartbeats in a row must be confirmed late before the node warns that round trips exceed
+ * `cluster.round.trip.ms`. Two late heartbeats with an outage between them prove nothing.
  */
 const LATE_COUNT_MIN = 20;
 /**

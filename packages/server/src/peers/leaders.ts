@@ -41,8 +41,8 @@ export interface LeaderAppend extends Address {
   readonly transactionalId?: string;
   readonly fence?: Fence | undefined;
   /**
-   * Why the batch's records are invalid, if they are. The leader then accepts the batch only as the
-   * repeat of a stored one.
+   * The validation error, if the batch's records are invalid. The leader then refuses the batch,
+   * unless it is a producer's retry of a batch that is already in the log.
    */
   readonly invalid?: string | undefined;
 }

@@ -1,4 +1,7 @@
-/** Below `metadata.version` 7, leaders are asked through their services for clients, anonymously. */
+/**
+ * Calls partition leaders while `metadata.version` is below 7. At those versions, a broker uses the
+ * leaders' public Produce and Fetch services, as an anonymous client.
+ */
 import { errorCodeOf } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { FetchService, Isolation } from '@relevo/rpc/gen/client/fetch';

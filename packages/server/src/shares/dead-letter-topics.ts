@@ -40,7 +40,8 @@ export class DeadLetterTopics {
     this.#mayWrite = mayWrite;
     const appendHere = (request: Append): Promise<null> =>
       new Promise((resolve, reject) => {
-        // A letter has more headers than its job and is not compressed, so a single one may exceed `max.message.bytes`.
+        // A dead letter has more headers than the original record and is not compressed, so a
+        // single dead letter may exceed `max.message.bytes`.
         const { bytes } = sizeLimits(image().features).deadLetter;
         const maxBytes = readBatchHeader(request.batch).recordCount === 1 ? bytes : undefined;
         partitions.append(request, request.batch, { ...APPEND, maxBytes }, (outcome) => {

@@ -42,8 +42,9 @@ export interface ShareIo {
   acknowledge(request: AcknowledgeRequest, done: (refusal: Refusal | undefined) => void): void;
 
   /**
-   * Makes all records available that the member holds on this broker, or only in `partitions`.
-   * Their deliveries count as attempts. Without `partitions`, its waiting requests end too.
+   * Releases all records that the member has locked on this broker, or only those in `partitions`.
+   * Each still counts as one delivery attempt. Without `partitions`, the member's waiting requests
+   * end too.
    */
   releaseAll(member: ShareMember, partitions?: readonly PartitionAddress[]): void;
 
@@ -56,8 +57,9 @@ export interface ShareIo {
   status(group: string, at: PartitionAddress, offset: number): Promise<JobStatus>;
 
   /**
-   * Up to `limit` (at most 1,000) unfinished offsets, lowest first. Nothing is locked. Fetch their records as usual, and
-   * skip offsets that have none.
+   * Lists up to `limit` (at most 1,000) offsets that the share group has not finished, lowest
+   * first, without locking them. To see the records, use an ordinary fetch; some offsets may have
+   * no record.
    */
   peek(group: string, at: PartitionAddress, limit: number): Promise<readonly PeekedJob[]>;
 

@@ -101,8 +101,9 @@ function createCoordinators(
 }
 
 /**
- * Returns the topic's storage name if the partition exists and may be in a transaction. Of the
- * internal topics, only `__consumer_offsets` may.
+ * Returns the topic's storage name (the name of its directories, which never changes), if the
+ * partition exists and transactions may write to it. The only internal topic that they may write to
+ * is `__consumer_offsets`.
  */
 function topicOf(image: ClusterImage, topicId: string, partition: number): string | undefined {
   // The cast is safe: an invalid id is just not found.

@@ -99,8 +99,8 @@ export interface Messages<Request, Response> extends ApiMessages<Request, Respon
    */
   readonly isPipelined?: boolean;
   /**
-   * Whether a request of this API ends the wait of a Fetch ahead of it on the connection (the
-   * workaround `interrupted_fetch`). Default: false.
+   * Whether a request of this API makes a long-polling Fetch ahead of it on the same connection
+   * return early (the workaround `interrupted_fetch`). Default: false.
    */
   readonly isUrgent?: boolean;
   /** Whether the request's buffer may be reused once it is answered. Default: false. */

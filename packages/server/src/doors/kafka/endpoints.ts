@@ -46,8 +46,9 @@ export class Endpoints {
   }
 
   /**
-   * The address of a broker on the same host as this one, with the host that the client dialed.
-   * Undefined for brokers on other hosts, about which the connection tells nothing.
+   * Returns the address to advertise for a broker that shares this broker's host, using the host
+   * name that the client connected to. Undefined for brokers on other hosts, or if the listener
+   * advertises the registered hosts.
    */
   #asReached(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
     const { brokerId, topics, usesDialedHost } = this.#deps;

@@ -5,7 +5,8 @@
  * a produced batch needs no promise.
  *
  * `check` and `refusal` are for what the caller has asked for by name: they audit a missing right, also in
- * the mode `learn`. The other questions leave no trace, so a listing causes no flood.
+ * the ACL mode `learn`, which denies nothing. Queries such as `allows` audit nothing, so that
+ * filtering a listing does not flood the audit log.
  */
 import { assert } from '@relevo/base/assert';
 import type { AuditEvent } from '@relevo/base/audit-event';
@@ -27,13 +28,13 @@ export interface Authorizer {
   /** Whether the caller may do the action on the named resource. The cluster's name is empty. */
   allows(caller: Caller, action: Action, type: ResourceType, name: string): boolean;
   /**
-   * Whether the action is allowed on at least one resource of this type. Without this method, only
-   * the empty name is checked.
+   * Whether the action is allowed on at least one resource of this type. If an authorizer lacks
+   * this method, `allows` is called with an empty resource name instead.
    */
   allowsSome?(caller: Caller, action: Action, type: ResourceType): boolean;
   /**
-   * Whether the action is allowed on these MQTT messages. Without this method, the right on the
-   * topic that stores them decides.
+   * Whether the action is allowed on these MQTT messages. If an authorizer lacks this method, the
+   * action is checked against the topic that stores the messages.
    */
   allowsMqtt?(caller: Caller, action: Action, messages: MqttMessages): boolean;
 }
@@ -95,8 +96,8 @@ export class Access {
   readonly #listeners: (() => void)[] = [];
 
   /**
-   * Without an authorizer, everything is allowed. Without `deps`, the authorizer's answers are
-   * enforced and nothing is recorded.
+   * Without an authorizer, everything is allowed. Without `deps`, the authorizer's decisions are
+   * enforced, but not audited.
    */
   constructor(authorizer?: Authorizer, deps?: AccessDeps) {
     this.#authorizer = authorizer;
@@ -118,8 +119,8 @@ export class Access {
 
   /**
    * Whether the caller has the cluster-wide right for an operation, which replaces the right on a
-   * single resource. The mode `learn` does not grant it, so that the narrower right is checked, and
-   * learned.
+   * single resource. Even in the ACL mode `learn`, which records missing rights instead of denying,
+   * a missing right gives false here. That way, the narrower right is the one that gets recorded.
    */
   holdsOnCluster(caller: Caller, operation: Operation): boolean {
     return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
@@ -164,8 +165,8 @@ export class Access {
   }
 
   /**
-   * Whether the ACLs allow the operation on these MQTT messages. A missing right gives false even
-   * in the mode `learn`.
+   * Whether the ACLs allow the operation on these MQTT messages. Returns false for a missing right
+   * even in the ACL mode `learn`, which otherwise only records denials.
    */
   holdsMqtt(caller: Caller, operation: 'publish' | 'subscribe', messages: MqttMessages): boolean {
     if (this.isOpen(caller)) return true;
@@ -271,8 +272,8 @@ export function refusalOf(operation: Operation, type: ResourceType, name: string
 export type Known = { readonly access: Access; readonly image: () => ClusterImage };
 
 /**
- * Returns the topic with this name, or throws like `topicNamed`. The error suggests no similar name
- * that may be hidden from the caller.
+ * Returns the topic with this name, or throws if there is none. The error suggests similar topic
+ * names only if ACLs hide nothing from the caller.
  */
 export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): LiveTopic =>
   image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);

@@ -12,7 +12,10 @@ import type { Ports } from '@relevo/base/ports';
 const WAIT_MAX_MS = 5_000;
 const REVIEW_MS = 250;
 const READ_BYTES_MIN = 256 * 1024;
-/** The longest time for which a stalled reader can be spared when memory is reclaimed. */
+/**
+ * When the pool reclaims memory from stalled readers, it may let some keep theirs, but only readers
+ * that have stalled for less than this time.
+ */
 const SPARED_MS = 60_000;
 
 // The constants below are fractions of the pool's limit, `bytesMax`.
@@ -156,8 +159,8 @@ export class MemoryPool {
 
   /**
    * How many bytes must be freed before the reservation `account` can grow to `bytes`; 0 or less if
-   * there is room. No request needs more than half of the pool to be free, because a single batch
-   * may be larger than the whole pool.
+   * there is room. A request counts as at most half of the pool. Otherwise a batch that is
+   * larger than the whole pool could never be read.
    */
   #lacking(account: Account, bytes: number): number {
     if (this.#isSmall(bytes) && this.#smallBytes + bytes <= RESERVE * this.bytesMax) return 0;
@@ -207,9 +210,9 @@ export class MemoryPool {
   }
 
   /**
-   * Chooses the waiter that gets memory next: in turns the oldest, and the one with the highest
-   * rank (the newest in a tie). A fast reader asks often, and must not wait behind all slow ones
-   * each time.
+   * Chooses the waiting reader that gets memory next. It alternates between the reader that has
+   * waited longest and the reader that has consumed the most (the newest in a tie). A fast reader
+   * asks often, and must not wait behind all slow readers each time.
    */
   #nextWaiter(): Waiter | undefined {
     if (this.#grants % 2 === 0 || this.#waiters.length === 0) return this.#waiters[0];

@@ -1,10 +1,10 @@
 /**
  * Issues producer ids from a block that the controller has allocated to this broker. A new block is
  * requested when the last one is used up; concurrent callers wait for the same response. Unused ids
- * of a stopped broker are lost, never reused (I0).
+ * of a stopped broker are lost, never reused: invariant I0 demands that no id is issued twice.
  *
- * An id is issued exactly once (I0), because no broker could tell its owner from somebody who
- * guesses it. So nobody gets the next epoch of an existing id: the owner increments the epoch
+ * A request for the next epoch of an existing id is refused, because no broker could tell the id's
+ * owner from somebody who has guessed the id. Instead, the owner increments the epoch
  * itself, as Kafka's producers without a transactional id do (KIP-360), and the partitions fence
  * older epochs.
  */

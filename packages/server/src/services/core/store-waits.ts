@@ -1,16 +1,16 @@
 /**
- * Decides how long a fetch waits for the object store. Partitions are loaded from there in
- * parallel, and do not hold up the fetch's other partitions. A load goes on after the response, and
- * serves the next request. A request that finds no other records waits for the load, also beyond
- * its own deadline.
+ * Decides how long a fetch waits for records from the object store. Such partitions are loaded in
+ * parallel, and do not delay the fetch's other partitions. A load that is unfinished when the
+ * response is sent continues, so that the next fetch can use it. A fetch that has no other records
+ * to return waits for the load, even past its own deadline.
  */
 import type { ReadOutcome, ReadRefusal } from '@relevo/replicas/partition-io';
 
 /** After this time, partitions whose records are still being loaded get an error that clients retry. */
 const LOAD_WAIT_MS = 3000;
 /**
- * After an error of the object store, a fetch still waits this long for other records, because a
- * client may repeat a failed fetch at once.
+ * The longest time for which a fetch that got an object store error waits for other partitions'
+ * records. Answering at once would put clients that retry without a delay into a busy loop.
  */
 const STORE_ERROR_WAIT_MS = 250;
 const SLOW_STORE: ReadRefusal = {

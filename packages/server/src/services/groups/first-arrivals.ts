@@ -1,7 +1,8 @@
 /**
- * Finds the first record that a group without a committed offset is sure to read. Only the member
- * knows whether it has started at the beginning of the log or at the end. But in both cases it gets
- * the records that have arrived since it got the partition.
+ * Finds where to start counting lag for a group that has no committed offset. The broker cannot
+ * know whether the consumer started at the beginning of the log or at its end. Either way, it reads
+ * the records that arrived after the partition was assigned to it, so lag counts from the first of
+ * those.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';

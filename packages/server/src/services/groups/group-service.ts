@@ -72,8 +72,8 @@ export class GroupService {
   }
 
   /**
-   * Fetches committed offsets from this broker's coordinator. Unlike with `callHere`, a topic
-   * without the right does not fail the other topics.
+   * Fetches committed offsets from this broker's coordinator. Unlike with `callHere`, a topic for
+   * which the caller is not authorized does not fail the other topics.
    */
   async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
     const rights = this.#rights(caller, 'fetchOffsets', request.group);

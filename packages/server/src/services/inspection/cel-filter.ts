@@ -40,8 +40,8 @@ const VARIABLES: Readonly<Record<string, (record: DecodedRecord) => CelInput>> =
 
 const UNKNOWN_NAME = `unknown name: use ${Object.keys(VARIABLES).join(', ')}`;
 /**
- * The script through which a function runs with a timeout. `node:vm` is no sandbox here, just the
- * only way to interrupt a function.
+ * Runs a filter evaluation with a timeout. `node:vm` is used because nothing else can interrupt a
+ * synchronous function. It does not serve as a sandbox.
  */
 const CALL = new Script('work()');
 const CONTEXT = createContext();

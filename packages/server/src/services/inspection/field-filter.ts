@@ -1,4 +1,7 @@
-/** Compares one field of a JSON value with a text. The caller need not know whether a number is written as a string. */
+/**
+ * The search filter that compares one field of a record's JSON value with a given text. The text
+ * `42` matches both the number 42 and the string "42".
+ */
 import { utf8Decode } from '@relevo/base/bytes';
 import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '@relevo/schema/exact-json';
 import type { Json } from '@relevo/schema/exact-json';

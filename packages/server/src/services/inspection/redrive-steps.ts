@@ -1,6 +1,7 @@
 /**
- * Chooses the dead letters of one partition for each step of a redrive, and marks them as handled
- * in the redrive's position.
+ * A redrive sends dead letters back to their original topics, one batch ("step") at a time. This
+ * file chooses one partition's dead letters for each batch, and marks them as handled in the
+ * redrive's stored progress.
  */
 import { ApiError } from '@relevo/base/errors';
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
@@ -14,11 +15,15 @@ import { PAGE_BYTES } from '../stateless/pages.ts';
 import type { Backlog } from './redrive-positions.ts';
 import type { Scanner } from './scanner.ts';
 
-/** A stretch of more than this many offsets without chosen dead letters is skipped, not read. */
+/**
+ * To reach the next selected dead letter, a redrive seeks past gaps of more than this many offsets
+ * instead of reading them.
+ */
 const GAP_MAX = 1_000;
 /**
- * Up to this many handled dead letters are stored in the redrive position by offset, because a few
- * offsets take less room than the error filter that chose them.
+ * A redrive stores its progress either as the offsets of the dead letters that it has handled, or
+ * as the error filter that selected them. Up to this many letters, it uses offsets, which then take
+ * less room.
  */
 const OFFSET_MARKS_MAX = 4;
 
@@ -53,8 +58,8 @@ export class RedriveSteps {
   readonly #filter: ErrorFilter | undefined;
   readonly #offsets: readonly number[] | undefined;
   /**
-   * The offset of the first dead letter that was not chosen, and keeps waiting. The redrive
-   * position's offset cannot pass it.
+   * The offset of the first dead letter that this redrive has left unhandled, because it was not
+   * selected. The stored offset below which all letters count as handled must not pass it.
    */
   #firstLeft: number | undefined;
 
@@ -104,9 +109,9 @@ export class RedriveSteps {
     };
     if (this.#firstLeft !== undefined) scan.to = this.#nextCandidate(scan.to);
     await scanner.scan(scan, { untilMs, visit });
-    // Mark the dead letters as handled: a few by their offsets, many by the error filter that chose
-    // them. An unfinished scan always stores the filter, which also tells the next request where to
-    // continue.
+    // Mark the redriven dead letters as handled. If they are few, store their offsets; if many,
+    // store the error filter that selected them. An unfinished scan always stores the filter, with
+    // the offset where the next request continues.
     if (filter !== undefined && (taken.length > OFFSET_MARKS_MAX || !this.isDone))
       position.settleMatching(filter, scan.to);
     else position.settleOffsets(taken);
@@ -114,7 +119,10 @@ export class RedriveSteps {
     return step;
   }
 
-  /** Returns the first offset from `from` on that can have a chosen letter. */
+  /**
+   * Returns the lowest offset at or after `from` that may hold a dead letter selected for this
+   * redrive.
+   */
   #nextCandidate(from: number): number {
     if (this.#filter !== undefined)
       return Math.max(from, this.#backlog.position.endOf(this.#filter));

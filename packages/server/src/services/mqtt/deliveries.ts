@@ -5,8 +5,9 @@
  *     QoS 1:  taken ──> stored ──> PUBLISH ──> PUBACK
  *     QoS 2:  taken ──> stored ──> PUBLISH ──> PUBREC ──> stored ──> PUBREL ──> PUBCOMP
  *
- * Without the first store, the next broker would send the message under another packet id. Without the second, it
- * would send it after the device has forgotten the id. Everything else may be stored later.
+ * Storing before PUBLISH makes a broker that takes over the session resend the message with the
+ * same packet id. Storing before PUBREL keeps that broker from resending a message whose id the
+ * device has already forgotten. All other changes may be stored later.
  */
 import { isMutated } from '@relevo/base/mutations';
 import type { Clock } from '@relevo/base/ports';
@@ -132,8 +133,8 @@ export class Deliveries {
   }
 
   /**
-   * Takes messages from the inbox, and stores their packet ids where needed. Returns false if the
-   * inbox is empty or the Receive Maximum is reached.
+   * Starts deliveries for the session's queued messages, and persists their packet ids where
+   * needed. Returns false if no message is queued, or the client's Receive Maximum is reached.
    */
   #take(): boolean {
     const { inbox, receiveMaximum } = this.#owner;
@@ -144,9 +145,10 @@ export class Deliveries {
       this.#add(this.#flightOf(item));
       bytes += item.message.size;
     }
-    // Store the packet ids before sending, so that a resumed session repeats messages under the
-    // same ids. Shared subscriptions need no such store: the ids of their internal session reach no
-    // device, and members do not resume shared messages.
+    // Persist the packet ids before sending, so that a resumed session resends messages with the
+    // same ids. Shared subscriptions are exempt. The internal session that distributes their
+    // messages sends its ids to no device, and a subscriber's resumed session does not resend
+    // shared messages.
     const mustStore =
       this.#owner.caller !== CLUSTER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
@@ -211,8 +213,9 @@ export class Deliveries {
     flight.message = undefined;
     const delivery = message && this.#deliveryOf(flight, message);
     if (delivery !== undefined && receiver?.deliver(delivery) === true && qos > 0) return;
-    // Send PUBREL even if the message was not sent again. The device may still hold the packet id,
-    // and would mistake the next message with that id for a duplicate.
+    // A QoS 2 message from an earlier connection needs a PUBREL even if it was not resent. The
+    // device may still hold the packet id, and would mistake the next message with that id for a
+    // duplicate.
     if (qos === 2 && from === 'earlierConnection') this.#release(flight);
     else this.#finish(flight);
   }
@@ -263,8 +266,8 @@ export class Deliveries {
       let page;
       do [page] = await this.#deps.retainedMessages.find(query);
       while (page.after === '' && !signal.aborted);
-      // The page is empty if the retained message was replaced meanwhile. The device then gets the
-      // newer message from the log.
+      // The look-up finds nothing if the retained message was replaced meanwhile. The device then
+      // gets the newer message from the log.
       flight.message = page.messages[0];
     }
     if (signal.aborted) return;

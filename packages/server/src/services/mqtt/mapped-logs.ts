@@ -41,7 +41,7 @@ export interface Chunk {
    * unclean election.
    */
   readonly next: number;
-  /** All records below `next` were deleted. */
+  /** True if the read started at a deleted offset. `next` is then the log start offset. */
   readonly isGap?: boolean;
 }
 
@@ -159,8 +159,8 @@ export class MappedLogs {
     const topic = await relay.producer.topic(name);
     const follow = (ends?: Offsets): Promise<Offsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
-    // Look up the end offsets only at the topic's first use: that needs a leader for every
-    // partition.
+    // Ask for the topic's retained messages to be tracked. Only its first use needs the end
+    // offsets, so try without them first: looking them up needs a leader for every partition.
     const origins = (await follow()) ?? (await follow(await this.#endsOf(partitionsOf(topic))));
     this.#opened.set(name, { id: topic.id, origins: origins ?? {} });
     return topic;

@@ -1,9 +1,9 @@
 /**
- * Writes the messages of one connection. A group of them is finished before the next one starts, so no message
- * overtakes one that fails and is sent again.
- *
- * QoS 2 of a persistent session goes through the coordinator's outbox, in one write with its packet id. That write
- * also keeps out a broker that has lost the session without knowing it.
+ * Writes the messages that one MQTT connection publishes. It finishes each group of messages before
+ * it starts the next, so that no message overtakes a retried one. In a persistent session, a QoS 2
+ * message is first stored at the session's coordinator (in the "outbox"), atomically with its
+ * packet id. The coordinator refuses that write from a broker that has lost the session without
+ * knowing it.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
@@ -163,8 +163,8 @@ export async function payloadRefusal(
   if (message.retain && message.payload.length === 0) return undefined;
   const record = recordOf(message, utf8Encode(caller.clientId));
   const refusal = await relay.payloadChecks.refusalOf(caller, topic, [record]);
-  // Throwing ends the connection, after which the device sends the message again. It would treat a
-  // refusal as final.
+  // Throw a retriable error: that closes the connection, so the device sends the message again. If
+  // the error were sent as a refusal, the device would treat it as final.
   if (refusal?.retriable === true) throw refusal;
   return refusal;
 }

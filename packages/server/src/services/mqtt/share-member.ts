@@ -1,4 +1,7 @@
-/** One session's part in a shared subscription: a stream to the broker that runs the share (`shares.ts`). */
+/**
+ * An MQTT session's membership in a shared subscription. It keeps a stream open to the broker that
+ * distributes the subscription's messages (`shares.ts`).
+ */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';

@@ -1,4 +1,4 @@
-/** Turns acquired batches into plain jobs. */
+/** Decodes the record batches that a share consumer has acquired into single records (jobs). */
 import { ApiError } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { JobRecord } from '@relevo/client-core/work/leader-messages';
@@ -52,8 +52,8 @@ export async function decodeJobs(
   /** The next acquired offset, which is in `ranges[index]`. */
   let next = ranges[0]?.firstOffset ?? Infinity;
   /**
-   * Ends the decoding. The next record is acknowledged with `action`, and all later ones are given
-   * back.
+   * Stops decoding, and returns the jobs so far. The first undecoded record is to be acknowledged
+   * with `action`, and all later acquired records are to be given back to the share group.
    */
   const stop = (action: AcknowledgeAction = { type: 'giveBack' }): DecodedJobs => {
     const rest: Acknowledgement[] =

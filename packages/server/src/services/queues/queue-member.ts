@@ -112,7 +112,8 @@ export class QueueMember {
     const { group } = this.#subscription;
     const set = new Map([['share.auto.offset.reset', 'earliest']]);
     const hasIsolation = image().groupSettings.get(group)?.has(ISOLATION) === true;
-    // A group that Kafka clients already use keeps its isolation level.
+    // Default to `read_committed` only for a group without any state yet, so that a group which
+    // Kafka clients already use keeps its isolation level.
     if (!hasIsolation && (await shares.describe(group)).length === 0)
       set.set(ISOLATION, 'read_committed');
     await queueSettings.change({ group, set, onlyIfUnset: true });

@@ -49,8 +49,8 @@ export interface SharesOfLeadersDeps {
 
 interface Search {
   /**
-   * The id with which the acquire calls that wait at the leaders for one share fetch are cancelled.
-   * It is unique across brokers.
+   * Identifies one proxied share fetch, uniquely across brokers. It is used to cancel the calls
+   * that still wait for records at partition leaders.
    */
   readonly id: string;
   readonly request: OfCaller<AcquireRequest>;
@@ -72,8 +72,8 @@ export class SharesOfLeaders implements ShareSource {
   constructor(deps: SharesOfLeadersDeps) {
     const { brokerCalls: calls, shares } = deps;
     this.#deps = deps;
-    // The cancel functions of the acquire calls that wait at this leader, by search id. There is at
-    // most one for each relayed share session.
+    // Functions that cancel the proxied share fetches waiting at this leader, by request id. Each
+    // proxied share session has at most one.
     const cancels = new Map<string, () => void>();
     this.#acquire = calls.define(PROXY_ACQUIRE, ({ id, request }) => {
       const pool = deps.fetchBudget.responses;
@@ -197,8 +197,8 @@ export class SharesOfLeaders implements ShareSource {
   }
 
   /**
-   * Lets a cancel or release call run without waiting for it. If the call is lost, the leader's
-   * wait or the locks end by their timeouts.
+   * Sends a best-effort call to a leader, to cancel a share fetch or release record locks. A
+   * failure is only logged, because the fetch and the locks also time out at the leader.
    */
   #tell(call: Promise<void>): void {
     call.catch((error: unknown) => {

@@ -24,8 +24,8 @@ const LONG_WAIT_MS = 2000;
 /** Long-poll time of a fetch that is sent while another fetch to the same leader is in flight. */
 export const SHORT_WAIT_MS = 50;
 /**
- * Limit for concurrent fetches to one leader, by isolation level. Below `metadata.version` 7, a
- * leader accepts 16 in all.
+ * Limit for concurrent fetches to one leader, by isolation level. The two limits add up to 16, the
+ * most that a leader accepts below `metadata.version` 7.
  */
 const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
 /** Limit for the partitions in one fetch request. */
@@ -36,7 +36,10 @@ const FETCH_BYTES = 1024 * 1024;
 const GATHER_MS = 1;
 /** Bytes delivered to consumers per event-loop turn. */
 const TURN_BYTES = 512 * 1024;
-/** Added to the size of each delivery, for the fixed cost of a message. */
+/**
+ * The fixed cost, in bytes, of passing a fetch response to one consumer. It counts towards the
+ * limit per event-loop turn (`TURN_BYTES`).
+ */
 const DELIVERY_BYTES = 16 * 1024;
 /**
  * No fetch is sent while this many bytes of responses wait to be passed to consumers. The memory
@@ -63,7 +66,9 @@ export interface FetchWaiter {
 interface Want {
   readonly at: FetchPosition;
   waiters: FetchWaiter[];
-  /** Whether this fetch has a waiting consumer for which no request was sent to the leader yet. */
+  /**
+   * True if a consumer waits for its first try of this fetch, false if the fetch is only a repeat.
+   */
   isNew: boolean;
 }
 
@@ -80,7 +85,10 @@ interface Lane {
   /** The fetches that wait to be sent, keyed by all fields of their `FetchPosition`. */
   readonly queued: Map<string, Want>;
   inFlight: number;
-  /** How many of the requests in flight have the short long-poll time. */
+  /**
+   * How many of the fetch requests in flight use a short long-poll time, because they were sent
+   * while another request was in flight.
+   */
   short: number;
   scheduled: boolean;
 }
@@ -137,8 +145,8 @@ export class LeaderFetches {
 
   #send(lane: Lane): void {
     if (this.#arrivedBytes > UNDELIVERED_BYTES_MAX) return this.#schedule(lane);
-    // If all queued fetches only repeat empty ones, wait until a request with the short long-poll
-    // time returns, and then send them together with its fetches.
+    // Fetches that found no records are not urgent to repeat. If only such repeats are queued and a
+    // request with a short wait is in flight, hold them until it returns, to save a request.
     if (lane.short > 0 && ![...lane.queued.values()].some(({ isNew }) => isNew)) return;
     const wants = takeWants(lane);
     if (wants.size === 0) {

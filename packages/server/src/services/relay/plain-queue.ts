@@ -38,7 +38,9 @@ export class JobQueue {
   #jobs = 0;
   #bytes = 0;
 
-  /** `name`: the partition's name. */
+  /**
+   * `name` is the partition's name. `all` counts what the queues of all partitions hold together.
+   */
   constructor(name: string, all: Held) {
     this.#name = name;
     this.#all = all;
@@ -91,7 +93,7 @@ export class JobQueue {
     return wanted;
   }
 
-  /** Removes a job that was already answered, so that it is not written. */
+  /** Removes a queued produce job whose caller was already answered, so that it is not written. */
   withdraw(job: Job): void {
     assert(job.state === 'queued', 'only a queued job can be withdrawn', { state: job.state });
     job.state = 'withdrawn';

@@ -32,8 +32,9 @@ export class WriterEpochs {
   }
 
   /**
-   * Checks and remembers the epochs of a batch's writers. Returns undefined if the batch may be
-   * appended in this leader epoch, and otherwise the guard (a fencing token) for another attempt.
+   * Records the epochs of the writers (such as MQTT connections) that contributed to a batch.
+   * Returns undefined if the batch may be appended. If a writer's epoch or the sender's fencing
+   * token (`guard`) is outdated, returns the current token, with which the sender can retry.
    */
   admit({ writers, guard }: Fence, leaderEpoch: number): string | undefined {
     if (isMutated('mqtt-epochs-ignored')) return undefined;
@@ -47,8 +48,9 @@ export class WriterEpochs {
     }
     if (guard === undefined || writers.every(([id, epoch]) => this.#epochs.get(id) === epoch))
       return undefined;
-    // A writer has an old epoch. Forget all epochs, and let the coordinators decide who was
-    // replaced, so that no writer is locked out if its coordinator has lost its epochs.
+    // A writer's epoch is older than the one remembered here. Forget all remembered epochs, which
+    // makes senders ask the writers' coordinators again who was replaced. Simply refusing would
+    // lock out a valid writer whose coordinator has lost its epochs.
     this.#forget();
     return this.#guard(leaderEpoch);
   }

@@ -70,8 +70,9 @@ export class PayloadChecks {
   }
 
   /**
-   * Checks plain records, counts the invalid ones, and returns the error if they are refused. It
-   * waits out a failover of the controller, because clients without an SDK may not retry.
+   * Validates unbatched records against their topic's schemas, counts the invalid ones, and returns
+   * the error if they are refused. If it needs current metadata, it retries through a controller
+   * failover, because clients without an SDK may not retry.
    */
   async refusalOf(
     caller: Caller,
@@ -155,8 +156,9 @@ export class PayloadChecks {
 }
 
 /**
- * Returns how the topic's keys and values are validated. A rule that refuses comes before one that
- * only counts, because the check of a record ends at its first mismatch.
+ * Returns the schema validation rules for the topic's keys and values. A rule that rejects invalid
+ * records is listed before a rule that only counts them, because validation of a record stops at
+ * the first violation.
  */
 export function rulesOf({ name: topic, config }: LiveTopic): PartRule[] {
   const settings = topicSettings(config);

@@ -17,12 +17,12 @@ import type { BrokerCall, BrokerCalls } from '../../peers/broker-calls.ts';
 import { AUDIT_APPEND } from '../../peers/calls/records.ts';
 
 const WAITING_BYTES_MAX = 32 * 2 ** 20;
-/** A batch ends with the event that passes this size. */
+/** Audit events are added to a record batch until it is larger than this. */
 const BATCH_BYTES = 256 * 1024;
 const BATCH_BYTES_MAX = 4 * 2 ** 20;
 const RETRY_MS = 250;
 const APPEND_TIMEOUT_MS = 5000;
-/** How long a stopping node waits for its last events. */
+/** How long a stopping node waits for its remaining audit events to be written. */
 const STOP_WAIT_MS = 500;
 /**
  * The audit topic's retention. It is explicit, so that the cluster's defaults cannot shorten it.

@@ -91,7 +91,8 @@ const bearer =
       return { reply: '', login };
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
-      // Put the reason into the reply: some clients skip the next step, and show only this JSON.
+      // Put the reason into the JSON error reply. Some clients show only this reply, and never send
+      // the next SASL message, which would get them the actual error.
       return {
         reply: JSON.stringify({ status: 'invalid_token', reason: error.message }),
         next: () => Promise.reject(error),

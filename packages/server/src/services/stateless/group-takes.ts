@@ -27,8 +27,8 @@ import type { Page, PageRequest, Pages } from './pages.ts';
 /** How often a request that waits for records looks for partitions whose lease has ended. */
 const LOOK_MS = 250;
 /**
- * How many attempts a request makes even without a wait time, if other callers lease the records
- * first.
+ * If other callers keep leasing the records that a request has just read, the request makes this
+ * many attempts even when it has no wait time left.
  */
 const ROUNDS_MIN = 10;
 
@@ -147,14 +147,17 @@ export class GroupTakes {
     };
     const granted = new Set(taken.spans.map(({ partition }) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
-    // If the ranges have only transaction markers and aborted records, commit past them at once.
+    // If the leased offset ranges have only transaction markers and aborted records, commit past
+    // them at once.
     if (records.length === 0) await this.#commit(taken);
     else if (request.signal.aborted) await this.#acquire({ ...taken, leaseMs: 0 });
     else return { records, taken };
     return 'again';
   }
 
-  /** Commits an offset for each partition that has none, or one that is not in its log any more. */
+  /**
+   * Commits a starting offset for each partition whose committed offset is missing or out of range.
+   */
   async #place(
     take: Omit<Taken, 'spans'>,
     topic: LiveTopic,
@@ -162,7 +165,8 @@ export class GroupTakes {
     { start }: GroupTake,
   ): Promise<'again'> {
     const { pages } = this.#deps;
-    // A partition that was added later is read from its beginning.
+    // `start` applies only if the group has no committed offsets. Otherwise use the earliest
+    // offset, so that a partition added later is read from its beginning.
     const ranges = await (committed.size === 0
       ? pages.ranges(topic, start)
       : pages.ranges(topic, 'earliest', undefined, 'committed'));

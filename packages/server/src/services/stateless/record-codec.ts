@@ -1,6 +1,7 @@
 /**
- * Converts keys and values to and from JSON by their schemas. The work runs in time slices.
- * Either form can be far larger than the other, so the results are counted as they are made.
+ * Converts keys and values to and from JSON by their schemas. The work runs in time slices. In both
+ * directions the output can be far larger than the input, so its bytes are counted as it is
+ * produced.
  */
 import { isUtf8 } from 'node:buffer';
 import { utf8Decode } from '@relevo/base/bytes';
@@ -22,12 +23,15 @@ import type { Schemas } from '../schemas/schemas.ts';
 import type { TimeSlices, Work } from '../schemas/time-slices.ts';
 
 const PARTS = ['key', 'value'] as const;
-/** Time limit for decoding one page of records. The locks of queue jobs keep running meanwhile. */
+/**
+ * Time limit for decoding one page of records. For records from a share group, decoding uses up
+ * part of their lock duration.
+ */
 const PAGE_MS = 500;
 const PAGE_JSON_BYTES = 4 * 1024 * 1024;
 /**
- * Limit for the parsed schemas that one page keeps for its keys, and for its values. Its records
- * could name every schema of the registry.
+ * The most parsed schemas that are cached while one page of records is decoded, counted separately
+ * for keys and values. Without a limit, one page could hold every schema of the registry.
  */
 const WRITERS_MAX = 32;
 const ENCODED_BYTES_MAX = 32 * 1024 * 1024;
@@ -80,12 +84,14 @@ interface Encoding {
 interface PageState {
   readonly records: DecodedRecord[];
   /**
-   * The writer schemas that were looked up, by id. A string says why the caller cannot have one.
+   * The writer schemas that were looked up, by id. If a schema is not available to the caller, its
+   * entry is an error message.
    */
   readonly writers: Record<RecordPart, Map<SchemaId, Writer | string>>;
   /**
-   * Whether the metadata is known to be newer than the records. Unknown schema ids then need no
-   * call to the controller, which matters because binary data can look like many ids.
+   * Whether this broker's metadata is known to be newer than the records being decoded. A schema id
+   * that it lacks then does not exist, and the controller need not be asked. That saves many calls
+   * when arbitrary binary data happens to look like schema ids.
    */
   isCurrent: boolean;
   bytes: number;
@@ -239,8 +245,8 @@ export class RecordCodec {
   }
 
   /**
-   * Returns the parsed schema with this id. Several subjects can have it, so the result names
-   * `subject` if possible: people expect to see the subject of their topic.
+   * Returns the parsed schema with this id. A schema can be registered under several subjects. The
+   * result names `subject` if that is among them, because users expect their topic's subject.
    */
   async #writer(caller: Caller, id: SchemaId, subject: string): Promise<Writer> {
     const writer = await this.#deps.schemas.parsed(caller, id);
@@ -251,8 +257,8 @@ export class RecordCodec {
   }
 
   /**
-   * Reserves memory for converted records, or throws THROTTLED. A request always gets its share of
-   * the pool, and more only if there is room.
+   * Reserves memory for converted records, or throws THROTTLED. A request may always use the memory
+   * pool's current size for one read (`readBytes`), and more only if the pool has room.
    */
   #count(reservation: Reservation, addedBytes: number, totalBytes: number): void {
     if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
@@ -300,8 +306,9 @@ function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined
 }
 
 /**
- * Encodes JSON or a string with the schema. A string that the schema does not accept is read as
- * JSON text, because readers get decoded keys in that form, and also values with `values=text`.
+ * Encodes JSON or a string with the schema. If the schema rejects a string, the string is tried
+ * again as JSON text. That lets clients write back what they have read: decoded keys are returned
+ * as JSON text, and so are values with `values=text`.
  */
 function fromJson(
   schema: Schema,

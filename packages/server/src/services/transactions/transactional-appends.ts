@@ -52,9 +52,10 @@ export class TransactionalAppends {
   /** Batches that wait for the coordinator, by partition and producer. */
   readonly #waiting = new Map<string, Batch[]>();
   /**
-   * The lowest sequence number of a producer that was refused while the transaction coordinator was
-   * unreachable, by verification guard (KIP-890). Later batches are refused until that one is
-   * retried. Otherwise a log that does not know the producer yet could accept them out of order.
+   * The lowest sequence number that was refused because the transaction coordinator was
+   * unreachable, keyed by the producer's verification guard (KIP-890). Higher sequence numbers are
+   * refused until the producer retries the refused batch. Otherwise a log that does not know the
+   * producer yet could accept batches out of order.
    */
   readonly #missing = new WeakMap<VerificationGuard, number>();
 

@@ -34,8 +34,9 @@ export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
           const description = await withCoordinatorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
-          // Only describing a KIP-848 group can fail with TOPIC_AUTHORIZATION_FAILED. Answer as for
-          // any such group: with the error that it is not a classic group.
+          // TOPIC_AUTHORIZATION_FAILED shows that this is a KIP-848 group, because only their
+          // descriptions need rights on topics. So give the usual error for those: not a classic
+          // group.
           const isHidden =
             thrown instanceof ApiError && thrown.code === 'TOPIC_AUTHORIZATION_FAILED';
           const error = wireErrorOf(isHidden ? notClassic(group) : thrown, deps.logger);

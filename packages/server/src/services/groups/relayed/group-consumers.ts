@@ -1,4 +1,7 @@
-/** Consumes plain records in a group, through this broker. Callers are authorized here. */
+/**
+ * Runs group consumers on this broker on behalf of clients that receive decoded records instead of
+ * batches. Callers are authorized here.
+ */
 import type { Component } from '../../../component.ts';
 import type { BrokerCalls } from '../../../peers/broker-calls.ts';
 import { MEMBER } from '../../../peers/calls/groups.ts';
@@ -9,7 +12,10 @@ import type { GroupMembers } from '../group-members.ts';
 import { GroupConsumer } from './group-consumer.ts';
 import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
 
-/** How long the stop of this broker waits for its members to leave their groups. */
+/**
+ * On shutdown, how long this broker waits for the consumers that it runs on behalf of clients to
+ * leave their groups.
+ */
 const LEAVE_MS = 500;
 
 export interface GroupConsumersDeps extends Omit<GroupConsumerDeps, 'openMember' | 'onClosed'> {
