@@ -103,9 +103,10 @@ export class Catalog {
   }
 
   /**
-   * Protects the objects of another cluster's restore point from garbage collection. Returns false
-   * if the point has expired. The owning cluster withdraws a point before it lists the pins, and
-   * this method checks the point after it has pinned it, so in a race at least one side notices.
+   * Writes a pin, which keeps another cluster from garbage-collecting the objects of its restore
+   * point. Returns false if the point has expired. This is safe in a race: the owning cluster
+   * unpublishes a point before it lists the pins, and this method pins before it checks that the
+   * point is published. So at least one side sees the other's change.
    */
   async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
     await this.#write(uniqueKey(PINS + scope.generation, scope, random), head);
@@ -117,9 +118,9 @@ export class Catalog {
     const pins = new Map<string, Head>();
     for (const name of await this.#objects.names(PINS)) {
       const head = await this.#read(PINS + name);
-      // A pin, which protects a restore point from garbage collection, has vanished since the
-      // listing. It cannot be skipped: a cluster that was restored from the pin's owner may have
-      // added a pin of its own, which the listing lacks.
+      // A pin protects a restore point from garbage collection. If a pin was removed after the
+      // listing, fail instead of skipping it. A cluster that was restored from the pin's owner may
+      // have added its own pin meanwhile, and the listing would lack that new pin.
       if (head === undefined) throw unavailable(`${PINS}${name} was removed meanwhile`);
       pins.set(PINS + name, head);
     }

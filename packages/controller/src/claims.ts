@@ -1,11 +1,11 @@
 /**
- * Optimistic locks that keep a delayed admin change from taking effect after a later one (K9).
- * Before a change is decided, it claims its subjects: paths such as `replicas/orders/3/`, each of
- * which includes all paths below it. The claim fails if another change has claimed one of them
- * since the sequence number that it names.
+ * Optimistic locks that keep a delayed admin change from taking effect after a later change of the
+ * same thing (invariant K9). Before a change is decided, it claims (locks) its subjects: paths such
+ * as `replicas/orders/3/`, each of which includes all paths below it. The request carries a
+ * sequence number, and fails if another change has claimed any of the subjects since that number.
  *
- * The claim stays also if the change is then refused or has no effect. So "cancel the move" fences
- * a move that has not arrived yet.
+ * A claim stays even if its change is then refused or has no effect. So cancelling a reassignment
+ * also fences a delayed request to start that reassignment.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ClaimChange, ClaimChangeAnswer, Decision } from './commands.ts';
@@ -66,8 +66,9 @@ export function decideClaim(
 
 function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChange): number {
   const [oldest] = claims.values();
-  // Only the latest claims (optimistic locks) are kept. A forgotten one may have locked anything,
-  // so if the list is full, assume a conflict at the oldest claim that is left.
+  // Only the latest `CLAIMS_KEPT` claims (optimistic locks of admin changes) are kept. If the list
+  // is full, a dropped claim may conflict with this change. So assume a conflict at the sequence
+  // number of the oldest remaining claim.
   let last = claims.size < CLAIMS_KEPT ? 0 : (oldest?.sequence ?? 0);
   for (const claim of claims.values())
     if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;

@@ -1,7 +1,7 @@
 /**
  * All decisions about who leads a partition are made here: for fencing, unfencing, shutdown,
- * in-sync set changes, moves, hand-back, topic creation and settings. So no code path can skip the check
- * that the leader is alive and in sync (K6).
+ * in-sync set changes, reassignments, preferred leader elections, topic creation and settings. So
+ * no code path can skip the check of invariant K6: a new leader is alive and in sync.
  *
  *   in-sync set             │ current leader    │ new leader
  *   ────────────────────────┼───────────────────┼────────────────────────────────────────────────────────
@@ -16,10 +16,11 @@
  * registered, not fenced, not shutting down, and this partition's log is not offline.
  *
  * An election from `elr` is clean. A replica enters `elr` when it leaves an in-sync set that falls
- * below min.insync.replicas or min.insync.racks. The leader advances its high watermark only while the in-sync set is
- * large enough and `elr` is empty, and it waits for the replica until it has seen it leave. So the
- * replica has fsynced every record that was acknowledged with acks=all. A replica that may have
- * lost records (another disk, a damaged log, a crash with flush.mode=os) leaves both sets at once.
+ * below min.insync.replicas or min.insync.racks. The leader advances its high watermark only while
+ * the in-sync set is large enough and `elr` is empty. Until the leader learns that a replica has
+ * left the in-sync set, the high watermark still waits for that replica. So a replica in `elr` has
+ * fsynced every record that was acknowledged with acks=all. A replica that may have lost records
+ * (another disk, a damaged log, a crash with flush.mode=os) leaves both sets at once.
  */
 import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
@@ -60,8 +61,8 @@ export function conditionsOf(
 export interface Candidacy {
   readonly replicas: readonly BrokerId[];
   /**
-   * The replicas from before a running move. An unclean election prefers them, because the new
-   * replicas may be empty.
+   * The replicas that the partition had before its running reassignment. An unclean election
+   * prefers them, because the added replicas may be empty.
    */
   readonly oldReplicas?: readonly BrokerId[];
   /** The new in-sync set. */
@@ -77,15 +78,18 @@ export interface Candidacy {
   readonly uncleanAllowed: boolean;
   /** Elect the preferred replica if possible. */
   readonly wantPreferred?: boolean;
-  /** With `wantPreferred`, a replica in a better rack also takes over. Default: all racks are equal. */
+  /**
+   * The topic's ranking of racks for its leaders. With `wantPreferred`, a replica also takes over
+   * if its rack ranks higher than the current leader's. Default: all racks rank equally.
+   */
   readonly racks?: RackPolicy;
 }
 
 export interface Elected {
   readonly leader: BrokerId;
-  /** The leader becomes the only in-sync replica. */
+  /** Whether the election shrinks the in-sync set to just the elected leader. */
   readonly alone: boolean;
-  /** Acknowledged records may be lost. */
+  /** Whether the election is unclean, so that acknowledged records may be lost. */
   readonly unclean: boolean;
 }
 
@@ -151,7 +155,7 @@ export interface PartitionChange {
   readonly topicId: Uuid;
   readonly partition: number;
   readonly image: PartitionImage;
-  /** The new replicas of the partition, with their move. Default: unchanged. */
+  /** The partition's new replicas, and its running reassignment, if any. Default: unchanged. */
   readonly assignment?: Assignment;
   /** The wanted in-sync set. Default: unchanged. */
   readonly isr?: readonly BrokerId[];
@@ -165,16 +169,16 @@ export interface PartitionChange {
   readonly conditions: Conditions;
   readonly rules: ElectionRules;
   /**
-   * Whether the leader consents to the end of a move: it has proposed this change, and the replicas
-   * that the move removes know who leads. Default: false.
+   * Whether the partition's leader consents to completing its reassignment: the leader has proposed
+   * this change, and the replicas to be removed know who leads. Default: false.
    */
   readonly isHandOver?: boolean;
   readonly wantPreferred?: boolean;
 }
 
 /**
- * The record that sets the wanted in-sync set, ends a move that is done, and elects a leader if
- * needed; undefined if nothing changes.
+ * Builds the metadata record that sets a partition's wanted in-sync set, completes a finished
+ * reassignment, and elects a leader if needed. Returns undefined if nothing changes.
  */
 export function changePartition(change: PartitionChange): PartitionChangeRecord | undefined {
   const { image, conditions, rules, lost = [], wantPreferred = false } = change;
@@ -222,8 +226,9 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const elrChanged = !sameMembers(elr, image.elr);
   const offlineChanged = !sameMembers(offline, image.offline);
   const isReassigned = assignment !== image && !sameAssignment(assignment, image);
-  // Removing a replica starts a new leader epoch. The replica deletes its log, so if it is added
-  // again, what it reported before must not count.
+  // Removing a replica starts a new leader epoch. A removed replica deletes its log, so if it is
+  // added again, the leader must not count the offsets that the replica reported before its
+  // removal.
   const removes = isReassigned && image.replicas.some((id) => !replicas.includes(id));
   const isNewEpoch =
     leader !== image.leader || unclean || (removes && !isMutated('removal-keeps-epoch'));
@@ -245,14 +250,18 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
 type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
 
 /**
- * Whether a reassignment needs the leader's consent to remove this in-sync replica, because the
- * replica may believe that it leads. If records were committed without it, it could report a stale
- * end offset to clients (invariant P7).
+ * Whether a reassignment needs the leader's consent to remove this in-sync replica. That is so if
+ * the replica may believe that it leads: once records were committed without it, it would report a
+ * stale end offset to clients. Invariant P7 allows reporting that offset only while no other leader
+ * can have been elected.
  */
 export const mustHandOver = (id: BrokerId, { image, conditions, rules }: Circumstances): boolean =>
   rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
 
-/** Whether a move is ready to end, and only waits for the partition's leader to propose that. */
+/**
+ * Whether the partition's reassignment is ready to complete, and only waits for the partition's
+ * leader to propose the completion.
+ */
 export function awaitsHandOver(circumstances: Circumstances): boolean {
   const { image, rules } = circumstances;
   const election = { ...image, assignment: image, unclean: false };
@@ -281,8 +290,8 @@ function endsMove(
 }
 
 /**
- * Whether two assignments of a partition are equal. `move.from` is not compared, because it changes
- * only when a move starts or ends.
+ * Whether two replica assignments of a partition are equal. `move.from`, the replicas before a
+ * reassignment, is not compared, because it changes only when a reassignment starts or ends.
  */
 const sameAssignment = (a: Assignment, b: Assignment): boolean =>
   sameMembers(a.replicas, b.replicas) &&

@@ -1,6 +1,7 @@
 /**
- * A hash of an image, to check that every node has the same image at the same log index (K4). It
- * does not depend on how the image was built, and is never stored or sent.
+ * A hash of the cluster's metadata image, to check invariant K4: every node has the same image at
+ * the same log index. The hash does not depend on how the image was built, and is never stored or
+ * sent.
  *
  * It walks the image itself, not its snapshot: so it covers new fields, and shows if a snapshot
  * loses one. Images share immutable objects, so each object is hashed only once.

@@ -1,6 +1,7 @@
 /**
- * Changes the replication factor of a topic by moving its partitions. Existing replicas stay as far as
- * possible, so a higher factor copies only the new ones, and a lower one copies nothing.
+ * Changes the replication factor of a topic by reassigning its partitions. Existing replicas stay
+ * as far as possible, so raising the factor copies data only to the added replicas, and lowering it
+ * copies nothing.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -42,8 +43,9 @@ export function decideSetReplicationFactor(
     racks,
   }).flatMap((to, partition) => {
     const known = defined(existing[partition], 'a partition');
-    // Skip partitions that already have or approach this factor. But running moves of an earlier
-    // change of the factor are started again, so that they get this call's rate limit.
+    // Skip a partition that has the wanted number of replicas, or will have it after its running
+    // reassignment. Exception: a reassignment from an earlier change of the replication factor is
+    // started again, so that it gets this call's rate limit.
     if (to.length === targetOf(known).length && known.move?.reason !== reason) return [];
     return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
   });
@@ -71,8 +73,9 @@ function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: num
 }
 
 /**
- * Refuses to lower the replication factor below min.insync.replicas. The topic would stay writable
- * (`minInSync`), but with fewer copies than were asked for.
+ * Refuses to lower the replication factor below min.insync.replicas. The effective minimum is
+ * capped at the factor (`minInSync`), so writes would then be acknowledged with fewer copies than
+ * the setting asks for.
  */
 function checkMinInSync(topic: LiveTopic, wanted: number, defaults: ClusterDefaults): void {
   const least = topicSettings(topic.config, defaults.topic).minInsyncReplicas;

@@ -55,8 +55,8 @@ interface Session {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
   /**
-   * The broker can be unfenced once it has applied the log up to here: its registration or its last
-   * fencing.
+   * The metadata log index of the broker's registration or latest fencing. The broker can be
+   * unfenced only after it has applied the log up to this index.
    */
   appliesUpTo: LogIndex;
   lastHeardMs: number;
@@ -166,9 +166,10 @@ export class BrokerSessions {
   }
 
   /**
-   * True if another process may take over the broker's id. Not while its stream is connected, nor
-   * while it may be reconnecting to a new controller. But two processes cannot listen on the same
-   * address, so a broker that comes from the same address has replaced the old one.
+   * Whether another process may take over the broker's id. That normally needs an expired session,
+   * because a disconnected broker may just be reconnecting to a new controller. If the new process
+   * has the same address, a broken heartbeat stream is enough: two processes cannot listen on one
+   * address.
    */
   isGone(brokerId: BrokerId, sameAddress: boolean, nowMs: number): boolean {
     const session = this.#sessions.get(brokerId);

@@ -44,8 +44,9 @@ export function localRetention(settings: TopicSettings): {
 }
 
 /**
- * Checks a change of the settings for tiered storage, and returns the changes of archive pointers
- * that go with it. Throws INVALID_CONFIG.
+ * Validates a change of a topic's tiered storage settings. Returns the resulting changes to its
+ * archive pointers, the metadata that says which records of each partition are in the object store.
+ * Throws INVALID_CONFIG.
  */
 export function changeTiering(
   image: ClusterImage,
@@ -54,8 +55,8 @@ export function changeTiering(
 ): PointerChange[] {
   if (image.archive === undefined) return [];
   const problem = problemOf(after);
-  // Only a new problem is refused: settings from a time without an object store must not prevent
-  // other changes.
+  // Refuse the change only if it causes the problem. Invalid settings that were accepted while the
+  // cluster had no object store must not block unrelated changes.
   if (problem !== undefined && problem !== problemOf(before))
     throw new ApiError('INVALID_CONFIG', problem);
   const pointers = [...(image.pointers.get(topicId) ?? [])];

@@ -24,7 +24,10 @@ interface TopicOffsetCount {
   readonly count: number;
 }
 
-/** Counts the offsets of partitions that the mirror has yet to create, as during a pause. They are part of the lag. */
+/**
+ * Counts the offsets in source partitions that the mirror has not created in this cluster yet, for
+ * example because it is paused. These offsets are part of the mirror's lag.
+ */
 export async function waitingOffsets(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
@@ -46,8 +49,9 @@ export async function waitingOffsets(
 }
 
 /**
- * Counts, per topic, the offsets that the source has beyond the point where a promotion ended the
- * copying. This includes partitions and topics that were created at the source afterwards.
+ * Counts, per topic, the offsets in the source cluster that were never copied, because promoting
+ * the mirrored topic ended the copying. This includes partitions and topics that were created at
+ * the source afterwards.
  */
 export async function strandedOffsets(
   image: ClusterImage,
@@ -65,7 +69,10 @@ export async function strandedOffsets(
   });
 }
 
-/** Describes the groups that still consume promoted topics at the source. */
+/**
+ * Describes the consumer groups that still read topics in the source cluster although the mirrored
+ * copies here have been promoted (made writable).
+ */
 export async function strandedGroups(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,

@@ -87,8 +87,9 @@ export class MirroredRun {
       const { baseOffset, nextOffset, recordCount, partitionLeaderEpoch: epoch } = header;
       if (this.epochs.at(-1)?.epoch !== epoch) this.epochs.push({ epoch, startOffset: this.#end });
       this.isCompacted ||= recordCount < nextOffset - this.#end;
-      // If the source is a mirror too, an empty batch may begin below the local log end. It is
-      // replaced by one that begins there.
+      // If the source is a mirror too, it may send an empty, gap-filling batch that begins below
+      // the local log end. That batch is replaced by an empty batch that begins at the local log
+      // end.
       const isReplaced = baseOffset < this.#end;
       if (baseOffset !== this.#end) cut();
       if (!this.fillTo(isReplaced ? nextOffset : baseOffset, header.maxTimestamp)) break;

@@ -16,8 +16,9 @@ import type { Link } from './link.ts';
 import type { SchemaCopy } from './schema-copy.ts';
 
 /**
- * The pause between two rounds of copying schemas. Within its minimum and maximum, it keeps the
- * source's registry busy for at most a tenth of the time.
+ * The pause between two rounds of copying schemas from the source's registry. It is `perRoundMs`
+ * times the duration of a round, limited by `minMs` and `maxMs`, so that the registry is normally
+ * busy for at most a tenth of the time.
  */
 const PAUSE = { perRoundMs: 9, minMs: 1_000, maxMs: 30_000 };
 const DEADLINE_MS = 120_000;

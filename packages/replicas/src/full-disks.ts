@@ -23,8 +23,8 @@ export function reviewDisks(
 ): boolean {
   const { replica, shortage } = role;
   role.shortage = undefined;
-  // The leader's full disk counts only once it has refused an append. Otherwise the replica would
-  // stay in sync after resigning, get the leadership back, and resign again.
+  // The leader treats its own disk as full only after the disk has refused an append. If it
+  // resigned earlier, it would stay in sync, be elected again, and resign again.
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
   const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
   role.hasFullDisk &&= full.includes(localId);

@@ -51,12 +51,12 @@ const UNKNOWN_BYTES = 2 ** 40;
 
 export class LeaderRole {
   readonly replica: LeaderReplica;
-  /** acks=all: waiting for the high watermark. */
+  /** Appends with acks=all that wait for the high watermark to pass them. */
   readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
-  /** acks=1 and 0: waiting for the local sync. */
+  /** Appends with acks=1 or acks=0 that wait for the leader's own fsync. */
   readonly waitingForOwn: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
   readonly subscribers: Set<Subscriber> = new Set();
-  /** Where the logs of followers durably start, as far as they have said. */
+  /** The durable local log start offset of each follower that has reported one. */
   readonly followerStarts: Map<BrokerId, Offset> = new Map();
   readonly guards: VerificationGuards = new VerificationGuards();
   /** An append was refused because the disk is full. */
@@ -99,7 +99,10 @@ export class LeaderRole {
     this.#partition.groupCommit.request();
   }
 
-  /** Acknowledges appends whose condition is already met: duplicates of earlier batches. */
+  /**
+   * Acknowledges the waiting appends whose offsets are already committed or, for acks=1 and 0,
+   * synced locally. That happens for duplicates of earlier batches.
+   */
   answerReached(): void {
     this.waitingForAll.reach(this.replica.highWatermark, this.#acknowledge);
     this.waitingForOwn.reach(this.replica.syncedEndOffset, this.#acknowledge);
@@ -112,7 +115,7 @@ export class LeaderRole {
     return moved;
   }
 
-  /** The high watermark has advanced. Returns the size of the batches that it has passed. */
+  /** Handles an advance of the high watermark. Returns the bytes of the newly committed batches. */
   committed(highWatermark: Offset): number {
     this.waitingForAll.reach(highWatermark, this.#acknowledge);
     if (this.#timedEnd > 0 && highWatermark >= this.#timedEnd) {
@@ -126,7 +129,10 @@ export class LeaderRole {
     return bytes;
   }
 
-  /** Tells the followers of a new log start or high watermark, or that this log is now verified. */
+  /**
+   * Tells the followers that the log start or the high watermark has changed, or that the leader's
+   * log is now verified: known to have lost no acknowledged records.
+   */
   boundsMoved(): void {
     for (const subscriber of this.subscribers) subscriber.boundsMoved();
   }

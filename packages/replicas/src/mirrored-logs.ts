@@ -11,8 +11,8 @@ import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
 /**
- * Throws if the partition is mirrored, and so read-only. During the last step of its promotion, the
- * error is one that clients retry.
+ * Throws if the partition is mirrored from another cluster, and so read-only. During the last step
+ * of the topic's promotion to a writable topic, the error is retriable.
  */
 export function checkWritable(
   image: ClusterImage,

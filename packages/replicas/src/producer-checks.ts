@@ -86,7 +86,10 @@ export class ProducerChecks {
     log.producers.admit(header);
   }
 
-  /** Notes a retriable refusal, so that a Kafka client cannot resume with a later batch than this one. */
+  /**
+   * Remembers that this batch was refused with a retriable error, so that a Kafka producer cannot
+   * continue with a later batch before it has sent this one again.
+   */
   expectRetry(
     { name }: Partition,
     leaderEpoch: LeaderEpoch,
@@ -98,9 +101,9 @@ export class ProducerChecks {
   }
 
   /**
-   * Returns the offset at which the partition was restored, which is the end of `lastEpoch`. An
-   * append never waits for the object store: if that is needed, this starts the load and throws,
-   * and the producer retries.
+   * Returns the offset at which the partition was restored: the end of the leader epoch
+   * `lastEpoch`. If that offset must first be read from the object store, this starts the read and
+   * throws a retriable error, so that the append does not wait.
    */
   #restoreOffset(partition: Partition, lastEpoch: number): number {
     try {
@@ -115,7 +118,8 @@ export class ProducerChecks {
 }
 
 function unissuedId(image: ClusterImage, { producerId }: BatchHeader): ApiError {
-  // Another broker may have issued the id a moment ago.
+  // An id beyond the allocations in this broker's metadata gets a retriable error, because another
+  // broker may have issued it a moment ago.
   const isToCome = serialOf(producerId) >= image.nextProducerId;
   return new ApiError(
     isToCome ? 'LEADER_NOT_AVAILABLE' : 'UNKNOWN_PRODUCER_ID',

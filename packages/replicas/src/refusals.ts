@@ -8,8 +8,9 @@ import type { PartitionAddress, RecordError, Refusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
 /**
- * Why this broker cannot serve a request for the partition. Undefined: it can, because it leads the
- * partition under `askedEpoch` (-1: any epoch). A hidden topic accepts only markers.
+ * Returns why this broker cannot serve a request for the partition, or undefined if it leads the
+ * partition under `askedEpoch` (-1: any epoch). A hidden topic (deleted, but still restorable)
+ * accepts only transaction markers.
  */
 export function refusalOf(
   image: ClusterImage,

@@ -39,8 +39,8 @@ export interface Tolerances {
 }
 
 /**
- * The tolerances that a rebalance achieves. Reported sizes are a little out of date, so it aims for
- * a difference in bytes below 10 %.
+ * How much the brokers may still differ after a rebalance. The target for bytes is slightly below
+ * 10 %, to leave a margin for reported sizes that are out of date.
  */
 export const EVEN: Tolerances = {
   count: { share: 0, least: 1 },
@@ -49,7 +49,7 @@ export const EVEN: Tolerances = {
 
 /**
  * Within these tolerances, the balancer starts no rebalance by itself: new topics and ordinary
- * growth cause no moves.
+ * growth cause no reassignments.
  */
 export const EVEN_ENOUGH: Tolerances = {
   count: { share: 0.2, least: 3 },
@@ -66,8 +66,8 @@ export interface PlanRequest {
   readonly decommissioning: ReadonlySet<BrokerId>;
   readonly lost: ReadonlySet<BrokerId>;
   /**
-   * Whether the replicas of lost brokers are rebuilt elsewhere. If not, lost brokers are only
-   * replaced as targets of the balancer's running moves.
+   * Whether all replicas on the brokers in `lost` are reassigned to other brokers. If false, a lost
+   * broker is replaced only where a running reassignment of the balancer is adding a replica to it.
    */
   readonly rebuilds: boolean;
   /**
@@ -81,7 +81,10 @@ export interface PlannedMove {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly partition: number;
-  /** The replicas before the move. For a partition that is moving already, its present target. */
+  /**
+   * The partition's replicas before the planned reassignment. If a reassignment is running already,
+   * these are its target replicas.
+   */
   readonly from: readonly BrokerId[];
   readonly to: readonly BrokerId[];
   readonly reason: MoveReason;
@@ -90,8 +93,8 @@ export interface PlannedMove {
 }
 
 /**
- * Why replicas cannot leave a broker. With the kind `racks` they can, but their partitions would
- * then span fewer racks.
+ * A reason why the balancer cannot reassign all replicas away from a broker. With the kind `racks`,
+ * it could, but the partitions would then span fewer racks.
  */
 export interface Obstacle {
   readonly brokerId: BrokerId;
@@ -101,7 +104,10 @@ export interface Obstacle {
 }
 
 export interface Plan {
-  /** The planned moves. Urgent ones come before those that only improve the balance. */
+  /**
+   * The planned partition reassignments. Urgent ones come before those that only improve the
+   * balance.
+   */
   readonly moves: readonly PlannedMove[];
   /** Why brokers cannot be emptied: at most one obstacle of each kind per broker. */
   readonly obstacles: readonly Obstacle[];
@@ -115,7 +121,8 @@ export interface Plan {
 export function* plan(request: PlanRequest): Steps<Plan> {
   const { layout, leaving } = yield* layoutOf(request);
   const obstacles = yield* emptyBrokers(layout, leaving, request);
-  // First balance with only the replicas that must leave their brokers anyway.
+  // First even out the brokers' replica counts by placing only those replicas that must leave a
+  // decommissioned or lost broker anyway.
   yield* evenReplicas(layout, EVEN.count);
   const { tolerances } = request;
   for (const { isFixed, replicas } of tolerances === undefined ? [] : layout.partitions) {
@@ -144,8 +151,8 @@ export const isBalancers = ({ reason }: Move): boolean =>
   reason !== 'user' && reason !== 'replication-factor' && reason !== 'cancel';
 
 /**
- * Whether the move takes a replica off a decommissioned or lost broker. Such moves go before those
- * of a rebalance.
+ * Whether this reassignment takes a replica off a decommissioned or lost broker. Such reassignments
+ * run before those that only even out the load.
  */
 export const emptiesBroker = ({ reason }: Pick<Move, 'reason'>): boolean =>
   reason === 'decommission' || reason === 'lost-broker';

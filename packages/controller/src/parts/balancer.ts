@@ -7,8 +7,8 @@ import { validateMembers, validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 /**
- * How many data directories of decommissioned brokers are remembered. An older one can register
- * again, as a broker without replicas.
+ * How many data directories of decommissioned brokers are remembered, to keep them from registering
+ * again. Once a directory is forgotten, its broker can register, without replicas.
  */
 const RETIRED_MAX = 1000;
 
@@ -27,7 +27,9 @@ export interface BalancerImage {
   readonly isAutoByDefault: boolean;
   /** The rebalance that is running: started by mode `auto`, or by a user. */
   readonly rebalance: (typeof REBALANCES)[number];
-  /** The limit on the copy rate that all moves of the rebalance share; 0 means no limit. */
+  /**
+   * The limit on the total copy rate of a rebalance's partition reassignments; 0 means no limit.
+   */
   readonly bytesPerSecond: number;
   /** Brokers that have been away for `balancer.lost.broker.delay.ms`. */
   readonly lost: readonly BrokerId[];

@@ -25,16 +25,16 @@ export interface PartitionImage extends Assignment {
    */
   readonly isr: readonly BrokerId[];
   /**
-   * Eligible leader replicas (KIP-966): they left the in-sync set when it fell below
-   * min.insync.replicas, or later. Nothing was acknowledged with acks=all since then, so they have
-   * all such records. While this is not empty, the leader acknowledges nothing. It is emptied when
-   * the in-sync set is large enough again.
+   * Eligible leader replicas (KIP-966): replicas that left the in-sync set when it fell below
+   * min.insync.replicas, or later. No acks=all write was acknowledged after they left, so they have
+   * all such records, and can safely be elected. To keep that true, the leader acknowledges nothing
+   * while this list has members. The list is emptied when the in-sync set is large enough again.
    */
   readonly elr: readonly BrokerId[];
   /**
-   * Replicas whose logs cannot be used, as reported by their brokers: the log is damaged, or its
-   * disk fails. Also replicas whose logs were cut at start-up while others may have more; those
-   * stay in `isr` and `elr` for a while. None of them can lead.
+   * Replicas that cannot lead, because their brokers have reported a damaged log or a failing disk.
+   * Also includes replicas whose logs were truncated at start-up while other replicas may have more
+   * records; the truncated replicas stay in `isr` and `elr` for a while.
    */
   readonly offline: readonly BrokerId[];
   /** A member of the in-sync set, or `NO_BROKER`. */
@@ -98,7 +98,10 @@ export interface PartitionChangeRecord {
   readonly isr: readonly BrokerId[] | undefined;
   readonly elr: readonly BrokerId[] | undefined;
   readonly offline: readonly BrokerId[] | undefined;
-  /** Replaces the replicas, the move and `placedByHand`. Needs metadata.version 8. */
+  /**
+   * Replaces the partition's replicas, its running reassignment, and its `placedByHand` flag. Needs
+   * metadata.version 8.
+   */
   readonly assignment?: Assignment | undefined;
   /** How much the leader epoch grows if `leader` is set. Default: 1. */
   readonly epochStep?: number | undefined;

@@ -1,6 +1,7 @@
 /**
  * What a pass of compaction knows about transactions. It only handles batches below the last stable
- * offset, so each one is committed or aborted. Aborted records are removed and replace nothing.
+ * offset, so each one is committed or aborted. Aborted records are removed and do not supersede
+ * earlier records with the same key.
  *
  * A marker is needed while any batch of its transaction is left, even an empty one: without the
  * marker, a replica that reads the batch would take the transaction for open. After that the marker
@@ -14,7 +15,10 @@ import type { AbortedIndex } from '../producers/aborted-index.ts';
 
 export class CompactedTransactions {
   readonly #index: AbortedIndex;
-  /** Producers with a batch that stays, whose marker the pass has not reached yet. */
+  /**
+   * The producers of transactions of which this compaction pass has kept a batch, but has not
+   * reached the marker yet.
+   */
   readonly #withBatches: Set<ProducerId> = new Set();
   #filter: BatchFilter = new BatchFilter(NONE_ABORTED);
 

@@ -10,9 +10,10 @@
  *     4  delete the other segments one by one, the oldest first, each durably
  *
  * After a power cut between 3 and 4, the new file contains the records of segments that still exist.
- * It has a batch that ends where each of them starts, so recovery cuts it off there, as it does with
- * a truncation that was undone (`Segment.cutToNext`). So the log is complete at any time, and needs
- * no other recovery. See README.md for what else must stay.
+ * The new file has a batch boundary at the base offset of each of those segments. So recovery can
+ * truncate the file where the next segment starts, as it does after a truncation that a power cut
+ * has undone (`Segment.cutToNext`). The log is thus complete at any time, and needs no other
+ * recovery. See README.md for what else compaction must keep.
  */
 import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
@@ -76,8 +77,8 @@ export class LogCompaction {
     const end = Math.min(stable, this.changeableBelow) as Offset;
     const { compactedTo } = gapsFile.gaps;
     this.#firstLookMs ??= nowMs;
-    // Passes from before the log was opened may have left tombstones. They have all expired
-    // `delete.retention.ms` after the first call of this method.
+    // Compaction passes from before the log was opened may have left tombstones. They have all
+    // expired `delete.retention.ms` after the first call of this method.
     const horizonMs = this.#horizonMs ?? this.#firstLookMs + config().deleteRetentionMs;
     return this.#host.health.reading(() =>
       findDirt(segments.all, { config: config(), compactedTo, end, horizonMs, nowMs }),
@@ -101,7 +102,8 @@ export class LogCompaction {
   }
 
   /**
-   * Begins a compaction pass over the part that `dirt` describes. Only one pass may run at a time.
+   * Begins a compaction pass over the compactable part of the log, as returned by `dirt()`. Only
+   * one pass may run at a time.
    */
   begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
     return new CompactionPass(this.#host, dirt, tools, {
@@ -130,10 +132,10 @@ export class LogCompaction {
   }
 
   /**
-   * Replaces the `old` segments with the new file (steps 2 to 4 at the top of this file), and
-   * returns the log's new generation. Returns undefined and replaces nothing if the log was closed,
-   * truncated or shortened in the meantime. Repairs use it too: the second of two concurrent calls
-   * gets undefined.
+   * Replaces the `old` segments with the rewritten file, for compaction or repair (steps 2 to 4 at
+   * the top of this file). Returns the log's new generation, a counter of truncations and
+   * replacements. Returns undefined and replaces nothing if the log was closed, truncated or
+   * shortened in the meantime, or if a concurrent call came first.
    */
   async replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined> {
     if (this.#isReplacing) return undefined;

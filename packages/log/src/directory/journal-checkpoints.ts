@@ -11,14 +11,15 @@ import { inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * How many journal-backed logs get their own files per second. It is the rate of a token bucket,
- * which allows bursts of up to `AT_ONCE` logs.
+ * How many journal-backed logs (new logs, stored only in the shared write-ahead file) get their own
+ * files per second. It is the rate of a token bucket, which allows bursts of up to `AT_ONCE` logs.
  */
 const PER_STEP = 5;
 const AT_ONCE = 100;
 /**
- * How many steps (seconds) a new journal-backed log waits for its own files. If they cannot be
- * created, it waits `RETRY_WAIT` steps.
+ * How many checkpoint steps (one per second) a new log is stored only in the shared journal before
+ * it may get its own files. If creating them fails, the next attempt follows after `RETRY_WAIT`
+ * steps.
  */
 const FIRST_WAIT = 2;
 const RETRY_WAIT = 100;
@@ -28,8 +29,9 @@ const RETRY_WAIT = 100;
  */
 const IDLE_WAIT = 30;
 /**
- * After this many steps (seconds), every log that is still needed should be open. The journal
- * entries of unopened logs are then replayed anyway.
+ * How many checkpoint steps (one per second) to wait for logs to be opened after a start. By then,
+ * every log that is still needed should be open, so the journal entries of unopened logs are
+ * replayed without further waiting.
  */
 const UNOPENED_WAIT = 300;
 /**
@@ -40,7 +42,10 @@ const FLUSHES_AT_A_TIME = 2;
 
 export class JournalCheckpoints {
   readonly #parts: DirectoryParts;
-  /** The journal-backed logs, oldest first, with the first step that may create their files. */
+  /**
+   * The new logs that have no files of their own yet, oldest first. Maps each log's name to the
+   * earliest checkpoint step (one per second) at which its files may be created.
+   */
   readonly #journalBacked: Map<string, number> = new Map();
   /** Logs that were found in the journal at start-up, and whose replay has failed. */
   readonly #unreplayable: WeakSet<FoundLog> = new WeakSet();
@@ -58,7 +63,8 @@ export class JournalCheckpoints {
   }
 
   /**
-   * Replays a log's journal entries. If some may be lost, `failed-logs` durably records that first.
+   * Replays a log's entries from the journal (the shared write-ahead file). If the journal may have
+   * lost some entries of this log, that is first recorded durably in the file `failed-logs`.
    */
   *replay(name: string): Steps<void> {
     const { journal, failedLogs } = this.#parts;
@@ -127,8 +133,9 @@ export class JournalCheckpoints {
 
   #trim(isUrgent: boolean): Promise<void> {
     const { journal, failedLogs } = this.#parts;
-    // Do not rewrite journal files while `failed-logs` has unwritten changes: a torn journal file
-    // may be the only sign that a log lacks records.
+    // Do not rewrite journal files until the list of failed logs is saved in the file
+    // `failed-logs`. Until then, a torn journal file may be the only sign on disk that a log has
+    // lost records.
     if (!isUrgent || failedLogs.isChanged) return journal.files.trim();
     const offline: JournalAccount[] = [];
     let neededFrom = Infinity;

@@ -1,7 +1,8 @@
 /**
  * Decides which of its two possible directories (`partition-directory.ts`) a partition uses. An
- * existing directory keeps its name. A new one gets the usual name, unless that could mean something
- * else on macOS or Windows: the directory of a topic that differs only in case, or a device.
+ * existing directory keeps its name. A new one gets the usual name, `TOPIC-N`, unless that name
+ * could mean something else on macOS or Windows: the directory of a topic that differs only in
+ * case, or a device.
  *
  * The disk is never asked whether a name exists: if it ignores case, it says yes to `Orders-0` when
  * it has `orders-0`. Names are compared with the listing of the data directory instead.
@@ -43,8 +44,9 @@ export class DirectoryNames {
   }
 
   /**
-   * Whether the log has no directory yet, and would get its usual, non-portable name only because
-   * the condition of `keepUsualWhile` still holds.
+   * Whether the log has no directory yet, and would get the usual name `TOPIC-N` although that name
+   * is unsafe on macOS or Windows. That happens while an older broker version, which knows no other
+   * names, may still run here (see `keepUsualWhile`).
    */
   isProvisional(log: TopicPartition): boolean {
     const directory = this.of(log);
@@ -72,8 +74,9 @@ export class DirectoryNames {
   }
 
   /**
-   * While `isNeeded` returns true, new directories on a case-sensitive disk always get their usual
-   * names. An older broker that may yet run here looks for no other names.
+   * While `isNeeded` returns true, new directories on a case-sensitive disk are always named
+   * `TOPIC-N`, even if that is unsafe on macOS or Windows. This is for older broker versions that
+   * may still run on this data directory, and look for no other names.
    */
   keepUsualWhile(isNeeded: () => boolean): void {
     this.#isUsualNeeded = isNeeded;

@@ -36,7 +36,10 @@ export interface LogConfig {
   readonly minCleanableDirtyRatio: number;
   /** `min.compaction.lag.ms`: younger records are not compacted. */
   readonly minCompactionLagMs: number;
-  /** `max.compaction.lag.ms`: older records are compacted, whatever their share. */
+  /**
+   * `max.compaction.lag.ms`: older records are compacted even if the log has not reached
+   * `min.cleanable.dirty.ratio`.
+   */
   readonly maxCompactionLagMs: number;
   /**
    * `message.timestamp.after.max.ms`: batches with a create time further ahead of the leader's
@@ -49,8 +52,8 @@ export interface LogConfig {
    */
   readonly timestampBeforeMaxMs?: number;
   /**
-   * Whether this is the log of a coordinator, which may use a part of the disk's reserve. Default:
-   * false.
+   * Whether this log may use a part of the space that is held back for when the disk is full. Set
+   * for the logs of coordinators. Default: false.
    */
   readonly usesReserve?: boolean;
 }

@@ -1,7 +1,7 @@
 /**
- * One file of the journal. Entries collect in memory, and a sync writes them with one call. It
- * covers everything that was appended while the previous sync ran. After a failed write or sync,
- * nothing more is appended.
+ * One file of the journal, the write-ahead log that all partitions of a broker share. Entries
+ * collect in memory. Each sync writes, with one call, all entries that were appended while the
+ * previous sync ran. After a failed write or sync, nothing more is appended.
  */
 import { assert } from '@relevo/base/assert';
 import { DiskError } from '@relevo/base/ports';
@@ -23,7 +23,7 @@ export class JournalFile {
   readonly #commit: GroupCommit = new GroupCommit(() => (this.#lastSync = this.#sync()));
   #writtenBytes = 0;
   #syncedBytes = 0;
-  /** The sync that is running or has run last, and how far it reaches. */
+  /** The running or most recent sync. It covers the first `#lastSyncBytes` bytes of the file. */
   #lastSync: Promise<void> = Promise.resolve();
   #lastSyncBytes = 0;
   #failure: DiskError | undefined;
@@ -66,8 +66,8 @@ export class JournalFile {
   }
 
   /**
-   * Writes the buffered entries when the file gets no more. A later file must not be written first,
-   * or a killed process would leave a gap in the journal.
+   * Writes the buffered entries once nothing more will be appended to this file. Call it before
+   * writing to the next journal file, or a killed process could leave a gap in the journal.
    */
   seal(): void {
     this.#write();

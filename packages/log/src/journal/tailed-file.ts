@@ -1,7 +1,8 @@
 /**
- * The file of an active segment whose last bytes, its *tail*, are still in memory. Appends that the
- * journal makes durable collect there, because a write costs about the same for 200 bytes as for
- * 20 KiB. Reads see the tail. Writes and syncs write it first, and keep it if that fails.
+ * The file of an active segment whose last bytes, its *tail*, are still in memory. Appends that are
+ * made durable by the shared journal (a write-ahead file) collect in the tail, because a write
+ * costs about the same for 200 bytes as for 20 KiB. Reads include the tail. A write or sync first
+ * flushes the tail; if that fails, the tail stays in memory.
  */
 import { assert } from '@relevo/base/assert';
 import { isMutated } from '@relevo/base/mutations';
@@ -14,7 +15,10 @@ const NOTHING = new Uint8Array(0);
 /** The log whose appends a `TailedFile` buffers in memory. */
 export interface TailOwner {
   readonly tails: Tails;
-  /** Called when the buffered appends are due. Must write them, and handle a failure. */
+  /**
+   * Called when the appends that are buffered in memory must be written to the file. The owner must
+   * write them, and handle a failed write.
+   */
   expired(): void;
   /** Called if the file is closed with buffered records that could not be written. */
   leftOver(position: number, records: Uint8Array): void;

@@ -1,7 +1,8 @@
 /**
- * Writes what makes recovery after a crash fast: the recovery point, and the files that cover what
- * is below it: leader epochs, producer snapshots, recovery starts. The recovery point is raised
- * only after these files are durable.
+ * Writes the checkpoints that make recovery after a crash fast: the recovery point, and the files
+ * that describe the log below it. These are the leader epochs, the producer snapshots, and the
+ * `.recovery` files, which let recovery start in the middle of a segment. The recovery point is
+ * raised only after these files are durable.
  */
 import type { Offset } from '@relevo/base/ids';
 import { isDiskError } from '../files/log-error.ts';
@@ -59,7 +60,10 @@ export class LogCheckpoints {
     if (highWatermark > this.#highWatermark) this.#highWatermark = highWatermark;
   }
 
-  /** Values for the checkpoints of the data directory. */
+  /**
+   * Returns this log's recovery point and local start offset, for the checkpoint files that all
+   * logs of the data directory share.
+   */
   checkpoint(): LogCheckpoint {
     const { health, startOffset: localLogStartOffset } = this.#log;
     const { offset, lowerings } = this.#log.recoveryPoint;
@@ -163,8 +167,8 @@ export class LogCheckpoints {
   }
 
   /**
-   * Writes a `.recovery` file for the current end of the log. It is used once the recovery point
-   * reaches that offset.
+   * Writes a `.recovery` file, which lets crash recovery start at the current log end instead of
+   * the segment's start. The file is used once the recovery point has reached that offset.
    */
   async #writeStart(): Promise<void> {
     const { segments, epochs, starts, health } = this.#log;

@@ -1,6 +1,7 @@
 /**
  * Writes batches to the active segment of a log and starts a new one when it is full or old. If the
- * disk is full, the log stays unchanged. Any other failure takes it offline (L3).
+ * disk is full, the log stays unchanged. Any other failure takes the log offline (invariant L3: no
+ * appends after a failed write or fsync).
  */
 import { assert, defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -59,8 +60,9 @@ export class SegmentWriter {
     let at = 0;
     for (const header of headers) {
       segment.note(header);
-      // An epoch starts at the previous log end, not at the batch: batches that compaction has
-      // removed in between had the same epoch (`gaps.ts`).
+      // A new leader epoch starts at the previous log end, not at the batch's base offset. Any
+      // batches that compaction has removed between those two offsets belonged to the new epoch too
+      // (see `gaps.ts`).
       log.epochs.begin(header.partitionLeaderEpoch, log.endOffset);
       this.contiguous.note(header);
       log.producers.note(header, storedIn(segment.baseOffset, markerOf(header, bytes, at)));
@@ -117,7 +119,7 @@ export class SegmentWriter {
 
   /**
    * Starts a new segment if the active one is full, too old, or has a truncation that is not
-   * durable yet. `timestamp`: the latest one of the first batch to append.
+   * durable yet. `timestamp`: the largest timestamp in the first batch to append.
    */
   #rollIfNeeded(bytes: number, lastOffset: Offset, timestamp: number, nowMs: number): void {
     const { segments, files, durability } = this.#log;
@@ -131,7 +133,8 @@ export class SegmentWriter {
         ? timestamp - first
         : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
     // A segment must not grow until its truncation is durable, or a power cut could mix old and new
-    // data. A journal-backed log is exempt, because journal entries are checked in order.
+    // data. A new log without files of its own is exempt: its records are in the shared journal,
+    // whose entries are checked in order.
     const mayGrow = files.isJournalBacked || !durability.isTruncationPending(segment);
     if (!fits || ageMs > segmentMs || !mayGrow) this.roll();
   }
@@ -140,8 +143,8 @@ export class SegmentWriter {
     const { health, durability, deps } = this.#log;
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
     deps.space?.exhausted(bytes);
-    // If appends are still buffered, it was their write that failed. The new append never reached
-    // the file, so there is no partial write to remove.
+    // If earlier appends are still buffered in memory, the error came from flushing that buffer.
+    // The new append never reached the file, so there is no partial write to remove.
     if (this.#log.hasTail) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();

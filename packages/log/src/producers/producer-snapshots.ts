@@ -128,8 +128,9 @@ export class ProducerSnapshots {
         segment,
         start,
         (header, marker) => state.replay(header, storedIn(segment.baseOffset, marker), replay),
-        // Segments that the snapshot covers are read only to rebuild the transactions. That may be
-        // the whole log, so only the CRCs of markers are checked in them.
+        // Segments below the producer snapshot are read only to rebuild the transaction state. They
+        // may make up the whole log, so to save time only the CRCs of transaction markers are
+        // checked there.
         segment.nextOffset > replay.producers ? { crc32c } : { markerCrc32c: crc32c },
       );
     }

@@ -4,7 +4,7 @@
  * So an invalid batch is *torn* if the file ends within it, or if one of its sectors is missing:
  * all zeros where a batch cannot have them. Valid batches may follow. If no sector is missing but
  * bytes have changed, the batch is *damaged*. A power cut cannot do that, and the batch may have
- * been acknowledged (L4).
+ * been acknowledged (invariant L4: damage in synced data is never truncated).
  *
  * This is only used above the recovery point, because everything below it was synced. Zeros that a
  * producer wrote can look like a missing sector. Then a damaged batch is taken for a torn one.
@@ -36,9 +36,11 @@ const SECTOR_BYTES = 512;
  */
 const TELLING_ZEROS = 16;
 const WINDOW_BYTES = 2 ** 20;
-/** Bytes searched for a batch between two pauses: about a millisecond. */
+/**
+ * The search for the next valid batch yields after this many bytes, which take about a millisecond.
+ */
 const SEARCHED_BYTES = 2 ** 18;
-/** Sectors checked for zeros between two pauses. */
+/** The search for zeroed disk sectors yields after checking this many sectors. */
 const PAUSE_SECTORS = 1_000;
 /**
  * A length above this cannot be that of a real batch: the highest limit of any version was 64 MiB
@@ -52,7 +54,10 @@ export interface BadBatch {
   readonly file: DiskFile;
   readonly position: number;
   readonly fileBytes: number;
-  /** Where the batch before ends: the offset that this one should have, unless there is a gap. */
+  /**
+   * The base offset that the invalid batch should have, unless compaction has left a gap: the
+   * offset after the previous batch.
+   */
   readonly expected: Offset;
   readonly gaps: Gaps;
   readonly crc32c: Crc32c;
@@ -157,7 +162,9 @@ function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boo
     if (isZero(yield* viewOf(window, from, to - from))) {
       if (to - from >= TELLING_ZEROS) return true;
       if (from === position && headIsMissing(bad.expected, to - from)) return true;
-      // Batches often end with one zero, the header count of the last record, but rarely with two.
+      // Zeros in the batch's last sector count as a lost write if they end the file, or if there
+      // are at least two. A valid batch often ends with one zero byte, the header count of its last
+      // record, but rarely with two.
       if (to === end && (to === bad.fileBytes || to - from >= 2)) return true;
     }
     from = to;
@@ -166,11 +173,11 @@ function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boo
 }
 
 /**
- * Whether a batch with this offset or a higher one must have a byte other than zero in its first
- * `length` (< 16) bytes.
+ * Whether `length` (< 16) zero bytes at the start of a batch show that data is missing. They do if
+ * no valid batch with a base offset of at least `expected` can begin with that many zeros.
  */
 function headIsMissing(expected: Offset, length: number): boolean {
-  // The length field is never zero.
+  // This many bytes include the batch's length field, which is never zero in a valid batch.
   if (length >= LOG_OVERHEAD) return true;
   const offset = new Uint8Array(8);
   setInt64(offset, 0, expected);

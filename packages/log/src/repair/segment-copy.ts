@@ -37,26 +37,32 @@ export interface SegmentCopyOptions {
 
 export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLarge';
 
-/** Where an incomplete copy has stopped. */
+/**
+ * Where the repair of a damaged segment has stopped, if it could not complete its repaired copy.
+ */
 export interface CopyStop {
   /** The first damaged batch that was not replaced. */
   readonly place: Boundary;
   /**
-   * Set if the repair stopped while it was filling the damage at `place` from peers that have
-   * compacted differently. `offset` is the first offset that none of them could supply.
+   * Set if the repair stopped while it was replacing the damaged bytes at `place` with batches from
+   * other replicas, whose logs are compacted differently. `offset` is the first offset that no
+   * replica could supply.
    */
   readonly inRange?: { readonly range: PeerRange; readonly offset: Offset };
 }
 
 export class SegmentCopy {
-  /** The offsets that came from peers, and their size. */
+  /**
+   * The offset ranges that the repair has fetched from other replicas. `fetchedBytes` is their
+   * total size.
+   */
   readonly fetched: OffsetRange[] = [];
   fetchedBytes = 0;
   stop: CopyStop | undefined;
   readonly missing: OffsetRange[] = [];
   /**
-   * The source of batches from peers that have compacted differently. Set if the new file may have
-   * other batches than the segment had.
+   * Reads replacement batches from replicas whose logs are compacted differently. If it is set, the
+   * repaired file may have other batches than the original segment.
    */
   range: PeerRange | undefined;
   readonly #options: SegmentCopyOptions;

@@ -65,8 +65,8 @@ export class LogHealth {
   }
 
   /**
-   * Throws if a write or sync has failed, because nothing may be written after that (L3). After a
-   * failed read, pending data may still be written.
+   * Throws if a write or sync has failed, because invariant L3 forbids further writes to such a
+   * log. After a failed read, pending data may still be written.
    */
   assertWritable(): void {
     if (this.#hasFailedWrite) throw this.refusal;
@@ -105,9 +105,9 @@ export class LogHealth {
   }
 
   /**
-   * Takes the log offline (L3) and returns the error to throw. `during`: after a failed read, or a
-   * write that found no room, the data on disk can still be trusted. After a sync that found no
-   * room it cannot.
+   * Takes the log offline and returns the error to throw (invariant L3: no appends after a failed
+   * write or fsync). `during` names the failed operation. The data on disk is still trusted after a
+   * failed read, or a write to a full disk, but not after an fsync that found the disk full.
    */
   fail(what: string, cause: unknown, during: 'read' | 'write' | 'sync' = 'write'): LogError {
     const isDisk = cause instanceof DiskError && (cause.code !== 'FULL' || during === 'sync');

@@ -119,7 +119,10 @@ export class Segment {
   get hasIndexFiles(): boolean {
     return this.#state === 'sealed' && !this.#indexesChanged;
   }
-  /** The latest timestamp, and the last offset of the first batch that has it. */
+  /**
+   * The segment's largest timestamp, as a time index entry. The entry's offset is the last offset
+   * of the earliest batch with that timestamp.
+   */
   get latest(): TimeIndexEntry | undefined {
     return this.indexes.latest;
   }
@@ -385,7 +388,7 @@ export class Segment {
     return this.#nextOffset;
   }
 
-  /** Removes everything after the batches that a scan has accepted. */
+  /** Truncates the file after the last batch that `scan` has accepted. */
   cutTail(): void {
     this.file().truncate(this.#sizeBytes);
   }
@@ -405,8 +408,9 @@ export class Segment {
   }
 
   /**
-   * Whether the batches of a sealed segment end where the next segment starts. Anything after that
-   * is left from a truncation that a power cut has undone. It is removed again, durably.
+   * Durably truncates a sealed segment at the next segment's base offset. Bytes beyond that offset
+   * are left from an earlier truncation that a power cut has undone. Returns false if no batch ends
+   * at that offset.
    */
   *cutToNext(): Steps<boolean> {
     yield* this.prepareIndexes();
@@ -438,7 +442,8 @@ export class Segment {
     let isReached = false;
     const options = { file: this.file(), from, to: this.#sizeBytes, crc32c };
     const { position, error } = scanBatches(options, (header) => {
-      // The CRC does not cover the base offset.
+      // Check the batch's offsets against the index entry or the previous batch, because the CRC
+      // does not cover the base offset.
       const isNext = end === undefined ? header.lastOffset === last : this.#continues(end, header);
       if (!isNext) return false;
       if (header.nextOffset <= offset) end = header.nextOffset;
@@ -469,8 +474,8 @@ export class Segment {
     yield PAUSE;
     const times = TimeIndex.decode(this.baseOffset, timeBytes);
     if (offsets === undefined || times === undefined) return undefined;
-    // An empty time index is rebuilt, because the file may have lost its content. Segments without
-    // timestamps are rare.
+    // Treat an empty time index as invalid, because its file may have lost its content. This causes
+    // a needless rebuild for a segment without timestamps, but those are rare.
     if (times.entries === 0 && this.sizeBytes > 0) return undefined;
     return new SegmentIndexes(this.baseOffset, this.#indexIntervalBytes, { offsets, times });
   }
@@ -483,8 +488,8 @@ export class Segment {
   *#rebuildSteps(): Steps<void> {
     this.#hints.clear();
     const { indexes, end } = yield* this.#buildSteps();
-    // Keep the old indexes if damage has stopped the rebuild. The new ones would hide the batches
-    // after the damage, and retention would delete those early.
+    // Keep the old indexes if a damaged batch has stopped the rebuild. The incomplete new indexes
+    // would lack the batches after the damage, so retention would delete those batches too early.
     if (end < this.#nextOffset && this.#indexes !== undefined) return;
     this.#indexes = indexes;
     this.#indexesChanged = true;
@@ -537,7 +542,10 @@ export class Segment {
     this.#file = undefined;
   }
 
-  /** The position where the last batch before the next segment ends. */
+  /**
+   * Finds the byte position in the file at which the batches reach the next segment's base offset.
+   * Undefined if no batch ends at that offset.
+   */
   *#endPosition(): Steps<number | undefined> {
     const { offsets } = this.indexes;
     const entry = offsets.floor(this.#nextOffset - 1);
@@ -627,8 +635,9 @@ export class Segment {
   }
 
   /**
-   * Builds the indexes from the batches, up to the first one that is unreadable or does not
-   * continue the one before. `end`: the offset that they reach.
+   * Builds the indexes from the segment's batches. Stops at a batch that is unreadable, or whose
+   * offsets do not follow those of the previous batch. `end` is the offset after the last indexed
+   * batch.
    */
   *#buildSteps(): Steps<{ indexes: SegmentIndexes; end: Offset }> {
     const indexes = this.emptyIndexes();

@@ -1,4 +1,6 @@
-/** The options, dependencies and helpers that the parts of a broker's archive share. */
+/**
+ * The options, dependencies and helpers shared by a broker's code for tiered storage and backups.
+ */
 import type { Catalog } from '@relevo/archive/catalog';
 import type { ObjectBuilder, Objects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
@@ -19,11 +21,19 @@ export interface ArchiveOptions extends RemoteLogsOptions {
    * ones.
    */
   readonly backsUp: boolean;
-  /** `archive.range.bytes`. */
+  /**
+   * `archive.range.bytes`: a partition uploads its new records as one object when they reach this
+   * size.
+   */
   readonly rangeBytes: number;
-  /** `archive.range.ms`. */
+  /**
+   * `archive.range.ms`: a partition uploads its new records when they have waited this long, even
+   * if they are smaller than `rangeBytes`.
+   */
   readonly rangeMs: number;
-  /** `remote.log.manager.copy.max.bytes.per.second`. */
+  /**
+   * `remote.log.manager.copy.max.bytes.per.second`: limits a broker's uploads to the object store.
+   */
   readonly copyBytesPerSecond: number;
 }
 
@@ -42,7 +52,10 @@ export interface ArchiveParts extends ArchiveEnvironment {
   readonly options: ArchiveOptions;
   readonly catalog: Catalog;
   readonly remote: RemoteLogs;
-  /** Limits concurrent uploads: each range that is held in memory takes one slot. */
+  /**
+   * Limits concurrent uploads to the object store. Each range of records that is read into memory
+   * for an upload holds one slot.
+   */
   readonly slots: Semaphore;
   /**
    * Uploads an object within the broker's rate limit. Rejects if this node's object store is not
@@ -57,8 +70,9 @@ export interface ArchiveParts extends ArchiveEnvironment {
 }
 
 /**
- * Whether the local log continues the partition's uploaded records. It does not if it lacks
- * uploaded records or has others in their place, as after an unclean election.
+ * Whether the local log is consistent with the partition's records in the object store. False if
+ * the log ends before the uploaded records do, or has different records at their offsets, as after
+ * an unclean election.
  */
 export function continuesUploads(partition: Partition, pointer: ArchivePointer): boolean {
   const { manifest, endOffset, lastEpoch } = pointer;

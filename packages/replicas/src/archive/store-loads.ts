@@ -41,7 +41,10 @@ interface StoreLoad {
   problem?: string;
 }
 
-/** Returns the log. Throws if the replica is no longer about to lead, so it is called after each wait. */
+/**
+ * Returns the log that is being loaded from the object store. Throws if the replica is no longer
+ * about to lead, so call it again after each `await`.
+ */
 type OwnLog = () => PartitionLog;
 
 export class StoreLoads {
@@ -92,7 +95,8 @@ export class StoreLoads {
     while (isWanted() && !storeLoad.isDone) {
       try {
         await this.#slots.run(() => this.#fill(partition, log));
-        // Sync after the concurrency slot is released, so that many logs share a sync.
+        // Sync outside `#slots`, which limits the concurrent loads, so that many logs can share one
+        // fsync.
         await log().sync();
         if (!isWanted()) break;
         partition.logLoaded();
@@ -150,8 +154,9 @@ export class StoreLoads {
   }
 
   /**
-   * Appends markers for the transactions that were open at the restore point. Each leader writes
-   * the same bytes, so the markers can have the leader epoch of the point.
+   * Appends markers for the transactions that were open at the restore point. The markers get the
+   * leader epoch stored in the restore point. Reusing that epoch is safe, because every replica
+   * that becomes leader writes identical markers.
    */
   #endTransactions(
     log: PartitionLog,
@@ -178,8 +183,8 @@ export class StoreLoads {
     const { objects, crc32c, logger } = this.#deps;
     const root = await objects.decode(pointer.manifest, ManifestCodec);
     const known = decodeSnapshot(await objects.read(root.producers), crc32c) ?? [];
-    // Treat no transaction as open: the uploaded blocks record how their transactions ended, and
-    // nobody will write those markers again.
+    // Treat no transaction as open: the data in the object store already says how each of its
+    // transactions ended, and nobody will write their markers again.
     const producers = known.map((entry) => ({ ...entry, openFrom: undefined }));
     logger.warn('the store has records that this leader lacks: its log starts again after them', {
       partition: partition.name,

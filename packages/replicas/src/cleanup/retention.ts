@@ -1,15 +1,17 @@
 /**
  * Deletes old records from all replicas on this broker, as `retention.ms` and `retention.bytes` say.
  *
- * In topics with `group.protects.retention`, the leader keeps what a group has not read yet, up to the topic's limits (G3).
- * Followers delete only what their leader has deleted, so that a new leader still has the records:
+ * In topics with `group.protects.retention`, the leader keeps what a group has not read yet, up to
+ * the topic's limits, as invariant G3 demands. Followers delete only what their leader has deleted,
+ * so that a new leader still has the records:
  *
  *     coordinators ──minimum committed offsets──> leader ──log start──> followers
  *
  * In all other topics, retention by time waits in the same way for share groups that have had delayed jobs.
  * When the disk is almost full, retention waits for no group.
  *
- * A log with a remote part loses records in `archive/remote-retention.ts`. Here it only deletes segments that are uploaded.
+ * For a tiered log with records in the object store, `archive/remote-retention.ts` applies the
+ * retention. This file only deletes such a log's local segments, once they are uploaded.
  */
 import { SHARE_STATE_TOPIC } from '@relevo/base/groups-topic';
 import type { Offset } from '@relevo/base/ids';
@@ -111,7 +113,10 @@ export class Retention {
     if (endsHolds || space.isShort) this.run();
   }
 
-  /** What the last run of retention has kept of the partition only because groups need it. */
+  /**
+   * Returns what the last retention run would have deleted from the partition, but has kept because
+   * a group has not consumed it yet.
+   */
   kept({ leader }: Partition): Kept {
     return (leader && this.#kept.get(leader)) ?? NOTHING_KEPT;
   }
@@ -170,8 +175,9 @@ export class Retention {
   }
 
   /**
-   * Whether the disk is so full that retention must delete records that it would otherwise keep. A
-   * tiered log need not: it makes room without losing records.
+   * Whether the disk is so full that retention must also delete records that groups have not read
+   * yet. False for a tiered log with records in the object store, because it can free disk space
+   * without losing records.
    */
   #needsRoom({ isTiered, pointer }: Partition): boolean {
     return this.#deps.space.isLow && !(isTiered && hasRemotePart(pointer));
@@ -218,8 +224,8 @@ export class Retention {
   }
 
   /**
-   * Returns which records retention must keep for groups, and within what limits. Undefined if it
-   * need keep none.
+   * Returns the offset from which retention must keep records because a group has not consumed them
+   * yet, and the size and age limits of that protection. Undefined if nothing is protected.
    */
   #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const settings = this.#settingsOf(partition);

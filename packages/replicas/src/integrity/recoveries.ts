@@ -67,7 +67,7 @@ export class Recoveries {
     this.#startMore();
   }
 
-  /** If the partition is waiting, opens it next. */
+  /** If the partition's log is in the queue of logs to open, moves it to the front. */
   prioritize(partition: Partition): void {
     if (this.#waiting.has(partition)) this.#prioritized.add(partition);
   }

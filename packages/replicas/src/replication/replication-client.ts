@@ -69,7 +69,8 @@ export class ReplicationClient {
     }
     for (const [partition, role] of this.#followed) {
       if (this.#links.has(role.leaderId) || partition.follower !== role) continue;
-      // Create the links first: the next loop then adds all partitions of a leader at once.
+      // Create the missing connections to leaders first. The next loop then adds all partitions of
+      // a leader to its connection at once.
       this.#link(role.leaderId, image);
     }
     for (const [partition, role] of this.#followed) {

@@ -338,9 +338,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Begins a round of garbage collection in the object store. A retry of a failed round keeps the
-   * round's number: uploads that are two rounds old cannot be committed, so a new number for each
-   * retry would starve slow uploads.
+   * Begins a round of garbage collection in the object store. Rounds are numbered, and an upload
+   * that began two rounds ago can no longer be committed. So the retry of a failed round reuses its
+   * number: otherwise repeated retries would keep slow uploads from ever committing.
    */
   async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
     const { controller, clock, image } = this.#deps;
@@ -353,9 +353,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * Returns the restore points in this cluster's folder that its metadata lacks. They come from a
-   * copy of its disks that runs as a second cluster, or from before the disks were set back. They
-   * are kept until they expire.
+   * Returns the restore points that are in this cluster's folder of the object store, but not in
+   * the cluster's metadata. They were made by a second cluster that was started from a copy of the
+   * disks, or before the disks were rolled back. Such points are kept until they expire.
    */
   async #strays(generation: string): Promise<Head[]> {
     const { objects, catalog, controller, image, settings } = this.#deps;

@@ -83,14 +83,15 @@ export function exposeCluster(metrics: Metrics, options: ClusterMetricsOptions):
 
 interface MoveFigures {
   readonly moves: readonly MoveProgress[];
-  /** The number of planned moves that have not started. */
+  /** The number of planned partition reassignments that have not started. */
   readonly waiting: number;
   readonly waitingBytes: number;
 }
 
 /**
- * Registers the metrics of moves. They are computed at each scrape, because progress changes while
- * the image does not. `active` returns undefined unless this node is the active controller.
+ * Registers the metrics of partition reassignments. They are computed at each scrape, because
+ * progress changes while the image does not. `active` returns undefined unless this node is the
+ * active controller.
  */
 export function exposeMoves(metrics: Metrics, active: () => MoveFigures | undefined): void {
   const measure = (name: string, help: string, of: (figures: MoveFigures) => number): void =>

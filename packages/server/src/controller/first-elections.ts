@@ -35,7 +35,10 @@ export class FirstElections {
     this.#deps = deps;
   }
 
-  /** This node has become the active controller: finish the elections that its predecessor left. */
+  /**
+   * Call it when this node becomes the active controller. Schedules elections for the new
+   * partitions that the previous controller left without a first leader.
+   */
   takeOver(image: ClusterImage): void {
     if (!isResumed()) return;
     for (const { partitions } of image.storedTopics.values()) {
@@ -48,7 +51,8 @@ export class FirstElections {
    * the image while this node is active.
    */
   observe(delta: MetadataDelta): void {
-    // A broker that is serving again may lead partitions that were skipped.
+    // A broker that is serving again may be able to lead new partitions for which earlier rounds of
+    // elections found no leader.
     const servesAgain = delta.brokers.length > 0 && isResumed();
     if (!servesAgain && !delta.partitions.some(({ after }) => isNeverLed(after))) return;
     this.#again = true;
@@ -93,6 +97,7 @@ export class FirstElections {
 }
 
 /**
- * Whether unfinished elections continue after a change of the controller or a return of brokers.
+ * Whether the election of new partitions' first leaders resumes after a controller failover, or
+ * when a broker returns. Always true, unless the simulator has switched on this deliberate bug.
  */
 const isResumed = (): boolean => !isMutated('first-elections-forgotten');

@@ -7,10 +7,11 @@
  * - A stream breaks: connect back at once. If the connection is refused, fence the broker at once. If it is
  *   accepted, wait for the session to expire: the process may be alive, or a new one may be about to register.
  * - Fence: no heartbeat for a session, or a disk that does not sync.
- * - A new controller first takes stock: every broker that is unfenced in its image either sends a heartbeat,
- *   registers again, or is found to be gone. Then all that are gone are fenced in one decision, and only after
- *   that others are unfenced. When the whole cluster restarts, no broker is serving yet, so no in-sync set is
- *   reduced to brokers that have not opened their logs.
+ * - A new controller first finds out which brokers are alive ("takes stock"): every unfenced broker
+ *   either sends a heartbeat, registers again, or is found dead. The controller then fences all
+ *   dead brokers in one decision, before it unfences any broker. So after a restart of the whole
+ *   cluster, no broker is serving yet at that decision, and no in-sync set is reduced to brokers
+ *   that have not opened their logs.
  * - Shutdown: move leadership away, and release the broker when it leads nothing that another could take over
  *   and all other brokers know the new leaders.
  */
@@ -49,8 +50,9 @@ import type { Proposals } from './proposals.ts';
 const PROBE_TIMEOUT_MS = 150;
 const PROBE_AGAIN_MS = 25;
 /**
- * How many connections a broker must accept before probing stops. One is not enough: a dying
- * process may close its streams before its listener.
+ * When a broker's heartbeat stream breaks, the controller tests with new connections whether the
+ * broker is alive, and stops after this many were accepted. One is not enough: a dying process may
+ * close its streams before its listener.
  */
 const ACCEPTED_PROBES = 3;
 /**
@@ -111,7 +113,8 @@ interface Connection {
   wantsShutdown: boolean;
   released: boolean;
   /**
-   * The index of the metadata log at which the stopping broker had no leadership left to hand over.
+   * During a controlled shutdown: the metadata log index at which the broker had no leadership left
+   * to hand over. The broker may stop once all other unfenced brokers have applied this index.
    */
   movedAt: LogIndex | undefined;
 }
@@ -122,7 +125,10 @@ interface Gone {
 }
 
 interface Stock {
-  /** Brokers that have neither sent a heartbeat nor been found gone. */
+  /**
+   * The brokers that the new controller still waits for: they have sent it no heartbeat, and are
+   * not known to be dead.
+   */
   readonly unheard: Set<BrokerId>;
   readonly gone: Gone[];
   /** Brokers to unfence once the new controller knows which brokers are alive. */
@@ -176,8 +182,8 @@ export class SessionStreams {
     };
     this.#stock = stock;
     for (const broker of serving) {
-      // Finds brokers that died together with the previous controller, so that they need not time
-      // out.
+      // Try to connect to the broker. If it died together with the previous controller, it can then
+      // be fenced without waiting for its session to expire.
       void this.#probe(broker).then((reason) => {
         if (reason === undefined) return;
         if (this.#stock !== stock) return this.#fenceSilent([{ broker, reason }]);
@@ -190,8 +196,8 @@ export class SessionStreams {
   }
 
   /**
-   * Notes that a new controller no longer needs to wait for this broker: it is known to be alive or
-   * gone.
+   * A newly elected controller first waits to learn which brokers are alive. This notes that one
+   * broker is now known to be alive or dead, and ends the wait after the last broker.
    */
   #heardOf(id: BrokerId): void {
     const stock = this.#stock;
@@ -283,8 +289,8 @@ export class SessionStreams {
   }
 
   /**
-   * Accepts or refuses a stream at its first heartbeat. A new stream replaces the previous one of a
-   * broker only if it names the current epoch.
+   * Accepts or refuses a broker's heartbeat stream at its first message. It replaces the broker's
+   * previous stream only if that message has the current broker epoch.
    */
   #connected(
     stream: MessageStream<HeartbeatReply>,
@@ -348,15 +354,16 @@ export class SessionStreams {
       else this.#stock.mayServe.add(broker.id);
     }
     this.#release();
-    // A heartbeat that renews the session is answered once the quorum has confirmed our leadership.
-    // If that takes long, reply now: the next heartbeats renew the session only if the broker has
-    // recently got a reply.
+    // A heartbeat that renews the session is normally answered only after the quorum has confirmed
+    // that this controller leads. If an earlier confirmation is still pending, reply now as well:
+    // without a recent reply to acknowledge, the broker's next heartbeats would not renew its
+    // session.
     if (!counts || connection.unconfirmed > 1) this.#reply(connection);
   }
 
   /**
-   * Records a heartbeat. Returns whether it renews the session, which it does if the broker has
-   * acknowledged the reply to a recent earlier one.
+   * Records a heartbeat, and returns whether it renews the broker's session. It does only if it
+   * acknowledges a recent reply of the controller, which shows that the broker can still receive.
    */
   #record(connection: Connection, heartbeat: BrokerHeartbeat, nowMs: number): boolean {
     const { receivedMs } = connection;
@@ -364,7 +371,8 @@ export class SessionStreams {
     connection.lastSequence = sequence;
     const heardMs = receivedMs.get(heard) ?? -Infinity;
     for (const earlier of receivedMs.keys()) if (earlier < heard) receivedMs.delete(earlier);
-    // Limits the map for a broker that never acknowledges a reply.
+    // Limit the remembered heartbeat arrival times, which would pile up for a broker that never
+    // acknowledges the controller's replies.
     if (receivedMs.size < UNHEARD_MAX) receivedMs.set(sequence, nowMs);
     const counts = nowMs - heardMs <= this.#sessions.timeoutMs / 2;
     if (counts) this.#count(connection, sequence);
@@ -372,8 +380,9 @@ export class SessionStreams {
   }
 
   /**
-   * Extends the lease of the broker, but only after a majority has confirmed our leadership: if
-   * this controller was already deposed, its successor may have fenced the broker.
+   * Extends the broker's lease for this heartbeat, once a majority of voters has confirmed that
+   * this controller still leads. A deposed controller must not extend leases, because its successor
+   * may have fenced the broker.
    */
   #count(connection: Connection, sequence: number): void {
     const settled = (): void => void connection.unconfirmed--;
@@ -385,8 +394,9 @@ export class SessionStreams {
     };
     connection.unconfirmed++;
     if (isMutated('heartbeats-unconfirmed')) return counted();
-    // For a serving broker, the confirmation can wait for the quorum's next heartbeat. A fenced
-    // broker needs the reply before it can serve.
+    // Before it replies, the controller confirms with the quorum that it is still active. For an
+    // unfenced broker, that can wait for the next regular Raft heartbeat. A fenced broker cannot
+    // serve without the reply, so it does not wait for that heartbeat.
     const awaitsHeartbeat = this.#deps.image().brokers.get(connection.brokerId)?.fenced === false;
     this.#deps.proposals.confirmed(awaitsHeartbeat).then(counted, settled);
   }

@@ -58,7 +58,8 @@ export async function replayLog(
     for (const { at } of batchesOf(batches)) {
       const header = readBatchHeader(batches, at);
       const { producerId, producerEpoch } = header;
-      // Compaction may leave a marker without its record, once the transaction's records are gone.
+      // Skip empty batches. Even a control batch can be empty: compaction may remove its marker
+      // once the transaction's records are gone.
       if (header.recordCount === 0 || header.baseOffset >= part.to) continue;
       if (header.isControl) {
         const control = decodeControlBatch(batches, at);

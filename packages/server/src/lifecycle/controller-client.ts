@@ -241,8 +241,8 @@ export class TryAnotherController extends Error {
 
 function mayTryElsewhere(error: unknown): boolean {
   if (!(error instanceof RpcError)) return false;
-  // This controller has another cluster secret, which its operator must fix; another one may have
-  // ours.
+  // The controller that was asked has a different cluster secret, which its operator must fix. Try
+  // the other controllers, whose secret may match this node's.
   if (error.code === 'CLUSTER_AUTHORIZATION_FAILED') return true;
   if (error.code !== undefined) return error.code === 'NOT_CONTROLLER';
   // UNIMPLEMENTED: during a rolling upgrade the leader may still run an older version.
@@ -254,7 +254,10 @@ function mayTryElsewhere(error: unknown): boolean {
   );
 }
 
-/** The refusal of the controller, with its original code. */
+/**
+ * Converts the error of a call that the controller has refused to an error with the controller's
+ * original code.
+ */
 function refusalOf(error: unknown): unknown {
   if (!(error instanceof RpcError) || error.code === undefined) return error;
   return new ApiError(error.code, error.message);

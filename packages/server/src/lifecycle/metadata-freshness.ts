@@ -42,7 +42,8 @@ export class MetadataFreshness {
     this.#publisher = deps.publisher;
     this.#controller = deps.controller;
     this.#lifecycle = deps.lifecycle;
-    // Remember that the broker was unfenced once, even if no client asks before it is fenced again.
+    // A broker counts as caught up with the metadata from the first time it is unfenced. Record
+    // that at once, because the broker may be fenced again before anybody reads `isInformed`.
     deps.lifecycle?.onFenced((fenced) => void (this.#isInformed ||= !fenced));
   }
 
@@ -75,7 +76,8 @@ export class MetadataFreshness {
       this.#catchingUp = this.#catchUp().finally(() => (this.#catchingUp = undefined));
       return this.#catchingUp;
     }
-    // An error of the request in progress is ignored here, because its own callers get it.
+    // Ignore an error of the catch-up that is already running (`before`): the caller that started
+    // it gets that error.
     this.#next ??= before
       .catch(() => undefined)
       .then(() => {

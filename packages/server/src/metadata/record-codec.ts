@@ -194,7 +194,9 @@ export function fromWire({ record }: WireRecord): LogRecord {
   }
 }
 
-/** A protobuf message with the name and the fields of its record. */
+/**
+ * A metadata record as a protobuf oneof: `case` is the record's kind, and `value` has its fields.
+ */
 type MessageOf<Kind extends RecordKind> = {
   [One in Kind]: { readonly case: One; readonly value: PlainFields<RecordOf<One>> };
 }[Kind];

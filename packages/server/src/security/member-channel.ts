@@ -34,8 +34,8 @@ import type { MemberRoutesOptions } from './member-routes.ts';
 import type { SecretTroubles } from './secret-troubles.ts';
 
 /**
- * `send` returns false if more bytes than this are held back until the called node has
- * authenticated.
+ * A stream buffers outgoing messages until the called node has authenticated. Above this many
+ * buffered bytes, `send` returns false to signal back-pressure.
  */
 const WAITING_BYTES_MAX = 8 * 2 ** 20;
 
@@ -138,8 +138,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   #inner: MessageStream<Uint8Array>;
   #greeting = true;
   /**
-   * Whether a response has arrived, which shows that the called node has accepted this node's
-   * proof.
+   * Whether a response has arrived. A response shows that the called node has accepted this node's
+   * proof of knowing the cluster secret.
    */
   #isHeard = false;
   #waiting: Uint8Array[] = [];
@@ -302,8 +302,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   }
 
   /**
-   * Repeats the call without authentication, for a node that has not been restarted yet with a
-   * secret, or with a version that supports the handshake.
+   * Repeats the call without authentication. That is needed while the called node still runs
+   * without the cluster secret, or on a version that lacks the authentication handshake.
    */
   #goOnUnproved(): void {
     const { kind, path } = this.#method;
@@ -352,9 +352,9 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   }
 
   /**
-   * Logs and returns the error for a node that does not serve the authenticated method. It names
-   * two causes, because a node that lacks the role for the call answers like a node without a
-   * secret.
+   * Logs and returns the error for a called node that does not serve the authenticated method. The
+   * message gives two possible causes, which look the same from here: the node lacks the role for
+   * this call, or it has no cluster secret.
    */
   #unserved(): RpcError {
     const { address } = this.#channel;

@@ -107,8 +107,9 @@ export class Acquisition implements Waiter {
       for (const { at, share } of level) {
         const grant = share.acquire({ member, maxRecords, isStrict });
         if (grant === undefined) continue;
-        // Only the first partition with records moves to the back of the rotation. The later ones
-        // may get no room in the response, so they keep their turn.
+        // Partitions of equal priority are served round-robin. Only the first one that grants
+        // records goes to the back of that order, because the records of later partitions may not
+        // fit into the response.
         if (granted.length === before) {
           share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
         }
@@ -124,7 +125,8 @@ export class Acquisition implements Waiter {
   }
 
   async #deliver(granted: readonly Granted[]): Promise<void> {
-    // Wait for the coordinator's writes before reading, so that no records occupy memory meanwhile.
+    // Some records may be delivered only after the share coordinator has stored their state. Wait
+    // for that before reading them from the log, so that they occupy no memory during the wait.
     const failures = await Promise.all(
       granted.map(async ({ share, grant }) => (grant.needsWrite ? share.stored() : undefined)),
     );

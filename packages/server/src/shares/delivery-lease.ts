@@ -1,8 +1,9 @@
 /**
- * A lease that lets a leader hand out jobs without asking the share coordinator, yet never deliver
- * a finished job again (invariant S1). A leader holds it while its knowledge of leader elections is
- * no older than a third of the broker session timeout. A new leader waits that long before it opens
- * the share state, so the two never hold the lease at the same time.
+ * A lease that lets a partition's leader hand out share group records (jobs) without asking the
+ * share coordinator, yet keep invariant S1: a finished job is never delivered again. A leader holds
+ * the lease while its knowledge of leader elections is no older than a third of the broker session
+ * timeout. A new leader waits that long before it opens the share state, so the old and the new
+ * leader never hold the lease at the same time.
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -40,7 +41,10 @@ export class DeliveryLease {
     this.#electedMs.set(held, this.#deps.clock.monotonicMs());
   }
 
-  /** How much longer an earlier leader can hold the lease. */
+  /**
+   * How long this leader must still wait before it hands out share group records, because the
+   * partition's previous leader may hold its lease for handing them out until then.
+   */
   takeoverInMs({ held, leaderEpoch }: LedPartition): number {
     const { clock, image } = this.#deps;
     const hasPredecessor = leaderEpoch > 0 && image().brokers.size > 1;

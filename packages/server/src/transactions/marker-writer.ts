@@ -26,10 +26,10 @@ export interface MarkerWriterDeps {
 export class MarkerWriter {
   readonly #deps: MarkerWriterDeps;
   /**
-   * The last committed marker of each producer with transaction.version 1 in each partition, least
-   * recent first. All transactions of such a producer have one epoch, so the log would take a late
-   * copy of a marker for the end of the next transaction. The map need not be durable, because a
-   * copy for an earlier leader epoch is refused.
+   * The last committed marker per partition and producer, least recent first, for producers with
+   * transaction.version 1. Such a producer uses one epoch for all its transactions, so without this
+   * map, a delayed duplicate of a marker would end its next transaction. The map need not be
+   * durable, because markers sent for an earlier leader epoch are refused anyway.
    */
   readonly #committed = new Map<string, OrderedMarker>();
 
@@ -72,8 +72,8 @@ export class MarkerWriter {
   }
 
   /**
-   * Confirms that the partition is still mirrored, and led by this broker. It has then refused the
-   * transaction's records, and needs no marker.
+   * Throws unless the partition is still a read-only mirror, and led by this broker. Such a
+   * partition has refused the transaction's records, so it needs no transaction marker.
    */
   async #confirmMirrored(at: PartitionAddress): Promise<void> {
     const { partitions } = this.#deps;

@@ -113,8 +113,8 @@ export class KafkaListeners {
 
   /**
    * Keeps a new connection paused until this broker has the cluster's metadata, as in Kafka, or
-   * closes it at the deadline. Many responses cannot say "not ready", and clients would believe an
-   * empty list.
+   * closes it at the deadline. Many Kafka responses have no way to say "not ready", so an earlier
+   * answer would have empty lists that clients take for the truth.
    */
   #admit(connection: Connection, socket: Socket, deadlineMs: number): void {
     const { topics, clock, timers } = this.#deps;

@@ -26,7 +26,7 @@ export interface MovesDeps {
   readonly access: Access;
 }
 
-/** A partition that moves, in the terms of KIP-455. */
+/** The ongoing reassignment of one partition, in the terms of KIP-455. */
 export interface Reassignment {
   readonly partition: number;
   readonly replicas: readonly number[];
@@ -45,7 +45,10 @@ export class Moves {
     this.#deps = deps;
   }
 
-  /** Starts, redirects or cancels moves. One outcome for each partition, in order. */
+  /**
+   * Starts, retargets or cancels partition reassignments. Returns one outcome per partition, in the
+   * order of the request.
+   */
   async alter(caller: Caller, wanted: RequestOf<'alterMoves'>): Promise<readonly MoveOutcome[]> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     const { partitions } = wanted;
@@ -78,8 +81,8 @@ export class Moves {
   }
 
   /**
-   * Lists the moves of `topics`, or of all topics if the list is empty, with the progress that the
-   * active controller knows.
+   * Lists the partition reassignments of `topics`, or of all topics if the list is empty, with the
+   * progress that the active controller knows.
    */
   async list(
     caller: Caller,
@@ -114,8 +117,8 @@ export class Moves {
 }
 
 /**
- * Rejects unless the cluster's feature level supports moves: an older controller does not know
- * those calls.
+ * Rejects unless the cluster's feature level supports partition reassignments, because an older
+ * controller does not know the calls for them.
  */
 export async function untilMovesLevel({ image, freshness }: MovesDeps): Promise<void> {
   if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await freshness.untilCurrent();

@@ -1,7 +1,7 @@
 /**
  * The cluster's metadata as a caller may see it. Everybody may know the brokers; a topic needs the
- * right to describe it. Listings leave other topics out, and a name is refused in the same way
- * whether or not it exists.
+ * right to describe it. Without that right, listings leave the topic out, and a request that names
+ * the topic gets the same error whether or not the topic exists.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -120,8 +120,8 @@ export class Topics {
   }
 
   /**
-   * Adds the id to a topic name; the id is empty for an unknown topic. No right is checked, so use
-   * it only for a request to another service, which does that.
+   * Returns the topic's name together with its id, which is empty for an unknown topic. This does
+   * no authorization, so pass the result only to a service that authorizes the caller itself.
    */
   named(topic: string): Required<TopicRef> {
     return { topicId: this.#deps.image().topicsByName.get(topic)?.id ?? '', topic };
@@ -144,8 +144,9 @@ export class Topics {
     if (access.isOpen(caller)) return undefined;
     const name = ref.topicId === '' ? (ref.topic ?? '') : this.nameOf(ref.topicId);
     if (name === undefined) {
-      // An unknown id cannot be authorized. It must be refused here, because the topic may appear
-      // before the operation is carried out.
+      // Without the topic's name, its ACLs cannot be checked. So refuse an unknown id here:
+      // otherwise the topic could appear before the operation runs, and be used without
+      // authorization.
       const message = 'no topic has this id: it was deleted, or this broker does not know it yet';
       return { kind: 'refused', code: 'UNKNOWN_TOPIC_ID', message };
     }
@@ -282,9 +283,9 @@ export class Topics {
 }
 
 /**
- * Topics whose metadata gRPC clients get without a right. The SDK finds coordinators by the leaders
- * of the groups and transactions topics, and asks for `ABSENT_TOPIC` to get metadata that is
- * current.
+ * Topics whose metadata gRPC clients get without authorization. The SDK finds coordinators through
+ * the leaders of the groups and transactions topics. It asks for `ABSENT_TOPIC`, which never
+ * exists, to make the broker bring its metadata up to date before it answers.
  */
 const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
   GROUPS_TOPIC,

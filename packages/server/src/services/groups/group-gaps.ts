@@ -21,8 +21,8 @@ export class GroupGaps {
   readonly #logger: Logger;
   readonly #missed: Counter;
   /**
-   * The gaps that were reported already, by group and partition. They are in memory only, so a
-   * coordinator that has just taken over reports them again.
+   * The offset ranges that were deleted before a group read them, and are reported already, by
+   * group and partition. They are in memory only, so a new coordinator reports them again.
    */
   #known: ReadonlyMap<string, ReadonlyMap<string, Gap>> = new Map();
 
@@ -50,8 +50,8 @@ export class GroupGaps {
   }
 
   /**
-   * Counts and logs the records that a group has missed. The growth of a known gap is counted, but
-   * not logged again.
+   * Counts and logs the records that were deleted before the group read them. If an already
+   * reported range has grown, the additional records are counted, but not logged.
    */
   #tell({ group, members }: GroupStatus, gaps: ReadonlyMap<string, Gap>): void {
     const fresh: Gap[] = [];
@@ -84,7 +84,7 @@ function gapsOf(
     if (committed === undefined) continue;
     const name = partitionName(topic, partition);
     const { offset: from } = committed;
-    // If the leader did not answer, nothing has changed as far as we know.
+    // If the partition's leader did not answer, assume that its log start offset has not changed.
     const to = log?.logStartOffset ?? known?.get(name)?.to ?? from;
     if (from < to) gaps.set(name, { name, from, to });
   }

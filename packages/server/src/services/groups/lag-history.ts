@@ -22,12 +22,13 @@ export class LagHistory {
     const before = this.#groups.get(group);
     const total = totalLag(partitions);
     const { lag, maxLag, lagMs, unavailablePartitions } = total;
-    // No point is added if a leader did not answer: the missing lag would look like progress.
+    // Add no sample to the lag history if a partition's leader did not answer: without that
+    // partition's lag, the total would drop, and look like progress.
     if (before !== undefined && unavailablePartitions > 0)
       return { ...before, ...total, lagPerSecond: undefined, caughtUpInMs: undefined };
     const earlier = before?.history.slice(1 - POINTS_MAX) ?? [];
-    // The trend follows the upper bound of the lag, or else each first commit would look like
-    // growth.
+    // Compute the trend from the lag's upper bound, if there is one. `lag` leaves out partitions
+    // without a committed offset, so a partition's first commit would look like growing lag.
     const unread = maxLag ?? lag;
     const base = earlier.find((point) => point.timeMs >= timeMs - TREND_MS) ?? earlier.at(-1);
     const lagPerSecond =

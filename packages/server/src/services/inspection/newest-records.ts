@@ -18,13 +18,17 @@ import { merged, skip, unavailable } from '../stateless/skipped.ts';
 import type { Scanner } from './scanner.ts';
 
 /**
- * The size, in offsets, of the windows in which a partition is read backwards. To cross a gap in
- * the log, a window may grow beyond `max`, as long as one read covers it.
+ * How many offsets are read at a time when a partition is read backwards. This window starts at
+ * `first` and doubles up to `max`. While it finds no records, it may grow beyond `max`, as long as
+ * one fetch covers it.
  */
 const WINDOW_OFFSETS = { first: 8, max: 16_384 };
 const PARALLEL_READS = 16;
 const BUDGET_MS = 5_000;
-/** Timestamps need not rise, so this many offsets after the first record at the end time are read too. */
+/**
+ * A search for records before a time also reads this many offsets past the first record that
+ * reaches that time, because timestamps may be out of order.
+ */
 const LATE_OFFSETS = 2_000;
 
 export interface NewestRequest {
@@ -198,8 +202,9 @@ const needsRead = ({ records, from, end, hasFailed }: Tail): boolean =>
   records.length === 0 && from < end && !hasFailed;
 
 /**
- * The timestamp by which partitions are merged. A partition whose read ran out of time may have the
- * newest record, so it sorts first and ends the page.
+ * The sort key for merging partitions, newest first: the timestamp of the partition's last buffered
+ * record. A partition that could not be read in time gets Infinity and ends the page, because its
+ * unread records may be the newest.
  */
 const timeOf = (tail: Tail): number =>
   tail.records.at(-1)?.timestampMs ?? (needsRead(tail) ? Infinity : -Infinity);
@@ -213,8 +218,9 @@ function putBack(tail: Tail): void {
 }
 
 /**
- * Returns the partitions that can contribute to this page of newest records. If one record from
- * each of the newer partitions already fills the page, the older partitions drop their buffers.
+ * Returns the partitions that can contribute to this page of newest records. Takes partitions in
+ * the order of their newest buffered record, until one record from each would fill the page. The
+ * remaining partitions drop their buffered records.
  */
 function thoseThatFit(tails: Tail[]): Tail[] {
   let bytes = 0;

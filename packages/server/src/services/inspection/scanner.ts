@@ -91,8 +91,8 @@ export class Scanner {
   }
 
   /**
-   * Visits the records from `scan.to` up to `scan.end`. Returns false if the visitor has stopped
-   * the scan, or its time is over.
+   * Passes records to the visitor, from the offset that the scan has reached (`scan.to`) up to
+   * `scan.end`. Returns false if the visitor has stopped the scan, or the scan has run out of time.
    */
   async scan(scan: Scan, visitor: Visitor): Promise<boolean> {
     if (this.#scans >= SCANS_MAX)

@@ -82,8 +82,8 @@ export class Feed {
   }
 
   /**
-   * Returns the offset below which all records were offered to the subscriber. For a subscriber
-   * that has not joined, that is the position of the live reader.
+   * Returns the offset below which all records were offered to the subscriber. For an unknown
+   * subscriber, returns the position of the shared reader that follows the log's end.
    */
   positionOf(subscriber: Subscriber): number {
     const { reader = 'live', next = 0 } = this.#cursors.get(subscriber) ?? {};
@@ -119,9 +119,9 @@ export class Feed {
     for (let turn = 0; ; turn++) {
       const wanted = this.#wanting().map(({ next }) => next);
       if (wanted[0] === undefined) break;
-      // Catch-up reads for lagging sessions alternate between two start offsets. Reading from the
-      // lowest position picks up other sessions as it advances. Reading for the session that has
-      // waited longest keeps it from starving meanwhile.
+      // Reads for lagging subscribers alternate between two start offsets. Odd turns start at the
+      // lowest offset that any of them needs, so that more and more of them share one read. Even
+      // turns serve the subscriber that has waited longest, so that it does not starve.
       let from = turn % 2 === 0 ? wanted[0] : wanted.reduce((a, b) => Math.min(a, b));
       const chunk = await logs.read(this.partition, from, this.#stop.signal);
       if (chunk === undefined) break;
@@ -135,8 +135,9 @@ export class Feed {
   }
 
   /**
-   * Offers the records of one log read to the lagging subscribers whose position it covers. Returns
-   * the records that are left for the next turn of the event loop.
+   * Offers `chunk`, which was read from the log at the offset `from`, to the lagging subscribers
+   * whose next offset lies within the chunk. Returns the records that are left for the next turn of
+   * the event loop.
    */
   #serveBehind(chunk: Chunk, from: number): readonly ConsumedRecord[] {
     const served = this.#wanting().filter(({ next }) => next >= from && next < chunk.next);
@@ -155,8 +156,9 @@ export class Feed {
   }
 
   /**
-   * Offers records to the matching subscribers of this reader. A subscriber that refuses one falls
-   * behind. Returns the records that are left for the next turn of the event loop.
+   * Offers records to the matching subscribers that `reader` serves. A subscriber that refuses a
+   * record is treated as lagging. Returns the records that are left for the next turn of the event
+   * loop.
    */
   #offer(
     records: readonly ConsumedRecord[],

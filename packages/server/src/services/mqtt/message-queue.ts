@@ -1,4 +1,7 @@
-/** The messages that one session has read and not yet sent. The log keeps what does not fit. */
+/**
+ * The messages that were read from the log for one MQTT session, and are not sent yet. Messages
+ * that do not fit into this queue stay in the log, to be read later.
+ */
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
 import type { Subscription } from './subscription.ts';
 
@@ -15,8 +18,9 @@ export interface Queued {
   readonly message: LoggedMessage;
   readonly subscriptions: Pick<Subscription, 'options'>[];
   /**
-   * Where the message is from: the log, the retained messages, or a shared subscription. In the
-   * last case it is an object, whose `done` must be called when the delivery is finished.
+   * Where the message is from: the log, the retained messages, or a shared subscription. For a
+   * shared subscription, the value is an object, whose `done` must be called when the delivery is
+   * finished.
    */
   readonly from: 'log' | 'retained' | { readonly done: () => void };
   /**

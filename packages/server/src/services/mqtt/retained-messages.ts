@@ -38,7 +38,10 @@ export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 
   readonly mapping: Mapping;
 }
 
-/** A page of retained messages. Ask again with `after`, until it is undefined. */
+/**
+ * A page of retained messages. Pass `after` in the next query to get the next page; it is undefined
+ * on the last page.
+ */
 export interface Page {
   readonly messages: readonly LoggedMessage[];
   readonly after: string | undefined;
@@ -59,8 +62,9 @@ export class RetainedMessages {
   }
 
   /**
-   * Returns one page of retained messages for the query, and one each for the first few filters in
-   * `more`. An error gives an empty page.
+   * Returns one page of retained messages for the query. `more` lists further topic filters; the
+   * first few of them get a page each in the same call. After an error, the result is one empty
+   * page.
    */
   async find(query: RetainedQuery, more: readonly string[] = []): Promise<[Page, ...Page[]]> {
     const { retained, image, timers, logger } = this.#deps;

@@ -28,8 +28,9 @@ export class Holders {
   }
 
   /**
-   * Attaches a stream to a lock holder, and ends the holder's earlier stream. Throws
-   * INVALID_RECORD_STATE if it is too late to resume.
+   * Registers the stream of a share group member that may hold record locks, and ends the member's
+   * earlier stream. Throws INVALID_RECORD_STATE if the member wants to resume, but its locks were
+   * already released.
    */
   connect(holder: ShareMember, call: Call, resumes: boolean): void {
     const key = keyOf(holder);

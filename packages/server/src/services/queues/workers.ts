@@ -1,4 +1,7 @@
-/** The open streams of workers on this broker. They end when it stops. */
+/**
+ * The open streams of queue workers (share group consumers) on this broker. They end when the
+ * broker stops.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';

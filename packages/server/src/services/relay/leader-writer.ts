@@ -123,7 +123,10 @@ export class LeaderWriter {
     return partitionName(this.#options.topic, this.#options.partition);
   }
 
-  /** Answers the calls whose timeout has passed. Throws if none is left. */
+  /**
+   * Rejects the write calls in `pending` that have timed out, and returns the batch to send for the
+   * remaining calls. Throws if all have timed out.
+   */
   #withoutLate(pending: PendingBatch, nowMs: number, last: Reason): PendingBatch {
     const { parts } = pending.batch;
     const inTime = parts.filter(({ call }) => call.endMs > nowMs);
@@ -201,7 +204,8 @@ export class LeaderWriter {
     const { topicId, partition } = this.#options;
     const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, ATTEMPT_MS)));
     const { acks = -1, fence, invalid } = parts[0]?.call ?? {};
-    // Build the batch again for each attempt: if this broker leads, its log keeps these bytes.
+    // Build a new buffer for each attempt. If this broker is the leader, its log keeps the buffer
+    // that it is given, so the buffer cannot be reused.
     const batch = buildBatch(parts, numbers, crc32c);
     return new Promise((resolve, reject) => {
       const timer = timers.after(timeoutMs, () =>

@@ -1,6 +1,7 @@
 /**
- * One response of a leader on its way to a consumer, and its memory. Only this object refers to the records while
- * they wait, so that dropping them frees them.
+ * Holds one fetch response of a leader, and the memory reserved for it, until its records are sent
+ * to the consumer. Nothing else refers to the waiting records, so dropping them here frees their
+ * memory.
  */
 import type { ConsumedRecord } from '../../peers/calls/records.ts';
 import type { Fetched } from '../../peers/leaders.ts';
@@ -14,7 +15,10 @@ export class ReadAhead {
   messages: (readonly ConsumedRecord[])[] = [];
   readonly fetched: Reservation;
   readonly decoded: Reservation;
-  /** The memory reserved for the next message to the client, until the sink counts that message. */
+  /**
+   * The memory reserved for the next message to the client. It is held until the client's outgoing
+   * stream accounts for that message.
+   */
   readonly response: Reservation;
 
   constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {

@@ -41,7 +41,8 @@ export function meansSame(offered: string, stored: string): boolean {
 }
 
 /**
- * Updates `confluent:version` in a schema's metadata. If it is absent, only `isRequired` adds it.
+ * Sets the property `confluent:version` in a schema's metadata. A missing property is added only if
+ * `isRequired` is true.
  */
 export function withVersion(metadata: string, version: number, isRequired: boolean): string {
   const all = JSON.parse(metadata || '{}') as { readonly properties?: object };

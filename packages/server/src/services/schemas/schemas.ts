@@ -1,6 +1,7 @@
 /**
- * Reads the schema registry. An id keeps its meaning, so a known one is answered at once. All other answers wait until the
- * metadata is current: a client may have changed it through another broker a moment ago.
+ * Reads the schema registry. The schema of an id never changes, so a request for a known id is
+ * answered at once. Other requests wait until this broker's metadata is current, because a client
+ * may just have changed the registry through another broker.
  */
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_SUBJECTS, SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
@@ -190,8 +191,9 @@ export class Schemas {
     const only = version === 0 || isFirst ? undefined : existingVersion(state, request);
     const isNew = candidate.registered() === undefined;
     if (isNew) await slices.step(() => candidate.checkStrictly(request.text));
-    // A registered schema counts as compatible, unless a version is named: registering it again
-    // would return the old version without a comparison.
+    // A schema that is already registered counts as compatible, because registering it again would
+    // return its existing version without a check. It is checked anyway if the request names a
+    // version to compare with.
     const incompatibilities =
       isNew || only ? await slices.run(candidate.incompatibilities(parsed, only)) : [];
     return {
@@ -202,8 +204,8 @@ export class Schemas {
   }
 
   /**
-   * Returns a subject's settings, or the defaults. The defaults need no right, because the settings
-   * of any subject show them.
+   * Returns a subject's settings, or the registry's defaults. Reading the defaults needs no
+   * authorization, because they are visible in the settings of any subject anyway.
    */
   async getSubjectSettings(
     caller: Caller,

@@ -53,8 +53,8 @@ export interface Security extends SecurityServices {
    */
   readonly revocations: Component;
   /**
-   * Writes the last audit events when it stops, so it must stop while other brokers can still be
-   * called.
+   * The audit log. It writes its last events when it stops, so it must be stopped while other
+   * brokers can still be called.
    */
   readonly auditLog: Component;
 }

@@ -3,10 +3,11 @@
  *
  *     store the plan under the key ──> write numbered batches ──> store their offsets ──> receipts
  *
- * The plan fixes all that a broker would choose, and a producer id and epoch that no other request has. So
- * any broker can finish a planned request, also several at once: the logs drop repeated batches. A producer
- * id goes on to its next epoch only when the offsets are stored. After a failure it is never used again, so
- * that the logs remember its batches.
+ * The plan fixes how the records are encoded, partitioned and batched, and a producer id and epoch
+ * that no other request has. So any broker can finish the request, even several brokers at once:
+ * they build the same batches, and the logs drop the duplicates. A producer id is reused with its
+ * next epoch only after the offsets are stored. After a failure, no other request gets that id, so
+ * that the logs can still recognize the batches of a retry.
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
@@ -83,8 +84,9 @@ interface Plan extends Layout, NewProducer {
    */
   readonly schemaIds?: SchemaIds | undefined;
   /**
-   * The trace headers. They are added after the records are divided into batches, so a broker that
-   * ignores this field assigns the same sequence numbers.
+   * The trace headers for the records. They are added after the records are divided into batches.
+   * So a broker that ignores this field still forms batches with the same sequence numbers when it
+   * retries the request.
    */
   readonly trace?: Trace['headers'];
   /** The leader's answer for each batch. It is set once all batches are written. */
@@ -154,8 +156,8 @@ export class KeyedSends {
     const isOwn = plan.id === own.id && plan.epoch === own.epoch;
     if (!isOwn) this.#recycle(own);
     checkDigest(plan, digest);
-    // A concurrent attempt with the same idempotency key was stored first, and used other schemas.
-    // Start again, with those schemas.
+    // Another request with the same idempotency key was stored first, and used other schemas. Start
+    // again with the schemas of that request.
     if (JSON.stringify(plan.schemaIds) !== JSON.stringify(schemaIds))
       return this.send(caller, request);
     if (!isOwn && !isMutated('http-keys-forgotten')) batches = batchesOf(topic, records, plan);
@@ -165,8 +167,8 @@ export class KeyedSends {
   }
 
   async #storedPlan(key: string, digest: string): Promise<Plan | undefined> {
-    // Below this feature level, a coordinator may not know the call `get`, and no send that it
-    // stores uses schemas.
+    // Below this feature level, the coordinator of idempotency keys may not support the call `get`.
+    // The look-up can be skipped, because no request that it has stored uses schemas.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
     const stored = await withRetries(this.#deps, () => this.#deps.keys.call(key, 'get', { key }));
     if (stored === '') return undefined;
@@ -192,8 +194,9 @@ export class KeyedSends {
       );
       return await this.#swap(key, { ...plan, written }, plan);
     } catch (error) {
-      // The write can fail because another attempt has finished, and the producer id has moved on
-      // to its next epoch. The offsets are then stored under the idempotency key.
+      // The write may have been fenced because another attempt with the same idempotency key has
+      // finished, and its producer id was reused with the next epoch. If so, return the offsets
+      // that this other attempt has stored under the key.
       const latest = await this.#swap(key, plan);
       if (latest.written === undefined) throw error;
       return latest;

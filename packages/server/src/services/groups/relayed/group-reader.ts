@@ -139,7 +139,8 @@ export class GroupReader {
     this.#next = { offset: last.offset + 1, leaderEpoch: last.leaderEpoch };
     const missingFrom = this.#missingFrom;
     this.#missingFrom = undefined;
-    // Ask for more records only after this call has returned: the consumer may send them at once.
+    // Tell the consumer that the buffer is empty only after `take` has returned, because the
+    // consumer may deliver more records synchronously.
     if (this.#records.length === 0) this.#deps.timers.soon(() => this.#consumer?.drained());
     return { records, missingFrom };
   }
