@@ -1,4 +1,4 @@
-/** The keys of all objects. README.md shows the layout. */
+/** Builds and parses the keys of all objects in the object store. README.md shows the layout. */
 import type { Random } from '@relevo/base/ports';
 
 /**

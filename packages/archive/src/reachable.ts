@@ -1,6 +1,6 @@
 /**
- * The marking half of garbage collection: the objects that partitions' archive pointers and restore
- * points refer to.
+ * The mark phase of the object store's garbage collection. Finds the objects that are still in use,
+ * as tiered data of a partition or as part of a restore point.
  */
 import { ManifestPageCodec, PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -21,9 +21,9 @@ export class Reachable {
   /** The generations (top-level folders, one for each cluster) that have reachable objects. */
   readonly generations: Set<string> = new Set();
   /**
-   * The blocks of records that must survive a topic's erasure, because a restored partition or
-   * another cluster still needs them. Only blocks in the objects that topics share (`tails.ts`) are
-   * listed, by `idOf`.
+   * The ids (`idOf`) of record blocks that a restored partition or another cluster still needs, and
+   * that must stay even if their topic is erased from the archive. Lists only blocks in objects
+   * that hold the records of several topics (`tails.ts`).
    */
   readonly borrowed: Set<string> = new Set();
   /** The ids of the topics that restore points hold. */
@@ -78,8 +78,9 @@ export class Reachable {
   }
 
   /**
-   * Marks the objects of a restore point, except those of erased topics. `isErased` is undefined
-   * for another cluster's pin, which keeps everything.
+   * Marks the objects of a restore point as reachable, except those of topics that were erased from
+   * the archive. Omit `isErased` if another cluster has pinned the restore point: all its objects
+   * are then kept.
    */
   async addPoint(head: Head, isErased?: (topicId: string) => boolean): Promise<void> {
     for (const extent of [head.metadata, head.topics, ...head.partitions]) this.add(extent);
@@ -105,8 +106,8 @@ export class Reachable {
     try {
       for (const entry of (await this.#objects.decode(page, ManifestPageCodec)).entries) {
         if (entry.endOffset <= from) continue;
-        // A range's blocks are in the same object as the page that lists them, so that page need
-        // not be read.
+        // A range is a run of records that was uploaded at once. Its data is in the same object as
+        // its manifest page, so it is enough to mark that object, without reading the page.
         if (entry.height === RANGE) this.add(entry.extent);
         else await this.#addPage(entry.extent, Math.max(from, entry.startOffset));
       }

@@ -6,8 +6,9 @@
  * or after the follower's log end, the follower's log is a prefix of the leader's, because (epoch,
  * offset) always identifies the same record. Otherwise the follower truncates its log and sends its
  * new position. Each round removes at least one record, so this ends at the last common (epoch, end
- * offset) or at the start of the log. Then both logs hold the same records (P1). Compaction keeps the
- * last batch of each epoch, so the ends of epochs stay comparable.
+ * offset) or at the start of the log. Up to there, both logs hold the same records, as invariant P1
+ * demands of in-sync replicas. Compaction keeps the last batch of each epoch, so the ends of epochs
+ * stay comparable.
  */
 import { assert } from '@relevo/base/assert';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
@@ -67,10 +68,10 @@ export function judgePosition(
 }
 
 /**
- * Compares a follower's position with the leader's log, like `judgePosition`. If the leader has
- * deleted all records that the follower's log could be compared with, that log may end with records
- * that were never committed. The verdict is then `outOfRange`, unless the follower `hasCommitted`:
- * it is in sync or an eligible leader.
+ * Compares a follower's log end with the leader's log, like `judgePosition`, with one more rule. If
+ * the leader has deleted all records of the follower's last epoch, it cannot rule out that the
+ * follower holds uncommitted records, and the verdict is `outOfRange`. `hasCommitted` exempts a
+ * follower that is in the ISR or is an eligible leader replica.
  */
 export function judgeFollower(
   leader: EpochHistory,

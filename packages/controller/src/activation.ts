@@ -71,10 +71,10 @@ export function decideActivation(
 const EPOCHS_PASSED = 1_000_000;
 
 /**
- * Whether the partition has been through `--force-new-cluster` since leader epoch `sinceEpoch`, and
- * so may have lost metadata changes. That option raises the leader epoch by `EPOCHS_PASSED`. Half
- * of that rise is enough here, because it starts from the last surviving epoch, which may be below
- * `sinceEpoch`.
+ * Whether the partition may have lost metadata changes to `--force-new-cluster` since leader epoch
+ * `sinceEpoch`. That option shows as a jump of `EPOCHS_PASSED` in the leader epoch. The test asks
+ * for only half of the jump, because the jump starts from the last epoch in the surviving metadata,
+ * which may be below `sinceEpoch`.
  */
 export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
   leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;

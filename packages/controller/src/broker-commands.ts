@@ -17,12 +17,13 @@
  * fenced in one decision. Otherwise, the first one would leave a set that is still as large as
  * min.insync.replicas, and would not be remembered as an eligible leader.
  *
- * Registration: the broker leaves an in-sync set only if it may have lost records (K8). That is
- * every set if it has another data directory, and those with flush.mode=os after a crash. Otherwise
- * its records are on its disk and it stays in the set, but leads nothing until it is unfenced. So
- * after a restart of the whole cluster, every replica that was in sync still is, and any of them
- * can lead, even if some logs are damaged. A leader soon drops a member that has registered again
- * but does not follow (`LeaderReplica.restarted`), and ignores what it reported before.
+ * Registration: the broker leaves exactly the in-sync sets in which it may have lost records
+ * (invariant K8). With a different data directory, it leaves all of them. After a crash, it leaves
+ * those of topics with flush.mode=os. Otherwise its records are on its disk and it stays in the
+ * set, but leads nothing until it is unfenced. So after a restart of the whole cluster, every
+ * replica that was in sync still is, and any of them can lead, even if some logs are damaged. A
+ * leader soon drops a member that has registered again but does not follow
+ * (`LeaderReplica.restarted`), and ignores what it reported before.
  *
  * If the last member of a set may have lost records, a replica from `elr` leads. Without one, it
  * depends: with another disk, the member leaves, and the partition has no leader until an unclean
@@ -154,9 +155,10 @@ function doubts(
 }
 
 /**
- * Throws if the broker's data directory is an old copy, which lacks what the broker has synced and
- * acknowledged since. The directory lists the id of each start of the broker, and an old copy lacks
- * the id that last registered. Later starts that never registered do no harm.
+ * Throws if a broker registers with an outdated copy of its data directory, which may lack
+ * acknowledged records. A data directory lists an id for every start of the broker, so an outdated
+ * copy lacks the id of the last start that registered. Ids of later starts that never registered
+ * are harmless.
  */
 function checkNewest(known: BrokerImage, command: RegisterBroker): void {
   const { brokerId, directoryId, incarnations } = command;
@@ -192,8 +194,8 @@ export function decideFence(
     known.map(({ id }) => id),
     'gone',
   );
-  // A broker that is already fenced needs no state record. Such a broker has registered and then
-  // gone silent, so it only has to leave the in-sync sets.
+  // Write a fencing record only for brokers that are not fenced yet. A broker that registered and
+  // went silent before it was unfenced is still fenced, and only has to leave the ISRs.
   const states = known
     .filter(({ fenced }) => !fenced)
     .map(({ id, epoch }): BrokerStateRecord => ({
@@ -294,7 +296,10 @@ function current(
   return broker?.epoch === command.brokerEpoch ? broker : undefined;
 }
 
-/** Removes the brokers as leaders, and from in-sync sets in which other members can serve. */
+/**
+ * Returns the partition changes that take leadership from the `leaving` brokers and remove them
+ * from ISRs. An ISR stays as it is if it has no other live member.
+ */
 function withdraw(
   image: ClusterImage,
   defaults: ClusterDefaults,
@@ -329,8 +334,8 @@ function returned(
     }
     const syncs = topicSettings(topic.config, defaults.topic).flushMode !== 'os';
     const keepsAll = (syncs || !isCrash) && !isMutated('registration-leaves-isr');
-    // An offline replica stays offline until the broker reports it as usable: its disk may have
-    // lost its record of the damage.
+    // Do not clear `offline` here, because the restarted broker may have forgotten that its replica
+    // is damaged. The replica stays offline until the broker reports it as usable.
     return keepsAll ? { isr } : withoutReplica(partition, brokerId);
   });
 }

@@ -21,7 +21,7 @@ export interface LedCopies {
     readonly topicId: string;
     readonly partition: number;
     readonly target: BrokerId;
-    /** The rate limits that apply to this copy, as keys of `LedCopies.shares`. */
+    /** The throttles that apply to copying this new replica, as keys of `LedCopies.shares`. */
     readonly limits: readonly string[];
   }[];
   /** This leader's part of each limit, in bytes per second. */
@@ -49,7 +49,8 @@ export function copiesLedBy(image: ClusterImage, id: BrokerId, throttleOf: Throt
       }
       if (leader === id)
         copies.push({ topicId: topic.id, partition, target, limits: [...rates.keys()] });
-      // A target broker that is away gets no share of the limits, because it would leave it unused.
+      // Throttle rates are divided among the replicas being copied. Skip a replica whose broker is
+      // unavailable, because its share would go unused.
       if (!isEligible(image, target)) continue;
       for (const [key, rate] of rates) {
         const count = counts.get(key) ?? { rate, all: 0, here: 0 };

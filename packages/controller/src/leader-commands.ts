@@ -1,4 +1,4 @@
-/** Moves leadership back to preferred replicas, requested by users or by the hand-back schedule. */
+/** Preferred leader elections, which a user requests or the controller schedules by itself. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';

@@ -1,4 +1,4 @@
-/** How far the running moves are, how long they will take, and what holds them up. */
+/** Reports the progress of running reassignments, their remaining time, and why any is stalled. */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
@@ -15,7 +15,8 @@ import { labelOf } from './topic-image.ts';
 
 const UNKNOWN_MS = -1;
 /**
- * A disk with less free space than this above its reserve counts as too full for a move to go on.
+ * A reassignment counts as blocked by a full disk if the target has fewer free bytes than this, not
+ * counting its disk reserve.
  */
 const ROOM_BYTES_MIN = 2 ** 20;
 const OR_CANCEL = 'or cancel the move';
@@ -26,7 +27,7 @@ export interface MoveProgress extends MovingPartition {
   readonly totalBytes: number;
   /** The estimated time until the move is done; -1 if unknown. */
   readonly remainingMs: number;
-  /** Why the move is stalled, and what to do; empty if it makes progress. */
+  /** Why the reassignment is stalled, and what the operator can do. Empty if it makes progress. */
   readonly stalled: string;
 }
 
@@ -129,8 +130,8 @@ function stallOf(
     return `the target spans ${describeRackShortage(move.to, racks)}: choose another, ${OR_CANCEL}`;
   const adding = addingOf(placement);
   const isServing = (id: BrokerId): boolean => isr.includes(id) && isEligible(image, id);
-  // Find the replicas that hold the move up: new ones that are not in sync yet or, if there are
-  // none, existing ones that are part of the target and not in sync.
+  // Find the replicas that the reassignment waits for: the added replicas that are not in sync. If
+  // all added replicas are in sync, look at the whole target assignment instead.
   const lacking = (adding.every(isServing) ? move.to : adding).filter((id) => !isServing(id));
   for (const id of lacking) {
     if (!isEligible(image, id)) return `broker ${id} is down: start it, ${OR_CANCEL}`;

@@ -17,8 +17,8 @@ export function checkTopicName(name: string): void {
 }
 
 /**
- * Refuses a name that is too long before it appears in other messages. Throws like
- * `checkTopicName`.
+ * Refuses a topic name that is too long, so that later error messages never quote a huge name.
+ * Throws INVALID_TOPIC_EXCEPTION.
  */
 export function checkNameLength(name: string): void {
   if (name.length > TOPIC_NAME_MAX) checkTopicName(name);

@@ -1,8 +1,9 @@
 /**
- * Checks batches that are compressed or have a `RecordCheck` before they are appended, in later turns. The
- * first batches of a new log also wait here until its files are created. Later batches of the same
- * partition must not overtake them, or a producer's sequence numbers would have gaps. So a
- * partition with pending checks has a lane, and all its batches go through it:
+ * Checks batches that are compressed or have a `RecordCheck` before they are appended, in later
+ * turns of the event loop. The first batches of a new log also wait here until its files are
+ * created. Later batches of the same partition must not overtake them, or a producer's sequence
+ * numbers would have gaps. So a partition with pending checks has a lane, and all its batches go
+ * through it:
  *
  *     put ──> lane of the partition: [checking] [ready] [checking] … ──> from the front, when ready
  *                      ├─> create the files of the log, if there are none yet
@@ -40,7 +41,7 @@ export interface CheckedBatch {
   readonly bytes: Uint8Array;
   readonly header: CheckedHeader;
   readonly limits: BatchLimits;
-  /** Monotonic time in ms. */
+  /** When the batch's produce request times out, in ms of the monotonic clock. */
   readonly deadlineMs: number;
   readonly options: Pick<AppendOptions, 'check'>;
   /**

@@ -2,11 +2,15 @@ import type { Partition } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
 
 /**
- * The expired records that the leader of a partition keeps only because groups have not read them.
+ * The records of a partition that are past their retention limit, but that the leader keeps because
+ * a consumer group has not read them yet.
  */
 export interface Kept {
   readonly bytes: number;
-  /** The group that is furthest behind; empty: unknown, or nothing is kept. */
+  /**
+   * The slowest of the consumer groups whose unread records delay retention. Empty if it is
+   * unknown, or if no group delays retention.
+   */
   readonly group: string;
 }
 
@@ -25,7 +29,10 @@ export interface LogSize {
   readonly isContiguous: boolean;
   /** Why the log cannot be used or is not open yet; empty: it is in use. */
   readonly unavailable: string;
-  /** The bytes that retention keeps only because groups need them. See `Retention.kept`. */
+  /**
+   * Bytes that are past the retention limit, but are not deleted because a consumer group has not
+   * read them yet. See `Retention.kept`.
+   */
   readonly keptBytes: number;
   readonly keptFor: string;
 }

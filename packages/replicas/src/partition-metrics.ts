@@ -128,7 +128,10 @@ export class PartitionMetrics {
     );
   }
 
-  /** Registers the gauge for the age of the oldest scrub pass. Must be called once. */
+  /**
+   * Registers the gauge for the longest time that any log has gone without a complete scrub (a
+   * background check for damage). Must be called once.
+   */
   measureScrubAge(seconds: () => number): void {
     const help =
       'The longest time since a log was completely scrubbed, or was opened if it never was scrubbed.';

@@ -5,7 +5,7 @@ import type { Partition } from './partition.ts';
 /** Notifies watchers which partitions this broker leads, and when records are committed. */
 export class Watchers {
   readonly #watchers = new Set<PartitionWatcher>();
-  /** Partitions that watchers know as led here, with the leader epoch. */
+  /** The partitions that the watchers were told this broker leads, each with its leader epoch. */
   readonly #led = new Map<Partition, LeaderEpoch>();
 
   /** Returns a function that removes the watcher. */

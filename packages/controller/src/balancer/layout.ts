@@ -1,7 +1,7 @@
 /**
- * The planner's scratch copy of the cluster: where each replica would be after the moves so far.
- * The goals change it one replica at a time. A replica may move several times; only the difference
- * between start and end is carried out.
+ * The reassignment planner's working copy of the cluster: where each replica would be under the
+ * plan so far. Each balancing goal edits it, one replica at a time. A replica may be moved several
+ * times during planning, but only its final place leads to a reassignment.
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { keepsMinRacks } from '@relevo/base/in-sync';
@@ -47,8 +47,8 @@ export interface Partition {
   /** The replicas that the partition has without this plan, once any running move is done. */
   readonly current: readonly BrokerId[];
   /**
-   * Whether the planner changes the partition only if one of its brokers leaves. That is so if it
-   * is moving, has no leader, or was placed by hand.
+   * If true, the planner reassigns the partition only to move it off a broker that is leaving. True
+   * if the partition is being reassigned, has no leader, or was assigned manually.
    */
   readonly isFixed: boolean;
   /** The planned replicas, the preferred leader first. */
@@ -138,8 +138,8 @@ export class Layout {
   }
 
   /**
-   * Marks a partition as unchanged if the plan has moved all its replicas back to their brokers. It
-   * then keeps its preferred leader.
+   * Marks a partition as unchanged if the plan ends up with its replicas on their original brokers.
+   * Also restores the order of the replicas, so that the preferred leader stays the same.
    */
   forgetIfBack(partition: Partition): void {
     const { replicas, current, reason } = partition;
@@ -214,7 +214,10 @@ export function mayHost({ partition, broker: source }: Replica, target: Broker):
   return keepsMinRacks(before, before.with(before.indexOf(source.id), target.id), racks);
 }
 
-/** Whether the move takes the partition's last replica out of a preferred rack, to a worse one. */
+/**
+ * Whether this is the partition's only replica in its rack, and `target` is in a rack that ranks
+ * lower in `leader.preferred.racks`.
+ */
 export function leavesPreferredRack(
   { partition, broker: source }: Replica,
   target: Broker,
@@ -238,7 +241,10 @@ export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
   return Math.min(room, freeBytes - reserveBytes);
 }
 
-/** How many more replicas must be copied if this one goes to the target: 1, 0, or -1 if it goes back. */
+/**
+ * How the number of replicas to copy changes if the plan puts this replica on `target`: +1, 0 or
+ * -1. It is -1 if a replica that was to be copied returns to a broker that already has the data.
+ */
 export function costOf({ partition: { from }, broker }: Replica, target: Broker): number {
   return Number(from.includes(broker.id)) - Number(from.includes(target.id));
 }

@@ -1,6 +1,7 @@
 /**
- * The ids of the latest changes of users, rights and quotas. Clients and brokers repeat calls, and an attempt that
- * was delayed could otherwise bring back a right that has been revoked since (A3).
+ * Remembers the ids of the latest changes of users, ACLs and quotas, so that each is applied at
+ * most once (invariant A3). Clients and brokers retry calls, and a delayed attempt could otherwise
+ * restore a right that has since been revoked.
  */
 import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';

@@ -31,7 +31,10 @@ export interface TopicsState {
   readonly topicsById: ReadonlyMap<Uuid, LiveTopic>;
   readonly topicsByName: ReadonlyMap<string, LiveTopic>;
   readonly hiddenTopics: ReadonlyMap<Uuid, HiddenTopic>;
-  /** The live and the hidden topics, for code that manages replicas. */
+  /**
+   * All topics that have data, including deleted ones that can still be restored. For code that
+   * manages replicas.
+   */
   readonly storedTopics: ReadonlyMap<Uuid, StoredTopic>;
   readonly topicsByStorageName: ReadonlyMap<string, StoredTopic>;
   /** Ids of deleted topics. They are never used again. */
@@ -95,8 +98,9 @@ export interface TopicSettingRecord {
 }
 
 export const TOPIC_FIELDS: FieldDefinitions<TopicsState, TopicRecord | PartitionRecord> = {
-  // Hidden topics come first in a snapshot. Replay creates each under its old name before hiding
-  // it, and a live topic may have that name now.
+  // Hidden topics (deleted, but still restorable) come before live topics in a snapshot. Loading it
+  // creates each under its old name and then hides it, which must happen before a live topic with
+  // the same name is created.
   hiddenTopics: {
     empty: new Map(),
     snapshot: ({ hiddenTopics }) =>
@@ -188,7 +192,8 @@ export const TOPIC_RECORDS: RecordDefinitions<
  */
 export interface TopicChanges {
   /**
-   * Topics that were created or restored. One whose name has changed is also in `removedTopics`.
+   * Topics that were created or undeleted. A topic whose name has changed is listed here under the
+   * new name, and in `removedTopics` under the old name.
    */
   readonly createdTopics: readonly LiveTopic[];
   /** Topics that clients can no longer see, whether or not their data is kept. */
@@ -211,7 +216,9 @@ export interface PartitionDelta {
 
 interface TopicDraft extends EditedPartitions {
   readonly id: Uuid;
-  /** The name that the topic has, or had before it was hidden. */
+  /**
+   * The topic's name. For a deleted topic that can still be restored, its name before the deletion.
+   */
   name: string;
   readonly storageName: string;
   /** The wall time of the topic's deletion; undefined while it is live. */
@@ -290,7 +297,10 @@ export class TopicsDraft {
     topic.deletedMs = deletedMs;
   }
 
-  /** Makes a topic live under `name`. When a snapshot is replayed, the topic is live already. */
+  /**
+   * Undeletes a topic, so that clients see it under `name`. Also accepts a topic that is not
+   * deleted, which happens when a snapshot is replayed.
+   */
   restore({ topicId, name, afterEpochs }: TopicRestorationRecord): void {
     const topic = this.edit(topicId);
     if (topic.deletedMs === undefined) this.#names.set(topic.name, false);

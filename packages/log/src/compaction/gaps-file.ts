@@ -62,8 +62,8 @@ export class GapsFile {
     health.assertOnline();
     await files.make('urgent');
     health.assertOnline();
-    // Make sure that the log's files exist: `make` gives up if a journal-backed log is truncated
-    // while it runs.
+    // A new log may exist only in the journal, and the asynchronous `make` stops creating its files
+    // if the log is truncated meanwhile. Create them now if they are still missing.
     files.makeNow();
     this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();

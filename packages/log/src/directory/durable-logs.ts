@@ -2,9 +2,9 @@
  * Remembers which logs of a data directory have durable records, in the file `durable-logs`. It has
  * the checkpoint format with a line `topic partition topic-id` for each log. Later changes are
  * appended to `durable-logs.changes`: a line `crc32c topic partition topic-id` when a log is added,
- * `crc32c topic partition` when it is removed. Without it, creating thousands of logs at once would
- * write the whole list thousands of times. When there are many changes, the list is rewritten and
- * the changes file emptied. Applying a change twice does no harm.
+ * `crc32c topic partition` when it is removed. Without this second file, creating thousands of logs
+ * at once would write the whole list thousands of times. When there are many changes, the list is
+ * rewritten and the changes file emptied. Applying a change twice does no harm.
  *
  * A log is added before the first of its records counts as durable, and removed when it is deleted.
  * So if a listed log has no directory or an empty one, it was *lost*, even if it was very new. A
@@ -72,7 +72,7 @@ export interface LostLog {
 
 interface Note {
   readonly topicId: Uuid | undefined;
-  /** The line in the file. */
+  /** This log's line in the file `durable-logs`: `topic partition topic-id`. */
   readonly line: string;
   /**
    * The sequence number of the change that added this log to `durable-logs`. It tells whether the
@@ -113,8 +113,8 @@ export class DurableLogs {
     this.#path = `${root}/${DURABLE_LOGS_FILE}`;
     const found = readNotes(disk, root);
     this.#isWritten = found.isWritten;
-    // Without an intact file, the list was derived from the recovery points. It is written with the
-    // first change.
+    // If `durable-logs` is missing or damaged, the list of logs was derived from the recovery point
+    // checkpoint. Count it as an unsaved change, so that the next write stores it.
     if (!found.isWritten && found.notes.size > 0) this.#changes = 1;
     for (const [name, topicId] of found.notes) {
       this.#notes.set(name, { topicId, line: lineOf(name, topicId), change: this.#changes });
@@ -207,8 +207,8 @@ export class DurableLogs {
   async #append(): Promise<void> {
     const lines = this.#unwritten;
     this.#unwritten = [];
-    // If this fails, the file may end with an incomplete line, so the next write must replace the
-    // list.
+    // If this append fails, `durable-logs.changes` may end with an incomplete line. The next write
+    // must then rewrite `durable-logs` in full instead of appending.
     this.#mustReplace = true;
     const file = defined(this.#changesFile, 'the changes file was created with the list');
     const bytes = utf8Encode(lines.map((line) => `${crcOf(line)} ${line}\n`).join(''));

@@ -1,8 +1,9 @@
 /**
  * `meta.properties`: which cluster and broker a data directory belongs to, in Kafka's format. It is
  * written on first use and when the layout changes. The directory id shows whether a disk was wiped
- * (K5). `version` is the version of the layout, see `data-layout.ts`: an older program refuses a
- * directory with a newer layout instead of starting an empty one in it.
+ * (invariant K5: a node with a wiped disk is a new voter). `version` is the version of the layout,
+ * see `data-layout.ts`: an older program refuses a directory with a newer layout instead of
+ * starting an empty one in it.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid } from '@relevo/base/ids';

@@ -1,8 +1,8 @@
 /**
  * Which gaps a log may have between its batches. Appends of a leader leave none, so a gap is damage
- * (L6). But compaction removes batches from inside a log, and the others keep their offsets. The
- * file `compaction-checkpoint` in the log's directory says below which offset that may have
- * happened:
+ * (invariant L6: missing durable records never pass for a shorter log). But compaction removes
+ * batches from inside a log, and the remaining batches keep their offsets. The file
+ * `compaction-checkpoint` in the log's directory says below which offset that may have happened:
  *
  *     gaps below 300
  *     compacted to 280
@@ -12,7 +12,7 @@
  * The second line is for compaction itself: what follows from that offset on is new. It may be missing.
  * Older versions wrote no fourth line, and the third one only if markers of transactions were removed.
  *
- * From the first offset on, and in all logs without this file, a gap is still damage. The file is durable
+ * From the `gaps below` offset on, or if there is no such file, a gap is damage. The file is durable
  * before the first gap exists, and is not removed: a topic may stop compacting, but its logs keep
  * their gaps until retention deletes those segments.
  *
@@ -52,9 +52,12 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
  */
 export class Gaps implements GapLimits {
   #below: Offset;
-  /** The end of the last pass of compaction. */
+  /** The offset up to which the last compaction has cleaned the log. */
   compactedTo: Offset;
-  /** Markers may be missing below this offset. Never above `below`. */
+  /**
+   * Compaction may have removed transaction markers below this offset. It never exceeds the field
+   * `below`, the limit for all offset gaps.
+   */
   markersRemovedBelow: Offset;
   /** Compaction may have removed expired tombstones below this offset. */
   tombstonesRemovedBelow: Offset;
@@ -113,7 +116,8 @@ export const encodeGaps = (limits: GapLimits, compactedTo: Offset): Uint8Array =
   ]);
 
 /**
- * Reads a log's `compaction-checkpoint`. If the file is damaged, anything may be missing anywhere.
+ * Reads a log's `compaction-checkpoint`, which says where compaction may have left offset gaps. If
+ * the file is damaged, the result allows gaps at any offset.
  */
 export function readGaps(disk: Disk, directory: string): Gaps {
   const path = `${directory}/${COMPACTION_FILE}`;

@@ -81,9 +81,10 @@ export class JournalAccount {
   }
 
   /**
-   * Adds records of a journal-backed log, whose content so far is `before`. No other file has them,
-   * so they are written at once. A new journal file gets the whole log, because the end of the
-   * previous file may not be synced. Throws a DiskError.
+   * Appends records to a new log that exists only in the journal; `before` is its content so far.
+   * The records are written at once, because no other file has them. If the journal has rolled to a
+   * new file, the whole log is written again, because the end of the previous file may not be
+   * synced. Throws a DiskError.
    */
   write(before: Uint8Array, records: Uint8Array): void {
     if (this.#files.active().number === this.#lastFile)
@@ -105,7 +106,10 @@ export class JournalAccount {
     }
   }
 
-  /** Makes the entries since the last call durable. Rejects with a DiskError. */
+  /**
+   * Syncs the journal entries that this log has added since the last `sync`. Rejects with a
+   * DiskError.
+   */
   sync(): Promise<unknown> {
     const unsynced = this.#unsynced;
     const first = unsynced[0];
@@ -148,7 +152,7 @@ export class JournalAccount {
     if (entries === this.#entries) this.#lastFile = 0;
   }
 
-  /** Like `release`, but blocking. */
+  /** Durably cancels the log's journal entries, like `release`, but blocks until that is done. */
   releaseNow(): void {
     const file = this.#appendRelease();
     file?.syncNowTo(file.sizeBytes);
@@ -177,8 +181,8 @@ export class JournalAccount {
   #add(entry: Entry): void {
     const file = this.#files.active();
     if (this.#lastFile !== file.number) this.#accounts.set(this.log.name, this);
-    // Update the account before the write, because a failed write may still leave the entry in the
-    // file.
+    // Record that this journal file has an entry of the log before writing it, because even a
+    // failed write may leave the entry in the file.
     this.#lastFile = file.number;
     this.#entries++;
     const { segment, position, records } = entry;

@@ -16,8 +16,8 @@ import { Tails } from './tails.ts';
 import { JournalBackedMemory } from './journal-backed-file.ts';
 
 /**
- * The default size limit for all journal-backed logs together, and the largest size of a journal
- * file.
+ * The maximum size of a journal file. It is also the default limit for the total size of
+ * journal-backed logs, which are new logs that have no files of their own yet.
  */
 export const JOURNAL_BYTES: number = 32 * 2 ** 20;
 /** The memory limit for the buffered appends (`TailedFile`) of all logs together. */
@@ -37,8 +37,8 @@ export class Journal {
   readonly #found: Map<string, FoundLog> = new Map();
 
   /**
-   * `bytesMax` limits the size of all journal-backed logs together, and of one journal file. With
-   * 0, no log uses the journal.
+   * `bytesMax` limits the size of one journal file, and the total size of the new logs that exist
+   * only in the journal. With 0, no log uses the journal.
    */
   constructor(stored: JournalReader, deps: JournalDeps, bytesMax: number = JOURNAL_BYTES) {
     this.#deps = deps;
@@ -56,7 +56,7 @@ export class Journal {
     }
   }
 
-  /** The logs with entries from before the start that are not replayed yet. */
+  /** The logs that had entries in the journal at startup, and have not replayed them yet. */
   get found(): ReadonlyMap<string, FoundLog> {
     return this.#found;
   }
@@ -76,7 +76,9 @@ export class Journal {
     return new JournalAccount(key, this.files, this.#accounts);
   }
 
-  /** The accounts of the logs with entries that a restart would replay. */
+  /**
+   * Returns the `JournalAccount` of each log that has journal entries which a restart would replay.
+   */
   live(): JournalAccount[] {
     for (const [name, { isLive }] of this.#accounts) if (!isLive) this.#accounts.delete(name);
     return [...this.#accounts.values()];
@@ -107,9 +109,9 @@ export class Journal {
   }
 
   /**
-   * Writes the remaining buffered or journaled appends of a failed or damaged log to its segments,
-   * before the log is set aside. A disk error is only logged, because it must not hold up the new
-   * copy.
+   * Writes a failed or damaged log's buffered or journaled appends to its segments, before its
+   * directory is set aside. A disk error is only logged, so that it does not keep the partition
+   * from being replicated again.
    */
   *salvage(name: string): Steps<void> {
     const account = this.#accounts.get(name);
@@ -126,8 +128,9 @@ export class Journal {
   }
 
   /**
-   * Cancels the entries of a log that was deleted or set aside, so that no replay brings it back.
-   * Takes effect immediately; durable when this resolves. Default of `topicId`: any.
+   * Cancels the journal entries of a log that was deleted or set aside, so that replaying the
+   * journal cannot recreate the log. Takes effect immediately, and is durable when this resolves.
+   * Without `topicId`, it applies to a log of this name with any topic id.
    */
   async drop(name: string, topicId?: Uuid): Promise<void> {
     const account = this.#accounts.get(name);

@@ -1,8 +1,8 @@
 /**
- * Keeps the file `leader-epoch-checkpoint` up to date. After a crash, segments before the one with
- * the last record below the recovery point are not read. So the file must contain their epochs
- * before the recovery point is raised. While a log has one segment, the file may be missing or
- * outdated.
+ * Keeps the file `leader-epoch-checkpoint` up to date. Crash recovery starts at the segment with
+ * the last record below the recovery point, so it learns the leader epochs of earlier segments only
+ * from this file. The file must therefore be written before the recovery point is raised. While a
+ * log has only one segment, the file may be missing or outdated.
  */
 import type { Disk } from '@relevo/base/ports';
 import { decodeCheckpoint, readHint, replaceFileDurably } from '../files/checkpoint-file.ts';
@@ -18,7 +18,10 @@ export class EpochFile {
   readonly #epochs: LeaderEpochCache;
   readonly #health: LogHealth;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
-  /** The `version` of the epoch cache that the file has. A cache read from the file starts at 0. */
+  /**
+   * The `version` that the leader epoch cache had when it was last written to this file. A cache
+   * that was just read from the file has version 0.
+   */
   #version = 0;
 
   constructor(disk: Disk, directory: string, epochs: LeaderEpochCache, health: LogHealth) {

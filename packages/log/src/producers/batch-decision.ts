@@ -1,6 +1,8 @@
 /**
- * Decides whether a producer's batch is new, a repeat, or refused (I0 to I2). The first row that
- * fits applies.
+ * Decides whether a producer's batch is new, a repeat (duplicate), or refused. This enforces
+ * invariants I0 to I2: producer ids are unique, sequences have no gaps, and a repeat appends
+ * nothing. `resumed` means new, but the leader must first rule out that an earlier batch is still
+ * to come. The first row that fits applies.
  *
  *     the batch                                                   decision
  *     ────────────────────────────────────────────────────────────────────────────────────────────
@@ -45,13 +47,16 @@ import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './produc
 
 /** Producers differ in what they do with their sequence numbers when a log no longer knows them. */
 export type ProducerKind =
-  /** Relevo's SDK starts a new epoch when it is refused. */
+  /** Relevo's SDK starts a new producer epoch when a log that has forgotten it refuses a batch. */
   | 'sdk'
   /** A Kafka client continues with its next sequence, and repeats refused batches in their order. */
   | 'kafka'
   /** With transaction.version 1, a Kafka client also keeps its epoch and sequence after a marker. */
   | 'kafkaTransactionsV1'
-  /** A broker that writes for HTTP or MQTT clients never reuses a sequence, so restores do not matter. */
+  /**
+   * A broker that produces on behalf of HTTP or MQTT clients. It never reuses a sequence number, so
+   * it needs no special duplicate check after a topic is restored.
+   */
   | 'relay';
 
 /** What the cluster and the log know about the producer of a batch. */
@@ -63,11 +68,17 @@ export interface ProducerFacts {
    * has expired.
    */
   readonly entry: ProducerEntry | undefined;
-  /** Whether the leader has passed this very batch to `ProducerState.admit`. */
+  /**
+   * Whether the leader has already decided, with `ProducerState.admit`, to accept this batch
+   * although its sequence number does not follow a known one.
+   */
   readonly isAdmitted: boolean;
 }
 
-/** Tells the batches that a log got before its last restore from those that it got since. */
+/**
+ * What is needed to tell whether a batch in the log was written before or after the topic was last
+ * restored.
+ */
 export interface RestoreHistory {
   /** The last leader epoch before the restore. */
   readonly lastEpoch: number;
@@ -103,7 +114,10 @@ export type BatchDecision =
   | { readonly kind: 'resumed' }
   | { readonly kind: 'repeat'; readonly original: ProducerBatch }
   | { readonly kind: 'refused'; readonly reason: RefusalReason }
-  /** The batch may repeat one that is only in the object store: decide again with `RestoreHistory.offset`. */
+  /**
+   * The batch may be a duplicate of a batch that is only in the object store. The caller must look
+   * up `RestoreHistory.offset`, the first offset written after the topic's restore, and ask again.
+   */
   | { readonly kind: 'needsRestoreOffset' };
 
 const NEW: BatchDecision = { kind: 'new' };
@@ -145,8 +159,8 @@ export const isRepeated = (decision: BatchDecision): boolean =>
 function isForgotten(batch: ProducerBatchHeader, { kind, entry }: ProducerFacts): boolean {
   if (!isKafkaClient(kind) || batch.baseSequence <= 0) return false;
   if (entry === undefined) return true;
-  // A producer with an epoch but no batches may have been forgotten too: it can expire just before
-  // a transaction marker creates its entry again.
+  // An entry with an epoch but no batches can also mean that the producer's state has expired: a
+  // transaction marker that arrives after the expiry recreates the entry without sequence numbers.
   const hasOnlyMarker = entry.epoch === batch.producerEpoch && entry.batches.length === 0;
   return kind === 'kafkaTransactionsV1' && hasOnlyMarker;
 }
@@ -182,8 +196,10 @@ function decideAfterRestore(
   usual: BatchDecision,
 ): BatchDecision {
   const wasUsed = isRepeated(usual);
-  // Only a possible repeat needs the object store, so that writes go on while the object store is
-  // down. Otherwise, a batch below the local log counts as one from before the restore.
+  // Whether the object store must be asked if a remembered batch was written before the restore.
+  // That is done only if the incoming batch may be a duplicate, so that other writes continue while
+  // the object store is down. For other writes, any remembered batch below the local log start
+  // offset is assumed to predate the restore.
   const needsStore = ({ lastOffset }: ProducerBatch): boolean =>
     wasUsed && lastOffset >= log.logStartOffset && lastOffset < log.localLogStartOffset;
   const before = remembered.findLast((known) =>
@@ -198,8 +214,9 @@ function decideAfterRestore(
     const wasUsedSince = since.some(({ firstSequence }) => firstSequence === baseSequence);
     return wasUsed && !wasUsedSince ? refused('repeatAcrossRestore') : usual;
   }
-  // After a restore, even the expected sequence may match by chance, while an earlier batch of the
-  // producer was refused. `RESUMED` makes the leader rule that out.
+  // After a topic is restored, a batch may have the expected sequence number by chance, while the
+  // producer still has an earlier, refused batch to retry. `RESUMED` tells the leader to rule out
+  // such a batch before appending.
   if (baseSequence === sequenceAfter(before.lastSequence, 1)) return RESUMED;
   if (isKafkaClient(kind) && !isTransactional) return RESUMED;
   return refused(wasUsed ? 'repeatAcrossRestore' : 'gapAcrossRestore');

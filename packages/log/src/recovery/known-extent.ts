@@ -1,6 +1,6 @@
 /**
- * What a log must contain, according to durable facts that survive a crash. If something that they
- * prove is missing, the log is damaged, not just shorter (L6).
+ * What a log must contain, according to durable facts that survive a crash. A log that lacks any of
+ * it counts as damaged, not just as shorter (invariant L6).
  *
  *     fact                               proves                     no longer valid after
  *     ────                               ──────                     ─────────────────────
@@ -29,7 +29,8 @@ export interface ExtentFacts {
   readonly recoveryPoint: Offset | undefined;
   readonly highWatermark: Offset | undefined;
   /**
-   * The highest N of the log's `N.synced` files: segment N exists, and all before it was synced.
+   * The highest N among the log's marker files `N.synced`. Such a file says that the segment with
+   * base offset N exists, and that all earlier segments were synced.
    */
   readonly syncedSegment: Offset | undefined;
   /** A truncation that is in progress, or done but not in the checkpoints yet. */
@@ -54,7 +55,8 @@ export function knownExtent(facts: ExtentFacts): KnownExtent {
   const { truncation, syncedSegment } = facts;
   const mayLackFrom = truncation?.to ?? Infinity;
   const start = truncation?.isEmptied === true ? undefined : facts.logStart;
-  // A segment below the log start may be deleted while its N.synced still exists.
+  // The marker file `N.synced` says that segment N must exist. Ignore it if N was truncated away or
+  // is below the log start offset, because the marker can outlive a deleted segment.
   const counts =
     syncedSegment !== undefined && syncedSegment < mayLackFrom && syncedSegment >= (start ?? 0);
   const segment = counts ? syncedSegment : undefined;

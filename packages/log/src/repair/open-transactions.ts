@@ -1,6 +1,7 @@
 /**
- * While a repair copies a damaged segment, tracks which transactions are open at the end of the
- * copy. Batches from peers must not leave one of them without its marker; see `peer-range.ts`.
+ * A repair rebuilds a damaged segment, with batches from other replicas in place of the damaged
+ * ones. This file tracks which transactions are open in the part rebuilt so far, so that the repair
+ * leaves no transaction without its commit or abort marker. See `peer-range.ts`.
  */
 import type { Offset } from '@relevo/base/ids';
 import { readBatchHeader } from '@relevo/record/batch-header';
@@ -27,14 +28,17 @@ export class OpenTransactions {
   }
 
   /**
-   * Whether the latest batch of an open transaction came from a peer, and may be one that this
-   * log's compaction had removed.
+   * Whether the repair has fetched the latest batch of any open transaction from another replica.
+   * The local log may have lacked that batch because compaction had removed it.
    */
   get hasOneOfPeers(): boolean {
     return this.#ofPeers.size > 0;
   }
 
-  /** Call it for each batch of the new file. `isOwn`: the damaged file had this batch. */
+  /**
+   * Call it for each batch that is written to the repaired segment. `isOwn` is true if the damaged
+   * local segment had the batch, and false if only another replica had it.
+   */
   note(batch: Uint8Array, isOwn: boolean): void {
     const producerId = noteIn(this.#latest, batch);
     if (producerId === undefined) return;
@@ -43,8 +47,8 @@ export class OpenTransactions {
   }
 
   /**
-   * The base offset of the latest batch of each open transaction. The first call reads the earlier
-   * segments. Undefined: one of them is damaged.
+   * Returns the base offset of the latest batch of each open transaction. The first call reads all
+   * segments before the one under repair. Returns undefined if any of those is damaged too.
    */
   async latestBatches(): Promise<Offset[] | undefined> {
     const earlier: Latest = new Map();

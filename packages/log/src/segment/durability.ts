@@ -3,7 +3,8 @@
  * the directory if names changed, and its parent for a new log. They are synced in parallel; an
  * offset counts as synced when all are done.
  *
- * If nothing but small appends is pending, they have copies in the journal, and only that is synced.
+ * Small appends are also copied to the broker's shared write-ahead journal. If they are the only
+ * pending changes, only the journal is synced.
  */
 import type { Offset } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -22,11 +23,16 @@ export interface DurabilityDeps {
    * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
    */
   readonly writeTail?: (() => void) | undefined;
-  /** Runs after the first sync, before any offset counts as synced. */
+  /**
+   * Adds the log to the file `durable-logs`. Runs after the log's first sync, before any of its
+   * records counts as durable.
+   */
   readonly beforeFirst?: (() => Promise<void>) | undefined;
   /** Syncs the data directory, in one call for many logs. */
   readonly syncParent?: (() => Promise<void>) | undefined;
-  /** Called when the name of the log's directory is durable. */
+  /**
+   * Called when the log's directory has been synced into its parent, and so survives a power cut.
+   */
   readonly named?: (() => void) | undefined;
   /** Limits how many new logs are synced at once. */
   readonly newLogSlots?: Semaphore | undefined;
@@ -43,7 +49,7 @@ export class Durability {
   #removed: Segment[] = [];
   #namesChanged = false;
   #parentChanged = false;
-  /** The name of the directory and its metadata may not be durable yet. */
+  /** True while the new log's directory entry and `partition.metadata` may not be durable yet. */
   #isNew = false;
   #firstSegmentIsDurable = true;
   #end: Offset;
@@ -122,8 +128,8 @@ export class Durability {
   }
 
   /**
-   * Makes the next `run` sync the segment that relies on the journal. After that, the log needs
-   * none of its current journal entries.
+   * Makes the next `run` sync the segment whose latest appends are durable only in the journal.
+   * After that, the log needs none of its current journal entries.
    */
   flushJournaled(): void {
     if (this.#journaled !== undefined) this.#segments.add(this.#journaled);
@@ -131,7 +137,8 @@ export class Durability {
 
   /**
    * Makes the next `run` cancel the log's journal entries, so that a restart does not replay them.
-   * Only then may other bytes take the place of those appends in a segment.
+   * Until then, the journaled part of a segment must not be rewritten, because a replay would bring
+   * the old bytes back.
    */
   releaseJournaled(): void {
     this.#mustRelease ||= this.#deps.journal?.lastAppend !== undefined;
@@ -242,8 +249,8 @@ export class Durability {
         await this.#deps.journal?.sync();
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
-        // The journal's sync failed, so sync the segment, which has the same bytes. The segment
-        // stays marked for a later run in case this run finds the disk full.
+        // The journal could not be synced, so sync the segment, which has the same bytes. If that
+        // fails on a full disk, the segment stays marked as unsynced for the next `run`.
         this.flushJournaled();
         syncsFiles = !isMutated('journal-failure-ignored');
       }

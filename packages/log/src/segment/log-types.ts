@@ -33,8 +33,8 @@ export interface RecoveryOptions {
   /** The log start, if it is above the start of the first segment. */
   readonly localLogStartOffset?: Offset | undefined;
   /**
-   * The log start as durably recorded: segments are only deleted after this is written, so the log
-   * must not start later. Default: unknown.
+   * The log start offset in the checkpoint file. Segments are deleted only after that file is
+   * durable, so a log that starts at a higher offset has lost segments. Default: unknown.
    */
   readonly startProof?: Offset | undefined;
   /**
@@ -43,8 +43,8 @@ export interface RecoveryOptions {
    */
   readonly highWatermark?: Offset | undefined;
   /**
-   * An operator has accepted the loss of what is damaged or missing: everything before it is kept.
-   * Default: false.
+   * Whether an operator has accepted data loss. Recovery then keeps the records before the first
+   * damaged or missing part of the log, and drops the rest. Default: false.
    */
   readonly acceptsLoss?: boolean | undefined;
   /**
@@ -95,11 +95,14 @@ export interface PartitionLogDeps {
    */
   readonly beginsAt?: (start: Offset) => Promise<void>;
   /**
-   * Called before recovery truncates invalid data. The step must record durably that the log may
-   * lack synced records. Default: nothing.
+   * Called before recovery truncates invalid data. Returns an I/O step for recovery to run, which
+   * must record on disk that the log may now lack synced records. Default: does nothing.
    */
   readonly beforeTruncation?: () => Step;
-  /** Called after a failed write or sync. Must record that durably. Default: nothing. */
+  /**
+   * Called after a write or sync of the log has failed. The callback must record on disk that the
+   * log has failed. Default: does nothing.
+   */
   readonly writeFailed?: () => void;
   /**
    * Called whenever a read finds damage. If it returns true, the log stays online, and only reads
@@ -115,7 +118,10 @@ export interface LogJournal {
   readonly account: JournalAccount;
   readonly journalBackedMemory: JournalBackedMemory;
   readonly tails: Tails;
-  /** Called when the log becomes journal-backed: it gets its first records, but has no files. */
+  /**
+   * Called when a new log gets its first records and stores them only in the shared journal,
+   * because it has no files of its own yet.
+   */
   readonly onJournalBacked: () => void;
 }
 
@@ -141,7 +147,7 @@ export type AppendResult = Appended | Duplicate;
 export interface LogCheckpoint {
   readonly recoveryPoint: Offset;
   readonly localLogStartOffset: Offset;
-  /** Call it when all checkpoints are durable. */
+  /** Call it once the checkpoint files that contain these offsets are durable. */
   readonly written: () => void;
 }
 

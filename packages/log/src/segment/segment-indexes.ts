@@ -1,6 +1,7 @@
 /**
- * Both indexes of a segment, and the code that builds them. The result depends only on the batches
- * in order, whether they are noted during appends or by a later scan of the file (L2).
+ * A segment's offset index and time index, and the code that builds them. They come out the same
+ * whether they are built during appends or by a later scan of the file, as invariant L2 demands:
+ * indexes can be rebuilt from the log at any time.
  */
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
@@ -42,12 +43,18 @@ export class SegmentIndexes {
     this.#latest = this.times.last;
   }
 
-  /** The latest timestamp, and the last offset of the first batch that has it. */
+  /**
+   * The segment's maximum timestamp, as a time index entry. The entry's offset is the last offset
+   * of the batch in which that timestamp first occurs.
+   */
   get latest(): TimeIndexEntry | undefined {
     return this.#latest;
   }
 
-  /** The last batch with an index entry up to `offset`, or the first batch. */
+  /**
+   * Where to start scanning the segment for `offset`: at the last indexed batch that ends at or
+   * before it, or else at the start of the segment.
+   */
   placeOf(offset: number): BatchPlace {
     const at = this.offsets.floor(offset);
     if (at === -1) return { position: 0, exact: false, base: this.offsets.baseOffset };
@@ -74,8 +81,8 @@ export class SegmentIndexes {
   }
 
   /**
-   * Removes entries from the last indexed batch before `endOffset` on. Returns its position: from
-   * there on, the batches must be noted again.
+   * Rewinds both indexes to just before the last indexed batch below `endOffset`. Returns that
+   * batch's file position. The caller must index the batches from there on again.
    */
   rewind(endOffset: number): number {
     const last = this.offsets.floor(endOffset - 1);
@@ -87,7 +94,8 @@ export class SegmentIndexes {
       return 0;
     }
     const position = this.offsets.positionAt(last);
-    // The caller notes the batch at `position` again too, so it must get its index entry again.
+    // The caller resumes indexing with the batch at `position`. Remove that batch's index entry,
+    // and set the byte count so that the entry is added again.
     this.offsets.truncateToPosition(position);
     this.#bytesSinceEntry = this.#intervalBytes + 1;
     return position;

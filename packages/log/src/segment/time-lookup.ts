@@ -70,7 +70,8 @@ export async function latestTimestampIn(
   deps: LookUpDeps,
 ): Promise<number> {
   if (from <= segment.baseOffset) return latestOfBatches(segment, { from, to }, deps);
-  // The log starts within the segment, and maybe within a batch.
+  // `from` lies inside the segment, and may be in the middle of a batch. So go through the first
+  // batch record by record.
   for await (const { bytes, at, header } of batchesFrom(segment, segment.locate(from), deps)) {
     if (header.nextOffset <= from) continue;
     const batch = bytes.subarray(at, at + header.sizeInBytes);
@@ -96,8 +97,9 @@ async function latestOfBatches(
 ): Promise<number> {
   const { latest } = segment;
   if (latest !== undefined && latest.offset >= from && latest.offset < to) return latest.timestamp;
-  // This time index entry has the latest timestamp of all batches up to the last indexed one below
-  // `to`.
+  // The last time index entry below `to` gives the maximum timestamp of the indexed batches up to
+  // there. If that entry lies in the range, only the batches after the last indexed one must be
+  // read.
   const known = segment.indexes.times.below(to);
   const isKnown = known !== undefined && known.offset >= from;
   let found = isKnown ? known.timestamp : -1;
@@ -164,7 +166,10 @@ async function* batchesFrom(
 const fault = (segment: Segment, position: number, what: string, byIndex: boolean): ReadFault =>
   new ReadFault(`segment ${segment.baseOffset} at byte ${position}: ${what}`, byIndex);
 
-/** Throws if the index entry belongs to this batch but has another last offset or timestamp. */
+/**
+ * Throws if the time index entry points into this batch, but disagrees with the batch's last offset
+ * or maximum timestamp.
+ */
 function checkEntry(entry: TimeIndexEntry, header: BatchHeader): void {
   const { baseOffset, lastOffset, maxTimestamp } = header;
   const isOf = lastOffset === entry.offset && maxTimestamp === entry.timestamp;

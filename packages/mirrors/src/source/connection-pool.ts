@@ -56,8 +56,8 @@ export class ConnectionPool {
         .finally(() => (queue.throttledUntilMs = one.throttledUntilMs));
     const before = queue.failure;
     return queue.slots.run(async () => {
-      // If a call has failed while this one was queued, fail with it, so that timeouts do not add
-      // up.
+      // If another call to the same address and API failed while this call was queued, fail with
+      // the same error. Otherwise each queued call would wait for its own timeout in turn.
       if (queue.failure !== before) throw queue.failure;
       await this.#sleepUntil(queue.throttledUntilMs);
       return this.#run(address, work, this.#takeIdle(address)).catch((error: unknown) => {

@@ -1,6 +1,6 @@
 /**
- * Sends the new archive pointers of all partitions to the controller, many in one request, until
- * their outcome is known.
+ * Asks the controller to commit new archive pointers, which say what part of a partition is in the
+ * object store. Combines many partitions in one request, and retries until the outcome is known.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger, Timers } from '@relevo/base/ports';
@@ -20,15 +20,19 @@ export interface PointerCommitsDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
-  /** Sends new archive pointers to the active controller. Rejects if the outcome is unknown. */
+  /**
+   * Asks the active controller to record what partitions have uploaded to the object store (their
+   * archive pointers). Rejects if the outcome is unknown.
+   */
   readonly commitPointers: (request: CommitPointersRequest) => Promise<CommitPointersResponse>;
 }
 
 export class PointerCommits {
   readonly #deps: PointerCommitsDeps;
   /**
-   * The proposed archive pointers whose outcome is not known yet, at most one for each leadership
-   * of a partition. Those at the front are in flight to the controller.
+   * Proposed updates of archive pointers (which say what part of a partition is in the object
+   * store) that the controller has not yet been seen to accept or refuse. There is at most one per
+   * partition and leader epoch. The first entries are in flight.
    */
   readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
   #closed = false;
@@ -38,8 +42,9 @@ export class PointerCommits {
   }
 
   /**
-   * Proposes a partition's new archive pointer. Resolves when the image shows whether the
-   * controller has accepted it, or when the broker stops.
+   * Proposes a partition's new archive pointer, which says what records are in the object store.
+   * Resolves when this broker's metadata shows whether the controller has accepted it, or when the
+   * broker stops.
    */
   propose(proposal: PointerProposal): Promise<void> {
     return new Promise((settled) => {

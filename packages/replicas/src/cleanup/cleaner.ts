@@ -54,7 +54,10 @@ export interface CleanerDeps {
   readonly isAllowed: () => boolean;
   /** Whether all replicas of the partition are in sync. */
   readonly isComplete: (partition: Partition) => boolean;
-  /** Logs of the last run are being opened. Compaction waits for that. */
+  /**
+   * Whether the broker is still opening its logs after a start. Compaction waits until that is
+   * done.
+   */
   readonly isRecovering: () => boolean;
 }
 
@@ -124,8 +127,9 @@ export class Cleaner {
   }
 
   /**
-   * Whether compaction may remove tombstones. It may not while another copy, on a broker or in the
-   * object store, could have the values and never get their tombstones.
+   * Whether compaction may remove tombstones. It must keep them while another replica or the object
+   * store may still hold the deleted values without the tombstones, because the deleted keys would
+   * live on there.
    */
   #dropsTombstones(partition: Partition): boolean {
     const { isComplete, archive } = this.#deps;

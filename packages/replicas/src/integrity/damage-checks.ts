@@ -22,7 +22,10 @@ import type { PartitionMetrics } from '../partition-metrics.ts';
 export const INTACT_PAUSE_MS = 10_000;
 /** Bytes to read from the reported offset, where the damaged data began. */
 const CHECKED_BYTES = 1024 * 1024;
-/** Limit of concurrent checks for clients, over all partitions. */
+/**
+ * A client's report of damaged data makes the broker check its log. At most this many such checks
+ * run at once, over all partitions.
+ */
 export const CLIENT_CHECKS_MAX = 4;
 
 export interface DamageChecksDeps {
@@ -33,7 +36,10 @@ export interface DamageChecksDeps {
 
 export type Reporter = { readonly follower: BrokerId } | 'client';
 
-/** Monotonic time of the last check that found no damage, by kind of reporter. */
+/**
+ * When a check of the log last found no damage, in monotonic time. Checks that clients and
+ * followers have triggered are tracked separately.
+ */
 interface LastIntact {
   follower: number;
   client: number;

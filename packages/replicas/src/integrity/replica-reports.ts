@@ -123,10 +123,10 @@ export class ReplicaReports {
   };
 
   /**
-   * Whether a report to the controller must wait until the replica is recorded as offline on disk.
-   * This applies to a healthy replica that is reported offline only because it may not lead:
-   * without that record, a restart would treat it as failed. Reports of failed replicas do not
-   * wait.
+   * Whether the report to the controller must wait until the replica's state is saved on disk. That
+   * is so for a working replica that is reported offline only because it may lack records, and so
+   * must not lead. If the state were not saved, a restart would treat the replica as failed.
+   * Reports of failed replicas never wait.
    */
   #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {
     const wasRefused = this.#withoutNote.delete(partition);

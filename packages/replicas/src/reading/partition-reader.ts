@@ -1,7 +1,7 @@
 /**
  * Reads a partition's batches as they are stored, at leaders and followers, from the disk or the
- * object store. Only coordinators, which load their state, read beyond the high watermark (P7).
- * An attempt has three steps:
+ * object store. Reads stop at the high watermark (invariant P7), except when a coordinator loads
+ * its state. An attempt has three steps:
  *
  *     1. May this replica answer?   `ReadChecks`, and again after any wait
  *     2. Where are the bytes?       at a follower near the client, or in the remote or the local range
@@ -47,7 +47,10 @@ interface Attempt {
   readonly lastStableOffset: Offset;
 }
 
-/** Asks for another attempt with these options: at once, or when the object store has answered. */
+/**
+ * The result of a partition read that must be repeated with `options`: at once, or when the load
+ * from the object store in `after` is done.
+ */
 interface Retry {
   readonly kind: 'retry';
   readonly options: ReadOptions;
@@ -121,8 +124,9 @@ export class PartitionReader {
   }
 
   /**
-   * Checks the client's offset and last epoch. Returns undefined if they are in this log, and a
-   * result if they diverge or epochs must be loaded first. Throws if the offset is out of range.
+   * Checks the fetch offset and last fetched epoch against this log. Returns undefined if the read
+   * can proceed. Returns the fetch's result if the client has diverged from the log, or if older
+   * leader epochs must be loaded first. Throws if the offset is out of range.
    */
   #checkPosition(attempt: Attempt): AttemptResult | undefined {
     const { partition, options, highWatermark, lastStableOffset } = attempt;
@@ -156,7 +160,8 @@ export class PartitionReader {
 
   #finish(attempt: Attempt, read: RangeRead): AttemptResult {
     const { at, partition, options } = attempt;
-    // The lease or the role may have ended during the read.
+    // Check again that this replica may serve the fetch. During the read, it may have lost its role
+    // as leader or follower, or the broker's lease from the controller may have expired.
     const refusal = this.#deps.readChecks.replicaRefusal(at, options, partition);
     if (refusal !== undefined) return this.#decline(attempt, refused(refusal));
     switch (read.kind) {
@@ -169,8 +174,9 @@ export class PartitionReader {
       case 'movedToStore':
         return { kind: 'retry', options };
       case 'onlyEmpty': {
-        // A leader retries without the zone: a redirect to a follower would now be for another
-        // offset than the client has asked for.
+        // The read found only empty batches, so it is retried after them. A leader drops the
+        // client's zone (rack), so that it does not redirect the client to a follower on the basis
+        // of an offset that the client never asked for.
         const zone = attempt.isAtFollower ? options.zone : undefined;
         return {
           kind: 'retry',
@@ -184,7 +190,10 @@ export class PartitionReader {
     }
   }
 
-  /** Turns an operating failure into a refusal, and throws any other error again. */
+  /**
+   * Turns an expected read failure (a StoreError or an ApiError) into a response for the client.
+   * Rethrows any other error.
+   */
   #failed(attempt: Attempt, error: unknown): ReadOutcome {
     const { partition, options } = attempt;
     if (error instanceof StoreError)
@@ -226,7 +235,10 @@ const recordsOf = (
   logStartOffset: held.logStartOffset,
 });
 
-/** If the replica stays in use despite damage, names the damaged part to the reader. */
+/**
+ * Turns a corruption error into an ApiError that tells the client which offsets are damaged, if the
+ * replica stays in use despite the damage. Returns any other error unchanged.
+ */
 function damagedPart(partition: Partition, offset: number, error: unknown): unknown {
   if (!(error instanceof LogError) || error.kind !== 'corrupt' || !partition.isDamagedInPart) {
     return error;

@@ -26,8 +26,9 @@ export class LogStarts {
   }
 
   /**
-   * Deletes what the leader has deleted, but nothing above the known high watermark: call it again when that has moved.
-   * `saved` is called when a new start is durable.
+   * Deletes the follower's records below the leader's log start offset. Does nothing while that
+   * offset is above the follower's high watermark, so call it again when the high watermark
+   * advances. `saved` is called when the new log start offset is durable.
    */
   follow(partition: Partition, leaderStart: Offset, saved: () => void): void {
     const { directory, logger } = this.#deps;

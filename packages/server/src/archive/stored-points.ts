@@ -37,7 +37,8 @@ export async function findPoint(
     throw notFound(`${objects.location} has no restore point "${printable(id.slice(0, 100))}"`);
   }
   const { heads, problems } = await catalog.list();
-  // A restore point that cannot be read may be the latest one.
+  // Fail if any restore point is unreadable: it may be the latest, and an older one must not
+  // silently be used in its place.
   if (problems.length > 0) throw unavailable(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
   const last = others.at(-1);
@@ -66,7 +67,8 @@ export async function* pointsWith(
       const head = await catalog.headAt(point.head);
       return { head, ...(await objects.decode(head.topics, PointTopicsCodec)) };
     });
-  // A failed read of a restore point is thrown only if the caller iterates that far.
+  // Wait for all reads without throwing. The loop below throws a read's error only if the caller
+  // iterates as far as that restore point.
   await Promise.allSettled(reads);
   for (const read of reads) {
     const { head, names } = await read;

@@ -69,8 +69,9 @@ export const hasLogins = (config: Settings): boolean =>
   clientListeners(config).some(({ login }) => login !== 'none');
 
 /**
- * Returns the security of the HTTP API. It needs a login if any client listener does, so that it is
- * no way around their logins, although `/metrics` on its port may be open.
+ * Returns the security settings of the HTTP API. The API requires authentication if any client
+ * listener does, so that clients cannot use it to bypass authentication. `/metrics` on the same
+ * port may still be open.
  */
 export function apiSecurity(config: Settings): ListenerSecurity {
   const own = securityOf(config, httpListenerName(config));

@@ -73,7 +73,8 @@ export function checkedChange(
     if (set.has(name)) {
       throw new ApiError('INVALID_REQUEST', `${name} cannot be both set and unset in one request`);
     }
-    // A stored setting can always be removed, even one that only another version knows.
+    // Validate the name only if the setting is not stored. A stored setting can always be removed,
+    // even if this version of Relevo does not know it.
     if (image.brokerSettings.get(brokerId)?.has(name) !== true) changeableKey(name, brokerId);
   }
   const values = [...set].map(
@@ -83,8 +84,8 @@ export function checkedChange(
 }
 
 /**
- * Applies the stricter checks for a change of settings that does not come through the Kafka
- * protocol.
+ * Checks new values of broker settings against Relevo's own rules, which are stricter than Kafka's.
+ * Changes that arrive through the Kafka protocol skip this check.
  */
 export function checkOwnRules(set: SettingsChange['set'], image: ClusterImage): void {
   for (const [name, given] of set) {

@@ -1,6 +1,7 @@
 /**
- * Carries out an admin call once it has claimed (optimistically locked) what it changes, so that a
- * delayed call cannot take effect after a later one (K9).
+ * Runs an admin call after taking an optimistic lock on the resources that it changes. This
+ * enforces invariant K9: a delayed change must not take effect after a later change of the same
+ * resource.
  */
 import { ApiError } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
@@ -14,8 +15,9 @@ import type {
 import type { ControllerService } from './controller-service.ts';
 
 /**
- * The route for admin calls that are wrapped with a claim, which is an optimistic lock. `routes`
- * has the calls that may be wrapped.
+ * Creates the RPC route that takes an optimistic lock (a "claim") on the resources that an admin
+ * call changes, and runs the call if there is no conflict. `routes` has the admin calls that may be
+ * run this way.
  */
 export function orderedChangeRoute(
   routes: readonly Route[],

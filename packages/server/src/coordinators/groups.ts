@@ -168,8 +168,9 @@ export class Groups implements GroupHost {
   }
 
   /**
-   * Whether an offset fetch may concern a deleted topic whose restore this broker has not seen yet.
-   * A consumer may know of the restore first, and must not be told that it has no offsets.
+   * Whether an OffsetFetch may concern a topic that was just undeleted, while this broker's
+   * metadata still shows it as deleted. A consumer can learn of the undeletion first, and must not
+   * be told that it has no committed offsets.
    */
   #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
     const { features, hiddenTopics, topicsByName } = this.#deps.image();
@@ -187,8 +188,9 @@ export class Groups implements GroupHost {
   }
 
   /**
-   * Opens a guard for an offset commit in a transaction: it tells whether the transaction may have
-   * ended meanwhile. Throws NOT_COORDINATOR if another broker coordinates the group.
+   * Starts watching for the end of the producer's transaction, before a transactional offset
+   * commit. The returned guard tells whether the transaction may have ended since this call. Throws
+   * NOT_COORDINATOR if another broker coordinates the group.
    */
   guard(group: string, producer: ShardProducer): MarkerGuard {
     checkGroupId(group);

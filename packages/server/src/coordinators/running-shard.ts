@@ -196,8 +196,8 @@ export class RunningShard<Request, Response, Notice> {
    * before this method returns.
    */
   call(request: Request, id: CallId, answer: Answer<Response>): void {
-    // Refuse at once: the reply would wait for records that followers with full disks cannot
-    // accept.
+    // Replicas are short of disk space, and earlier records are still uncommitted. Refuse at once,
+    // because the reply would have to wait until those records are replicated.
     if (this.#isShort && this.#highWatermark < this.#nextOffset) {
       answer({ refusal: this.#unwritable() });
       return;
@@ -456,7 +456,8 @@ export class RunningShard<Request, Response, Notice> {
 
   #setTimer(): void {
     const deadlineMs = this.#shard.nextDeadlineMs() ?? Infinity;
-    // Keep a timer that will fire too early: that costs less than a new timer for each heartbeat.
+    // If the timer is already set for an earlier time, leave it. Waking up too early costs less
+    // than resetting the timer whenever a member's heartbeat moves the deadline.
     if (deadlineMs >= this.#timerMs || deadlineMs === Infinity) return;
     this.#timer?.cancel();
     const { sessions, timers } = this.#deps;

@@ -62,8 +62,8 @@ const WAITING_LINE_MS = 5000;
  */
 const FIRST_WAITING_LINE_MS = 2000;
 /**
- * How many session timeouts a broker waits for the controller to give up on a predecessor with its
- * id.
+ * How many session timeouts a broker retries its registration while the controller still has a
+ * session with an earlier process of the same broker id.
  */
 const PREDECESSOR_SESSIONS = 3;
 /**
@@ -71,7 +71,10 @@ const PREDECESSOR_SESSIONS = 3;
  * have fenced this broker.
  */
 export const CERTAIN_PART: number = 1 / SILENT_PART;
-/** Limit for a lease that is extended under overload, in session timeouts. */
+/**
+ * An overloaded broker extends its lease, the time for which it may serve clients without a
+ * heartbeat reply. The lease never exceeds this many session timeouts.
+ */
 const LEASE_SESSIONS_MAX = 8;
 /**
  * Shortens the time for which a broker is certain not to be fenced, because the clocks of nodes run
@@ -215,16 +218,16 @@ export class BrokerLifecycle {
     const informed = this.#lastInformed();
     if (this.fenced || informed === undefined) return false;
     const { atMs, wallMs } = informed;
-    // After a heartbeat that reports a bad disk or asks for a shutdown, the controller removes this
-    // broker from the in-sync sets at once.
+    // A heartbeat that reports a bad disk or asks for a shutdown makes the controller remove this
+    // broker from ISRs at once, so the session timeout guarantees nothing after such a heartbeat.
     if (atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
     const agoMs = Math.max(clock.monotonicMs() - atMs, clock.wallMs() - wallMs);
     return agoMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
   }
 
   /**
-   * Returns the send time of the last confirmed heartbeat for which this broker has applied the
-   * metadata log up to the index in the controller's reply.
+   * Returns when the last heartbeat was sent that meets two conditions: the controller has
+   * confirmed it, and this broker's metadata has reached the index in that reply.
    */
   #lastInformed(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
@@ -307,8 +310,9 @@ export class BrokerLifecycle {
 
   #giveUp(beganMs: number, timeoutMs: number, giveUp: (outcome: ShutdownOutcome) => void): void {
     const { clock, timers } = this.#deps;
-    // If the whole cluster stops, the last brokers have no majority left that could answer: do not
-    // wait the full time.
+    // If the whole cluster is stopping, the controller quorum may be gone before the last brokers
+    // ask to shut down. So give up early if no controller answers, instead of waiting for the whole
+    // shutdown timeout.
     const aloneMs = Math.max(this.#leaseEndMs, beganMs + this.#options.sessionTimeoutMs);
     const waitMs = Math.min(aloneMs, beganMs + timeoutMs) - clock.monotonicMs();
     if (waitMs <= 0) giveUp(aloneMs < beganMs + timeoutMs ? 'unanswered' : 'timedOut');
@@ -362,8 +366,8 @@ export class BrokerLifecycle {
     this.#deps.logger.info('registered with the controller', { brokerEpoch: epoch });
     this.#brokerEpoch = epoch;
     this.#state = 'inSession';
-    // If this process has to register again, it has lost no unsynced data, as after a clean
-    // shutdown.
+    // Any later registration by this same process reports a clean shutdown: the process has not
+    // restarted in between, so it cannot have lost unsynced data.
     this.#wasCleanShutdown = true;
     this.#seenInImage = false;
     this.#attempts = 0;
@@ -480,12 +484,13 @@ export class BrokerLifecycle {
     const nowMs = clock.monotonicMs();
     const oldest = Math.max(session.heard, session.sequence - UNCOUNTED_MAX) + 1;
     const oldestMs = session.sent.get(oldest)?.atMs;
-    // A new stream takes several round trips, so a node that stalls keeps the old one for up to a whole session.
+    // Extend the timeout if this node has been stalling. Reopening the heartbeat stream takes
+    // several round trips, so such a node waits up to a whole session timeout before it reconnects.
     const sessionMs = stretched(this.#deps, sessionTimeoutMs);
     const limitMs = Math.min(stretched(this.#deps, sessionMs / 3), sessionMs);
     if (oldestMs !== undefined && nowMs - oldestMs > limitMs) {
-      // The controller or the network hangs; the session is too short to wait for a connection
-      // reset.
+      // Heartbeats go unanswered, so the controller or the network hangs. Reconnect now, because
+      // the broker's session would time out before the connection is reset.
       this.#broken(session, new RpcError('DEADLINE_EXCEEDED', 'heartbeats are not answered'));
       return;
     }
@@ -593,7 +598,8 @@ export class BrokerLifecycle {
     const atOnce = this.#deps.client.failed(session.channel, error);
     this.#sayWaiting(reason);
     this.#again(atOnce, () => this.#openSession());
-    // Without a session there are no heartbeats that would notice the end of the lease.
+    // The expiry of the broker's lease is normally noticed when a heartbeat is sent. None is sent
+    // while the stream to the controller is down, so set a timer for the expiry.
     const leftMs = this.#leaseEndMs - this.#deps.clock.monotonicMs();
     if (leftMs > 0) {
       this.#beat = this.#deps.timers.after(leftMs, () => this.#tellFenced());
@@ -624,7 +630,8 @@ export class BrokerLifecycle {
     if (this.#certainWaiters.length > 0 && this.certain) this.#tellCertain();
     const { brokerId } = this.#options;
     if (!this.#seenInImage && image.brokers.get(brokerId)?.epoch === this.#brokerEpoch) {
-      // The controller unfences this broker when it hears that the registration is applied here.
+      // The broker's own registration has reached its metadata. Report that at once, because the
+      // controller waits for this report before it unfences the broker.
       this.#seenInImage = true;
       this.#heartbeatNow();
       return;
@@ -635,8 +642,8 @@ export class BrokerLifecycle {
     const hasRoom = (this.#session?.sent.size ?? Infinity) < UNCOUNTED_MAX / 4;
     if (hasRoom && image.appliedChanges.at(-1) !== this.#reportedChange) this.#heartbeatNow();
     for (const broker of image.brokers.values()) {
-      // A stopping broker may exit only when all other brokers have reported that they know the new
-      // leaders.
+      // If another broker is shutting down, send a heartbeat at once. It may exit only after all
+      // brokers have reported that they know the new leaders of its partitions.
       if (!broker.shuttingDown || broker.id === brokerId) continue;
       this.#heartbeatNow();
       return;

@@ -1,8 +1,10 @@
 /**
- * Feeds the publisher of a broker that is not a controller: follows the metadata log from one of
- * the controllers. It switches to the next one if its stream breaks, if nothing has arrived for a
- * second (a part is due every 250 ms), or if its controller has not known a leader for a second:
- * that controller may be cut off from the others, with stale metadata.
+ * Replicates the metadata log from a controller to a broker that is not a controller itself, and
+ * passes it to the broker's `MetadataPublisher`.
+ *
+ * The broker switches to the next controller if the stream breaks, or is silent for a second (a
+ * message is due every 250 ms). It also switches if its controller has known no quorum leader for a
+ * second, because that controller may be cut off and have stale metadata.
  */
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { brokerId, logIndex, term } from '@relevo/base/ids';

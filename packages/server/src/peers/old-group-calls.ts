@@ -49,8 +49,9 @@ const fromJson = (text: string): unknown =>
   text === '' ? undefined : parseJson(text, (_, inner: unknown) => bytesIn(inner) ?? inner);
 
 /**
- * Returns the bytes that a JSON value encodes, if any. It also accepts `{ type, data }`, which a
- * Buffer turns itself into before `toJson` sees it, on older brokers too.
+ * Decodes a byte array from its JSON form. Returns undefined for any other value. Also accepts `{
+ * type: 'Buffer', data }`, which is how `JSON.stringify` writes a Node.js Buffer, on this and on
+ * older brokers.
  */
 function bytesIn(value: unknown): Uint8Array | undefined {
   if (typeof value !== 'object' || value === null) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Tracks which nodes have a different secret, as seen by our calls to them. Logged at most once a
- * minute, and part of the reason why this node is not ready.
+ * Tracks the nodes that this node has called and found to have a different cluster secret. They are
+ * logged at most once a minute, and named when this node explains why it is not ready.
  */
 import type { Clock, Logger } from '@relevo/base/ports';
 

@@ -1,6 +1,7 @@
 /**
- * A new leader does not know which groups read its partitions, and a queue may have no workers. So coordinators regularly
- * tell the leaders to load the share partitions whose dead letters are not written yet.
+ * Share coordinators regularly tell partition leaders to load the share partitions that have failed
+ * records still to be written to a dead-letter topic. A new leader does not know which share groups
+ * read its partitions, so it would otherwise never write those of a group without consumers.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
@@ -31,7 +32,10 @@ export class DeadLetterReminders {
     });
   }
 
-  /** Schedules the next round of reminders, once `__share_group_state` exists. */
+  /**
+   * Schedules the next time that partition leaders are reminded of dead letters that they have yet
+   * to write. Does nothing until `__share_group_state` exists.
+   */
   schedule(): void {
     const { coordinators, timers } = this.#deps;
     if (this.#isStopped || coordinators.topic === undefined) return;

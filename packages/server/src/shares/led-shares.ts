@@ -33,8 +33,8 @@ export class LedShares {
   /** The share partitions of the current leader epochs, by partition and group. */
   readonly #shares = new Map<HeldPartition, Map<string, RunningShare>>();
   /**
-   * Share partitions whose leader epoch has ended, but whose members can still finish their jobs.
-   * The key is `keyOf`.
+   * Share partitions of a leader epoch that has ended, whose members may still acknowledge the
+   * records that they have acquired. The key comes from `keyOf`.
    */
   readonly #ending = new Map<string, RunningShare>();
   readonly #all = new Set<RunningShare>();
@@ -161,8 +161,9 @@ export class LedShares {
   }
 
   /**
-   * Returns the error for a partition that this broker does not lead. Without a lease the metadata
-   * may be old, so this broker must not say that a topic does not exist.
+   * Returns the error for a partition that this broker does not lead. If the broker's lease from
+   * the controller has expired, its metadata may be stale, so it must not say that a topic does not
+   * exist.
    */
   #notLeaderRefusal(at: PartitionAddress): Refusal {
     const { partitions, image } = this.#deps;

@@ -26,7 +26,7 @@ export interface ShareDeps extends Pick<
   readonly coordinators: Pick<Coordinators<ShareCalls>, 'call' | 'callShard' | 'topic'>;
   readonly settingsOf: (group: string) => ShareSettings;
   /**
-   * How long a worker keeps its jobs after its stream has broken
+   * How long a share group member keeps its acquired records after its connection has broken
    * (`group.consumer.disconnect.grace.ms`).
    */
   readonly graceMs: number;

@@ -4,7 +4,8 @@
  *     new ──CONNECT──> connecting ──login and session──> open ──DISCONNECT──> closed
  *     any ──a refusal, a deadline, or the socket has ended and its last packet is handled──> closed
  *
- * Packets that cannot be handled yet wait in the framer, also beyond the end of the socket.
+ * Packets that cannot be handled yet stay buffered in the `Framer`, even after the socket has
+ * closed.
  */
 import type { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';

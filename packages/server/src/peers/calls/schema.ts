@@ -43,8 +43,8 @@ export interface AnySchema {
    */
   readonly validate: (value: unknown) => string | undefined;
   /**
-   * Returns one line for each field and its type, for the surface list, which tests compare with
-   * the released interfaces.
+   * Returns one line for each field, with its type. Tests compare these lines with those of
+   * released versions, to catch incompatible changes.
    */
   readonly describe: (path: string) => string[];
 }
@@ -189,8 +189,9 @@ export function object<const Of extends Readonly<Record<string, AnySchema>> | re
       return undefined;
     },
     describe(path) {
-      // List the required fields in one line, so that adding one shows as a breaking change:
-      // released brokers do not send it.
+      // These lines are compared with those of the last release. All required fields share one
+      // line, so that a new required field changes it and is reported as incompatible: older
+      // brokers would not send that field.
       const required = entries.flatMap(([key, field]) => (field.validate(undefined) ? key : []));
       const lines = entries.flatMap(([key, field]) => field.describe(`${path}.${key}`));
       return [`${path}: {${required.toSorted().join()}}`, ...lines];

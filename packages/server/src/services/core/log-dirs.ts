@@ -70,8 +70,8 @@ export class LogDirs {
       throw new ApiError('INVALID_REQUEST', `node ${nodeId} is not a broker: ask the replicas`);
     }
     const claims = tokens.map(claimOf);
-    // Authorizing by name is enough: a log is only read if both its topic name and its topic id
-    // match the receipt.
+    // Each receipt (the token for an acknowledged write) has a topic name and a topic id.
+    // Authorizing the name alone is safe, because a log is read only if both match.
     for (const { topic } of claims) access.check(caller, 'verifyReceipts', 'topic', topic);
     return { nodeId, findings: await partitions.receipts.check(claims) };
   }

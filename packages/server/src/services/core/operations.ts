@@ -1,7 +1,7 @@
 /**
  * Everything that clients can ask for, in any protocol, with the rights that it needs. Actions and
- * resources are those of Kafka's ACLs, and an operation that Kafka has needs what it needs there.
- * A queue is a group.
+ * resources are those of Kafka's ACLs, and an operation that also exists in Kafka needs the same
+ * rights as in Kafka. A queue (share group) is authorized as a group.
  */
 import type { Action, ResourceType } from '@relevo/base/rights';
 
@@ -83,7 +83,8 @@ export const OPERATIONS = {
   takeJobs: { group: 'read', topic: 'read' },
   peekJobs: { group: 'describe', topic: 'read' },
 
-  // MQTT. Either right allows a message, and a denial of either forbids it.
+  // MQTT. The right on either the MQTT topic name or the Kafka topic that stores it is enough,
+  // unless an ACL denies the other.
   publish: { mqttTopic: 'write', topic: 'write' },
   subscribe: { mqttTopic: 'read', topic: 'read' },
   describeMqttClients: { cluster: 'describe' },

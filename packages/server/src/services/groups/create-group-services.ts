@@ -44,7 +44,8 @@ export function createGroupServices(
     ask: (broker, positions) =>
       broker === config['node.id'] ? here.find(positions) : askOther(broker, positions),
   });
-  // The admin service and the monitor each get an instance, because it caches its last look-ups.
+  // The group admin service and the group monitor each get their own `GroupStatuses`, because an
+  // instance caches the look-ups of its last computation.
   const newStatuses = (): GroupStatuses =>
     new GroupStatuses({ ...deps, backlogs }, config['group.stall.ms']);
   const groupAdmin = new GroupAdmin({ ...deps, groupService, statuses: newStatuses() });

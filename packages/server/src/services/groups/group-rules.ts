@@ -27,7 +27,7 @@ import type { Operation } from '../core/operations.ts';
 import { checkCount } from '../core/request-limits.ts';
 
 /**
- * The calls to a group coordinator that clients can make. Other services make the excluded ones.
+ * The group coordinator calls that clients may make. The excluded calls are internal to brokers.
  */
 export type ClientCall = Exclude<
   CallOfGroup,
@@ -117,7 +117,8 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
           if (partition >= 0 && partition < count) known.push(partition);
           else refusals.push({ topic, partition, code, message });
         }
-        // A topic with no partition left is dropped, because an empty list would mean all.
+        // Drop a topic whose partitions were all refused, because an empty list means "all
+        // partitions".
         return known.length === 0 ? [] : [{ topic, partitions: known }];
       });
       return refusals.concat(await send({ group, topics }));

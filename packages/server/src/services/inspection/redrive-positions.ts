@@ -17,19 +17,25 @@ export interface PositionsDeps {
   readonly pages: Pages;
 }
 
-/** The part of a dead-letter partition that can have letters not yet sent back or discarded. */
+/**
+ * The offset range of a dead-letter partition whose records may not have been redriven (sent back
+ * for another attempt) or discarded yet.
+ */
 export interface Backlog {
   readonly position: RedrivePosition;
   readonly scan: Scan;
 }
 
-/** The group whose offsets say how far dead letters were sent back. `relevo queue redrive` uses the same. */
+/**
+ * The id of the consumer group whose committed offsets record how far a dead-letter topic has been
+ * redriven (sent back for another attempt). `relevo queue redrive` uses the same group id.
+ */
 export const positionGroup = (topic: LiveTopic, group: string): string =>
   redriveId(group || `${topic.name}:`);
 
 /**
- * Returns, for each partition of a dead-letter topic, the group's redrive position and the range
- * from there to the present end, in which dead letters may still wait.
+ * Returns, for each partition of a dead-letter topic, the offset up to which the group's dead
+ * letters were redriven (sent back for another attempt), and the remaining range up to the log end.
  */
 export async function backlogsOf(
   { groups, pages }: PositionsDeps,
@@ -54,8 +60,9 @@ export async function backlogsOf(
 }
 
 /**
- * Returns a note for the user if an open transaction makes a scan end below the high watermark.
- * `written` has the high watermarks, and must have been read before the scans were made.
+ * Returns a notice for the user if an open transaction has kept a scan of a dead-letter partition
+ * from reaching the high watermark. `written` has the high watermarks, which must have been read
+ * before the scans were created.
  */
 export function whatIsHidden(
   scans: readonly Scan[],

@@ -90,7 +90,8 @@ export class TopicConsumers {
         (at) => at.topic === topic,
       );
     const read = (await queues.offsets(CLUSTER, group)).find((at) => at.topic === topic);
-    // A queue's lag is an upper bound: it counts offsets not reached yet, which may hold no job.
+    // A share group's lag is an upper bound: it counts all offsets that the group has not reached,
+    // including those without a record to deliver.
     return read?.partitions.map(({ lag }) => (lag < 0 ? {} : { lag, maxLag: lag })) ?? [];
   }
 

@@ -1,9 +1,12 @@
 /**
- * Batches the records of all MQTT connections for one partition, with one batch in flight. Before
- * each attempt, the coordinators must have confirmed that every connection in the batch still holds
- * its session. That confirmation must be newer than the leader's fencing token (see
- * `relay/writer-epochs.ts`). Otherwise the batch is taken apart. A batch that may already be in the
- * log cannot change: it waits, or all its connections fail.
+ * Combines the records of all MQTT connections into shared batches, with one batch in flight per
+ * partition.
+ *
+ * Before each append attempt, the session coordinators must confirm that every connection with
+ * records in the batch still owns its session. The confirmation must be newer than the fencing
+ * token from the partition leader (see `relay/writer-epochs.ts`). Without it, the batch is split
+ * into its records again. If an earlier attempt may have written the batch, it must not change, so
+ * it either waits for the confirmation or fails all its connections.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';

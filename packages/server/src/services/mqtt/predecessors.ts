@@ -1,4 +1,7 @@
-/** Lets the earlier connections of a device finish, before its new one begins. */
+/**
+ * When an MQTT device reconnects, makes the new connection wait until the device's earlier
+ * connections have ended, so that its records stay in order.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { isMutated } from '@relevo/base/mutations';
@@ -44,8 +47,9 @@ export class Predecessors {
   }
 
   /**
-   * Asks a client's broker to end its connection. The connection stores its progress, so that
-   * nothing is sent twice. If it cannot, the coordinator fences it.
+   * Asks the broker that has an MQTT client's earlier connection to close it. That broker first
+   * saves the session's progress, so that no message is sent twice. If this fails, the session
+   * coordinator fences the earlier connection.
    */
   async evict({ broker, connection }: StoredClient): Promise<void> {
     if (!this.#isFenced(broker))

@@ -29,15 +29,16 @@ import type { SubscriptionsDeps } from './subscriptions.ts';
 
 const GROUP_MAX = 1_000;
 /**
- * A session's requests wait unless its coordinator has confirmed it within this time: a broker that
- * was frozen may have lost the session.
+ * How long a coordinator's confirmation that this broker owns an MQTT session stays valid. After
+ * that, the session's requests wait for a new confirmation, because another broker may have taken
+ * the session over while this one was frozen.
  */
 export const CONFIRMED_MS = 3_000;
 const UNCONFIRMED_MAX_MS = 15_000;
 const POLL_MS = 50;
 /**
- * How often an idle session is stored. Its positions in the logs move too, and a crash should not
- * set them far back.
+ * How often an idle MQTT session is saved. Its read offsets advance even while it gets no messages,
+ * and a crash should not set them far back.
  */
 const IDLE_SAVE_MS = 60_000;
 
@@ -50,8 +51,8 @@ export interface SessionOptions extends ConnectRequest, SessionState {
   readonly confirmedMs: number;
   readonly epoch: number;
   /**
-   * Asks for an early heartbeat, because the session needs its coordinator's confirmation from
-   * after `sinceMs`.
+   * Requests an early heartbeat to the session's coordinator. Called when the coordinator has not
+   * confirmed since `sinceMs` that this connection still owns the session.
    */
   readonly onDoubt: (sinceMs: number) => void;
   readonly onClosed: () => void;
@@ -235,8 +236,9 @@ export class Session implements DeviceSession {
     this.receiver = undefined;
     if (this.isDetached) return;
     this.#closing = this.#close(farewell);
-    // Drop the waiting requests if the connection broke while this broker was stalled. The device
-    // may since have published newer retained values under another client id.
+    // If the connection broke while this broker was stalled, drop its queued requests. The device
+    // may have reconnected under another client id and published newer retained messages, which the
+    // queued ones would overwrite.
     if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
       this.fail(sessionLost());
   }
@@ -274,13 +276,14 @@ export class Session implements DeviceSession {
   ): Promise<void> {
     const all = group.flatMap(({ items }) => items);
     const hasShared = all.some(({ filter }) => isShared(filter));
-    // Only a shared subscription can deliver messages before the change is complete.
+    // No message may be delivered before its SUBACK. Only a shared subscription could deliver while
+    // `change` is still running, so only then are deliveries held back this early.
     this.#isSubscribing = hasShared;
     this.#store.isSavingSubscriptions = true;
     const outcomes = await change(all);
     this.#isSubscribing = true;
-    // Store shared subscriptions even if the session is not persistent: one lasts only while some
-    // session has stored it.
+    // Save shared subscriptions even if the session is not persistent, because a shared
+    // subscription exists only while at least one stored session lists it.
     if (this.#isPersistent || hasShared) await this.#store.save();
     this.#store.isSavingSubscriptions = false;
     this.#isSubscribing = false;

@@ -1,4 +1,7 @@
-/** What sessions need to know of the users in the metadata. */
+/**
+ * Looks up the user that owns an MQTT session in the cluster metadata, such as whether the user has
+ * a password or was deleted.
+ */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/features';
 import type { ClusterImage } from '@relevo/controller/image';

@@ -1,4 +1,7 @@
-/** Checks that workers and operators of queues have in common. They throw ApiErrors. */
+/**
+ * Checks that are shared by the consumer calls and the admin calls for queues (share groups). They
+ * throw ApiErrors.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { Actor } from '@relevo/base/rights';
@@ -10,7 +13,7 @@ import { existingTopic, type Access, type Known } from '../core/access.ts';
 import { actorOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
-/** Returns the id of the topic, if a queue can read the partition. */
+/** Throws an ApiError unless a share group can read the partition. Returns the topic's id. */
 export function checkReadable(deps: Known, caller: Caller, topic: string, partition = 0): Uuid {
   checkNameLength(topic);
   const { id } = existingTopic(deps, caller, topic);
@@ -58,13 +61,17 @@ export function authorizeDeadLetters(
 }
 
 /**
- * Returns the identity with whose rights dead letters will be written. An anonymous caller is
- * recorded only while ACLs are enforced: otherwise, securing a cluster would stop its queues.
+ * Returns the identity whose ACLs will be checked when dead letters are written. An anonymous
+ * caller is recorded only while ACLs are enforced. Otherwise, turning ACLs on later would deny
+ * those writes, and stop the share groups that were set up before.
  */
 export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefined =>
   caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
 
-/** Refuses settings that send dead letters to one of the `topics` that the queue reads. */
+/**
+ * Throws if the dead-letter topic in `settings` is among the `topics` that the share group reads,
+ * because failed records would then be redelivered forever.
+ */
 export function checkNotOwnTopic(
   settings: ReadonlyMap<string, string>,
   topics: readonly string[],

@@ -19,8 +19,8 @@ export interface ShareSource {
 }
 
 /**
- * Gives back acquired records that the member will never get, without counting an attempt. If this
- * fails, their locks expire.
+ * Releases records that were acquired for a share group member but will never reach it, without
+ * raising their delivery count. If this fails, their acquisition locks expire later.
  */
 export function giveBack(
   source: ShareSource,

@@ -33,14 +33,14 @@ export interface DecodedBatches {
   readonly damage: BatchError | undefined;
   /** The offset after the damaged batch; undefined if its header cannot be read. */
   readonly afterDamage: number | undefined;
-  /** About the memory that the records use besides the response. */
+  /** The estimated memory of the decoded records, not counting the fetch response's own buffer. */
   readonly memoryBytes: number;
 }
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
 export const RECORDS_PER_TURN = 2_000;
 const SKIPPED_PER_TURN = 30_000;
-/** Decoding of a response stops when its batches have given this many bytes. */
+/** Decoding of a fetch response stops once the decoded batches reach this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
 
 /** The estimated memory of a decoded record or header. */
@@ -52,7 +52,10 @@ const ENCODED_BYTES_MIN = 8;
  */
 const SHARED_BYTES_MAX = 1024 * 1024;
 
-/** The memory to set aside for decoding. A single record can still be larger. */
+/**
+ * Estimates the memory to reserve for decoding the fetched batches. One large record can exceed the
+ * estimate.
+ */
 export function expectedBytes({ batches }: FetchedBatches): number {
   try {
     for (const { at, complete } of batchesOf(batches)) {
@@ -166,8 +169,9 @@ export class BatchDecoder {
         const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
         progress.room -= Math.max(size, objectBytes);
         progress.memoryBytes += objectBytes + (isHuge ? size : 0);
-        // Copy records out of a huge batch, which a view would keep alive. A record that is too
-        // large to send needs no copy, because it ends the call.
+        // Copy records out of a huge batch, because a reference into its buffer would keep the
+        // whole batch in memory. A record that is too large to send needs no copy: the request
+        // fails on it.
         records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyOf(record) : record);
       }
       return { nextOffset, leaderEpoch, records };

@@ -1,7 +1,8 @@
 /**
- * Writes plain records in batches. Each partition has a lane with one batch in flight; records that
- * arrive in the meantime go into the next batch. Each lane has its own idempotent producer, so that
- * a failover does not write a batch twice.
+ * A producer inside the broker, for clients that send single records instead of encoded batches.
+ * Each partition has a queue (a "lane") with one batch in flight; records that arrive meanwhile go
+ * into the next batch. Each lane has its own idempotent producer, so that a failover does not write
+ * a batch twice.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
@@ -46,7 +47,10 @@ export interface PlainProducerDeps extends LeaderWriterDeps {
 interface Enqueued {
   readonly portion: Portion;
   readonly response: Promise<Written>;
-  /** Rejects the call, unless the batch is already in flight or answered. */
+  /**
+   * Removes the batch from its partition's queue and rejects `response`. Does nothing if the batch
+   * was already sent.
+   */
   readonly giveUp: () => void;
 }
 
@@ -139,7 +143,8 @@ export class PlainProducer {
     }
     const response = await this.writeNumbered(topic, call, portion, numbers);
     const receipts = receiptsOf(portion, response);
-    // For a duplicate without own timestamps, return those of the original call.
+    // If this call was a duplicate and the client set no timestamps, report the timestamp that the
+    // records got when they were first written.
     const stored = records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
     if (stored === undefined) return receipts;
     return receipts.map((each) => ({ ...each, timestampMs: stored }));
@@ -163,7 +168,7 @@ export class PlainProducer {
     }
   }
 
-  /** A writer with a producer id of its own. */
+  /** Creates a writer for one partition that does not share its producer id with other writers. */
   writerFor(
     { id: topicId, name: topic }: LiveTopic,
     partition: number,

@@ -28,8 +28,8 @@ export function tracedRecords(
 }
 
 /**
- * Adds the trace headers to records that are already divided into batches. Each batch keeps its
- * records, however large that makes it.
+ * Adds the trace headers to records that are already divided into batches. The batches are not
+ * split again, even if the headers take them over the size limit.
  */
 export function tracedPortions(
   portions: readonly Portion[],

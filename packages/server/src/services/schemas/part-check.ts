@@ -1,4 +1,7 @@
-/** Checks the keys or the values of one batch against one image of the registry. */
+/**
+ * Validates the keys or the values of one batch against their schemas, using one snapshot of the
+ * schema registry.
+ */
 import { utf8Encode } from '@relevo/base/bytes';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
 import { schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';

@@ -1,8 +1,10 @@
 /**
- * Decides by the rules in the metadata, like Kafka's StandardAuthorizer: super users may do everything, a rule
- * that denies wins, and otherwise a rule must allow. Three things are added. A caller also has the rules of
- * its roles. The audit log and the state of MQTT are only opened by a rule that names them. And an MQTT
- * message has the rules of its name together with those of its topic.
+ * Authorizes requests with the ACLs in the cluster metadata, like Kafka's StandardAuthorizer: super
+ * users may do everything, a deny ACL wins, and otherwise an ACL must allow the request.
+ *
+ * It differs from Kafka in three ways. A user also gets the ACLs of its roles. The audit log and
+ * MQTT's internal topics need an ACL with their exact name. An MQTT message is subject to the ACLs
+ * of both its MQTT topic name and the Kafka topic that stores it.
  */
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { covers, isMqttName, overlap } from '@relevo/base/mqtt-names';
@@ -33,7 +35,9 @@ export class AclAuthorizer implements Authorizer {
   readonly #topicsOf: (filter: string) => readonly string[];
   #built: RuleIndex | undefined;
 
-  /** `topicsOf`: the topics that the names of an MQTT filter map to. */
+  /**
+   * `topicsOf` returns the Kafka topics that store the messages that match an MQTT topic filter.
+   */
   constructor(
     config: SecurityConfig,
     image: () => Rules,
@@ -94,7 +98,8 @@ export class AclAuthorizer implements Authorizer {
 
   allowsSome(caller: Subject, action: Action, type: ResourceType): boolean {
     const principals = this.#principalsOf(caller);
-    // No rule has the empty name, so it stands for a resource that only wildcards match.
+    // Try the empty resource name first. No ACL can name it, so it tests whether the caller may use
+    // resources that have no ACL of their own.
     if (principals === 'super' || this.allows(caller, action, type, '')) return true;
     const rules = principals
       .flatMap((principal) => this.#index.byPrincipal.get(principal) ?? [])
@@ -153,8 +158,8 @@ export class AclAuthorizer implements Authorizer {
       allowing.find(([named]) => named === '*' || !denied.some((one) => namesAll(one, named))) ??
       [];
     if (rule !== undefined) return { allowed: true, rule };
-    // A topic without ACLs may be open to everybody. That does not extend to MQTT topic names that
-    // have ACLs of their own.
+    // A Kafka topic without ACLs may be open to everybody. But access to the Kafka topic is not
+    // enough for MQTT topic names that have ACLs of their own.
     return ofTopic.allowed && !this.#index.hasMqttRule(filter, forbids) ? ofTopic : NO_RULE;
   }
 
@@ -208,7 +213,8 @@ class RuleIndex {
   readonly #prefixLengths = new Set<number>();
   readonly #mqttWildcards: ByPrincipal = new Map();
   /**
-   * The filters of the MQTT rules with wildcards or placeholders, with `+` for each placeholder.
+   * The topic filters of the MQTT ACLs that contain wildcards or placeholders. Each placeholder,
+   * such as the one for the client id, is replaced with the wildcard `+`.
    */
   readonly #mqttFilters = new Set<string>();
 
@@ -249,8 +255,8 @@ class RuleIndex {
   }
 
   /**
-   * Whether any principal has an MQTT rule for exactly this filter, or a wildcard rule for which
-   * `names(rule, filter)` is true.
+   * Whether any principal has an MQTT ACL for exactly this topic filter, or a wildcard ACL that
+   * matches it. The function `names` decides whether an ACL's filter matches.
    */
   hasMqttRule(filter: string, names: typeof namesAll): boolean {
     for (const rule of this.#mqttFilters) if (names(rule, filter)) return true;

@@ -1,7 +1,8 @@
 /**
- * Leases on the partitions of a group without members, on the broker that coordinates it. They keep callers
- * from getting the same records at the same time, and are lost in a failover. A commit does not depend on
- * them: it moves an offset only from where the caller began to read.
+ * Leases on the partitions of a consumer group whose clients read without joining it. A lease keeps
+ * two clients from getting the same records at the same time. The group's coordinator holds the
+ * leases, and they are lost in a failover. Offset commits are safe without them, because a commit
+ * only succeeds if the committed offset is still where the client began to read.
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
@@ -27,8 +28,9 @@ type Offsets = ReadonlyMap<number, Committed & { readonly metadata: string }>;
 export class GroupLeases {
   readonly #deps: GroupLeasesDeps;
   /**
-   * The leases on partitions. The key includes the committed offset, so a reset of offsets ends a
-   * lease. A lease without a timer is being committed.
+   * The leases that reserve a partition's next records for one client. The key includes the group's
+   * committed offset, so a lease no longer applies after an offset reset. A lease has no expiry
+   * timer while its holder's offset commit is running.
    */
   readonly #leases = new Map<
     string,
@@ -55,8 +57,8 @@ export class GroupLeases {
     const free = this.#hold(taken, leaseMs);
     let granted: readonly Span[] = [];
     try {
-      // Read the committed offsets only once the leases are held, so that no commit gets in
-      // between.
+      // Read the committed offsets only after leasing the partitions, so that no other client can
+      // commit between this read and this call's own commit.
       const offsets = await this.#committed(taken);
       granted = free.filter((span) => isCurrent(span, offsets));
       return granted;

@@ -57,8 +57,8 @@ export class Purges {
       throw new ApiError('UNSUPPORTED_VERSION', message);
     }
     const topic = await relay.producer.topic(name, []);
-    // Look up all end offsets first, so that a retry spares what was written since. If a leader is
-    // missing now, nothing is deleted.
+    // Look up all end offsets before deleting, so that a retried deletion does not remove records
+    // that were written meanwhile. If any partition has no leader now, nothing is deleted.
     const ranges = await pages.ranges(topic, 'earliest', partitions, 'committed');
     const outcomes = await Promise.allSettled(
       ranges.map(({ partition, end: before }) =>

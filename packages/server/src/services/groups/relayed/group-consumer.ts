@@ -151,7 +151,10 @@ export class GroupConsumer {
     this.#member.start();
   }
 
-  /** Records the partition counts once, as soon as this broker knows the topics. */
+  /**
+   * Remembers the partition counts of the subscribed topics, once, as soon as this broker's
+   * metadata is current. Partitions that are added later are read from their beginning.
+   */
   #countPartitions(): void {
     if (this.#countsAtStart !== undefined || !this.#deps.freshness.isCurrent) return;
     const all = this.#deps.image().topicsById.values();
@@ -190,7 +193,10 @@ export class GroupConsumer {
     this.#toCommit.set(name, { topicId, topic, partition, ...next, metadata: '' });
   }
 
-  /** Markers and aborted records count as processed as soon as the records before them are. */
+  /**
+   * Advances the offset to commit past transaction markers and aborted records. The client never
+   * gets those, so they count as processed as soon as the records before them are.
+   */
   #skip(held: Held): void {
     const next = this.#isFinishing ? undefined : held.reader?.skip();
     if (next === undefined) return;
@@ -315,20 +321,21 @@ export class GroupConsumer {
       );
       for (const each of started) if (each.status === 'rejected') throw each.reason;
     } catch (error) {
-      // After a retriable error, the next heartbeat starts the look-up again.
+      // After a retriable error, the start offsets are looked up again with the next group
+      // heartbeat.
       this.#failed(member, error);
       return;
     } finally {
       this.#isLookingUp = false;
     }
-    // More partitions may have been assigned during the look-up.
+    // More partitions may have been assigned while the start offsets were being looked up.
     void this.#startReaders();
   }
 
   /**
-   * Commits the start offset of a partition that has no committed offset. Reading begins only after
-   * that. Otherwise the partition's next owner could start later, and skip records of which this
-   * member had delivered some.
+   * Commits the start offset of a partition that has no committed offset, before any record is
+   * read. Otherwise, after a rebalance, the next owner could reset to a later offset, and skip
+   * records that this member had not finished.
    */
   async #commitStart(held: Held): Promise<void> {
     const { topicId, topic, partition } = held;
@@ -338,13 +345,13 @@ export class GroupConsumer {
       const message = `group "${group}" has no committed offset for ${name}: set one with relevo group reset-offsets`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    // A partition that is newer than this call is read from its beginning.
+    // A partition that was created after this consumer started is read from its beginning.
     const counts = this.#countsAtStart;
     const isNew = counts !== undefined && partition >= (counts.get(topicId) ?? 0);
     const at = start === 'earliest' || isNew ? EARLIEST : LATEST;
     const offset = await this.#deps.offsets.find(topic, partition, at, this.#upTo);
-    // The look-up can take seconds. Another member may have the partition by now, and have
-    // committed more.
+    // Finding the start offset can take seconds. Meanwhile the partition may have gone to another
+    // member, whose committed offset must not be overwritten.
     if (!this.#canStart(held)) return;
     const first = { topicId, topic, partition, offset, leaderEpoch: -1, metadata: '' };
     this.#toCommit.set(name, first);
@@ -437,8 +444,9 @@ export class GroupConsumer {
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
         if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
-        // The commit may have included start offsets, whose partitions can now be read. If an
-        // offset was refused, starting the readers waits for the next heartbeat.
+        // A partition without a committed offset is not read until its start offset is committed,
+        // which may just have happened. If any offset was refused, wait for the next heartbeat
+        // instead.
         if (refusals.length === 0) void this.#startReaders();
       }
     } catch (error) {
