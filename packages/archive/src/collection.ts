@@ -3,10 +3,12 @@
  * lock, even if a former controller is still collecting, because an object that it deletes can
  * never be referred to again (invariant B3):
  *
- *   - The round begins with a record in the metadata, and the roots are read after that.
- *   - A key names the round in which its upload began. Objects of this round and the one before stay, and the controller
- *     refuses a pointer to a new object that is older.
- *   - A new pointer inherits only from the current one. A point or a restore must end in the round in which it began.
+ *   - The round begins with a record in the metadata, and only then reads its roots: the restore
+ *     points, and the pointers (metadata entries that name each partition's uploaded objects).
+ *   - An object's key names the round in which its upload began. Objects of this round and the
+ *     previous round stay, and the controller refuses a pointer that adds an older object.
+ *   - A partition's new pointer inherits objects only from its current pointer.
+ *   - Making a restore point, or restoring from one, must end in the round in which it began.
  */
 import { isMutated } from '@relevo/base/mutations';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -22,8 +24,8 @@ import type { Pointer } from './reachable.ts';
 import { eraseBlocks } from './tails.ts';
 
 /**
- * The references from which garbage collection marks objects. They must be read after the round has
- * begun.
+ * The starting points from which garbage collection finds the objects that are still in use in the
+ * object store. They must be read from the metadata after the collection has begun.
  */
 export interface Roots extends Scope {
   /**
@@ -33,7 +35,7 @@ export interface Roots extends Scope {
    */
   readonly restoredFrom: string;
   readonly pointers: readonly Pointer[];
-  /** The heads of the restore points in the metadata, oldest first. */
+  /** Where the root of each restore point in the cluster metadata is stored, oldest first. */
   readonly points: readonly (Extent | undefined)[];
   /** Restore points that are published in the object store, but are not in the cluster metadata. */
   readonly strays: readonly Head[];
@@ -92,7 +94,8 @@ export async function collectGarbage(
     });
   };
   for (const folderOf of [rangesFolder, tailsFolder, metadataFolder]) {
-    // An erasure holds whole objects in memory, so it works on fewer at a time.
+    // Erasing a topic from the backups loads whole objects into memory, so fewer objects are then
+    // processed at a time.
     for await (const keys of objects.list(folderOf(generation)))
       await inParallel(keys, sweep, erased ? 4 : undefined);
   }
@@ -109,8 +112,8 @@ async function mark(
   const isErased = await catalog.erasures(generation);
   for (const extent of isMutated('points-keep-nothing') ? [] : points) {
     reachable.add(extent);
-    // If the partition lists of a restore point cannot be read, this throws. Nothing is then
-    // deleted until an intact copy is back or the point has expired.
+    // This throws if a restore point's lists of partitions cannot be read. Garbage collection then
+    // deletes nothing until the unreadable object is replaced or the restore point has expired.
     await reachable.addPoint(await catalog.headAt(extent), isErased);
   }
   for (const head of strays) await unlessMissing(reachable.addPoint(head, isErased));

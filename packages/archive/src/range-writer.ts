@@ -76,8 +76,8 @@ export class RangeWriter {
   readonly #blocks: ManifestEntry[] = [];
   readonly #epochs: EpochStart[];
   /**
-   * The producer state at the end of the uploaded range. It is rebuilt here, because the log has
-   * only the state at its own end.
+   * The producer state at the end of the offset range being uploaded. It is rebuilt from the
+   * uploaded batches, because the log only knows the producer state at the log end offset.
    */
   readonly #producers = new ProducerState(Infinity, () => 0);
 
@@ -97,7 +97,7 @@ export class RangeWriter {
     return this.#epochs.at(-1)?.epoch ?? -1;
   }
 
-  /** Adds a block to the range, and returns the offset after its last batch. */
+  /** Adds a block of batches to the object being built, and returns the offset after the block. */
   add(block: Block, nowMs: number): number {
     const { batches } = block;
     let offset = block.startOffset;
@@ -112,7 +112,10 @@ export class RangeWriter {
     return offset;
   }
 
-  /** Completes the object, and returns the extent of the manifest's new root. */
+  /**
+   * Completes the object to upload, and returns the location of the new root of the manifest, the
+   * index of the partition's uploaded records.
+   */
   finish({ startOffset, gapsBelow, knowsProducer }: LogFacts): Extent {
     const { object } = this;
     const kept = this.#before.entries.filter(({ endOffset }) => endOffset > startOffset);

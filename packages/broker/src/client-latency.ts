@@ -9,7 +9,7 @@
  */
 import { FLOOR_BYTES_PER_SECOND, WINDOW_MS } from './copy-pace.ts';
 
-/** Clients may wait this many times as long as usual. */
+/** Reassignments slow down when client latency exceeds its usual value by this factor. */
 const TOLERANCE = 1.5;
 /**
  * Added to every measured wait, so that differences far below this time, which are noise, do not
@@ -19,15 +19,13 @@ const SLACK_MS = 1;
 /** The usual wait of clients is the geometric mean over about this many measuring windows. */
 const USUAL_WINDOWS = 10;
 /**
- * The weight, in measuring windows, that the learned baseline of client latency keeps after a fast
- * replica copy. It is low so that the baseline adapts quickly, because the load may have changed
- * during the copy.
+ * After a replica was copied at high speed, the average of usual client latency counts as only this
+ * many samples. New samples then change it quickly, in case the load changed during the copy.
  */
 const OUTDATED_WINDOWS = 3;
 /**
- * The strain (recent client waits relative to the tolerated wait) is a mean over about this many
- * measuring windows. Single windows differ so much that they would keep the copy rate at its
- * minimum.
+ * Recent client latency is averaged over about this many measuring windows. Single windows vary so
+ * much that reacting to each would keep reassignments throttled to their minimum rate.
  */
 const RECENT_WINDOWS = 3;
 /**

@@ -146,7 +146,10 @@ export class FetchPurgatory<Key, Fetch extends WaitingFetch<Key>> {
     return true;
   }
 
-  /** `bytes` more are readable in `key`. Removes the fetches that now have enough. */
+  /**
+   * Reports that `bytes` more bytes are readable in the partition `key`. Removes the waiting
+   * fetches that now have their minimum size, and passes each to `done`.
+   */
   advanced(key: Key, bytes: number, done: (fetch: Fetch) => void): void {
     const waiting = this.#byKey.get(key);
     if (waiting === undefined) return;

@@ -28,8 +28,9 @@ export const levelRecords = (
     .map(([name, level]) => ({ kind: 'featureLevel', name, level }));
 
 /**
- * The brokers that must support a level before it is finalized. A fenced broker without replicas has probably been
- * removed for good. If it returns, it has to register, and may be refused.
+ * The brokers that must support a feature level before it is finalized. Fenced brokers without
+ * replicas are left out, because they are probably gone for good. If such a broker returns, it has
+ * to register again, and may be refused then.
  */
 export function brokersToUpgrade(image: ClusterImage): ReadonlySet<BrokerId> {
   const ids = new Set<BrokerId>();
@@ -41,8 +42,8 @@ export function brokersToUpgrade(image: ClusterImage): ReadonlySet<BrokerId> {
 }
 
 /**
- * Raises the cluster's feature levels. Changes nothing if a broker has registered that was not
- * asked which levels it supports.
+ * Raises the cluster's feature levels. `brokers` lists the brokers that were asked which levels
+ * they support; if a broker has registered since then, nothing changes.
  */
 export function decideFinalizeFeatures(
   image: ClusterImage,

@@ -1,4 +1,7 @@
-/** Starts, redirects and cancels moves, for users and for the balancer. `moves.ts` has the rules. */
+/**
+ * Starts, redirects and cancels partition reassignments ("moves"), for users and for the balancer.
+ * `moves.ts` has the rules.
+ */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId, partitionName } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
@@ -28,8 +31,8 @@ import { hiddenLabel, labelOf } from './topic-image.ts';
 const TARGETS_MAX = 100_000;
 
 /**
- * Starts, redirects or cancels moves. Each partition succeeds or fails by itself. Repeating a start
- * changes nothing.
+ * Starts, redirects or cancels reassignments. Each partition succeeds or fails by itself. Starting
+ * the same reassignment again changes nothing.
  */
 export function decideAlterMoves(
   image: ClusterImage,
@@ -138,8 +141,9 @@ function changeFor(
 const topicsByLabel = new WeakMap<ClusterImage, ReadonlyMap<string, StoredTopic>>();
 
 /**
- * Finds the topic of a move by id, name or `hiddenLabel`. The list of moves shows a deleted topic
- * by that label, so users can cancel a move with it, even after the topic was restored.
+ * Finds the topic of a reassignment by id, by name, or by the label under which a deleted but
+ * restorable topic is listed (`hiddenLabel`). Users can cancel a reassignment with that label even
+ * after the topic was restored.
  */
 function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTopic | undefined {
   if (topicId !== undefined) return image.storedTopics.get(topicId);
@@ -202,8 +206,8 @@ function started(
 }
 
 /**
- * The assignment after cancelling a move. New replicas may have acknowledged records, so this
- * throws unless enough old replicas have those records too.
+ * A partition's replicas after its reassignment is cancelled. Records may have been acknowledged on
+ * the strength of the new replicas, so this throws unless enough old replicas have them too.
  */
 function cancelled(
   image: ClusterImage,

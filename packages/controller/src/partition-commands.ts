@@ -1,10 +1,10 @@
 /**
  * Changes of in-sync sets.
  *
- * Leaders propose them (Kafka's AlterPartition, KIP-497). A proposal must match the current image
- * (K7): it must come from the leader, with the current leader epoch and partition epoch, and with
- * the current broker epoch of each member. A member that has registered again may have lost records
- * that the leader saw on it (KIP-903).
+ * Leaders propose them (Kafka's AlterPartition, KIP-497). A proposal must match the current
+ * metadata (invariant K7): it must come from the leader, with the current leader epoch and
+ * partition epoch, and with the current broker epoch of each member. A member that has registered
+ * again may have lost records that the leader saw on it (KIP-903).
  *
  * A leader whose disk is full *resigns*: it proposes members of the in-sync set without itself, and
  * one of them is elected. It cannot add new members.
@@ -14,13 +14,15 @@
  * has all acknowledged records. The last member stays, because no other replica is sure to have
  * them. The replica can be used again when its broker reports that the log is intact.
  *
- * A replica whose log was *cut* when its broker started may have lost synced records, or nothing: a
- * power cut and a disk that loses sectors look the same. While another member may be intact, the
- * cut replica is `offline` but keeps its place, in case the other one is damaged. When another
- * replica leads, or all others are offline too, its broker reports it as usable again. In the first
- * case, it keeps its place if it has caught up. If it lacks committed records (`mayLack`), it leaves
- * the sets and catches up like any follower. In the second case, no replica is sure to have more,
- * and it leads with what it has.
+ * A log that recovery truncated at start-up (a *cut* log) may or may not have lost synced records:
+ * a power failure and a disk that loses sectors look the same. While another in-sync replica may be
+ * intact, the truncated replica is `offline`. It still stays in the ISR or among the eligible
+ * leader replicas (ELR), in case the other replica is damaged. Its broker reports it as usable:
+ *
+ *   - when another replica leads. If the truncated replica has caught up, it stays a member. If it
+ *     lacks committed records (`mayLack`), it leaves the ISR and ELR, and catches up as a follower.
+ *   - when all other members are offline too. No replica is then sure to have more records, so the
+ *     truncated replica leads with what it has.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
@@ -81,8 +83,8 @@ export function decideAlterPartitions(
     });
     const record = change ?? unchanged(topic.id, proposal.partition, known);
     records.push(record);
-    // A proposal starts a new leader epoch if it ends a move, or lets another replica take over
-    // from a proposer that resigns or is shutting down.
+    // An ISR change starts a new leader epoch if it completes a reassignment, or replaces a leader
+    // that resigns or is shutting down.
     if (record.leader !== undefined) return refused('NEW_LEADER_ELECTED');
     return accepted(known, record);
   });
@@ -118,8 +120,8 @@ function mayBeInSync(
   const broker = image.brokers.get(member.brokerId);
   if (isMutated('member-epoch-ignored') && broker?.fenced === false) return true;
   if (broker?.epoch !== member.brokerEpoch) return false;
-  // Current members of the in-sync set may stay, also after they registered again. Other decisions
-  // remove them.
+  // A broker that is already in the ISR may stay in it, even after it has registered again.
+  // Removing it is left to other controller commands.
   if (known.isr.includes(broker.id)) return true;
   return !broker.fenced && !broker.shuttingDown && !known.offline.includes(broker.id);
 }
@@ -185,8 +187,8 @@ export function decideReportReplicas(
     const key = `${topicId}-${partition}`;
     // The topic was deleted, or the replica is on another broker now.
     if (topic === undefined || known?.replicas.includes(brokerId) !== true) continue;
-    // Ignore a truncated log's report from another leader epoch: another replica may lead by now,
-    // and then the broker would report something else.
+    // Ignore a report that a log was truncated if it was made in another leader epoch. What a
+    // broker reports about such a log depends on who leads, and that may have changed.
     if (mayLack && leaderEpoch !== undefined && leaderEpoch !== known.leaderEpoch) continue;
     const isOffline = known.offline.includes(brokerId);
     if (records.has(key) || !(isOffline || offline || mayLack)) continue;

@@ -16,7 +16,8 @@ const RETENTION_DEFAULT_MS = 24 * 3_600_000;
  */
 const RESERVES_FREE_MIN = 3;
 /**
- * Deleted topics are purged below this much free space even if the disk has little or no reserve.
+ * Deleted topics that are kept for undo are always purged when a disk has less free space than
+ * this, however small the configured free-space reserve is.
  */
 const FREE_BYTES_MIN = 2 * 2 ** 20;
 /**

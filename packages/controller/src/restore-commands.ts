@@ -47,9 +47,9 @@ import { labelOf } from './topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 
 /**
- * How far leader epochs jump in a restore; producer and schema ids jump too. The old cluster may
- * have gone on after the restore point, and its clients remember the epochs and ids that it gave
- * them.
+ * How much a restore adds to leader epochs; producer and schema ids skip ahead too. The old cluster
+ * may have issued more epochs and ids after the restore point. Clients remember those, so they must
+ * not be used again.
  */
 const EPOCHS_PASSED = 10_000;
 const PRODUCER_IDS_PASSED = 10_000_000;
@@ -99,7 +99,10 @@ export function decideRestoreFromPoint(
   ]);
 }
 
-/** A decision that may be split into several log entries, but never within a group of records. */
+/**
+ * Combines metadata records into one controller decision. It may be written as several entries of
+ * the metadata log, but each element of `groups` stays within one entry.
+ */
 function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Nothing> {
   const splits: number[] = [];
   let count = 0;
@@ -121,8 +124,9 @@ function bytesOf(record: MetadataRecord): number {
 }
 
 /**
- * The records that restore the mirrors. Mirrors start paused, because the old cluster may still
- * run. The pause cancels a promotion.
+ * The metadata records that restore the mirrors. Mirrors start paused, because the backed-up
+ * cluster may still run. Pausing cancels any promotion (making mirrored topics writable) in
+ * progress.
  */
 const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
   Object.values(MIRROR_FIELDS)
@@ -156,7 +160,10 @@ export function checkNew(
 export const restoredFactor = (image: ClusterImage, source: LiveTopic): number =>
   Math.min(factorOfTopic(source), liveBrokers(image).length);
 
-/** A restored `min.insync.racks` falls to the number of live racks, but not below this cluster's own default. */
+/**
+ * The highest `min.insync.racks` that a restored topic may keep: the number of racks with live
+ * brokers, or this cluster's default if that is higher.
+ */
 export function restoredRacksMax(image: ClusterImage, defaults: TopicSettings): number {
   const live = liveBrokers(image).map(({ id }) => id);
   return Math.max(racksOf(live, image).length, defaults.minInsyncRacks);
@@ -272,7 +279,8 @@ function topicRecords(
   const { source, topicId, name, pointers } = topic;
   const { internal, config, partitions } = source;
   const isCopy = topicId !== source.id || name !== source.name;
-  // Offsets and transactions of a restored cluster know the topic by its storage name.
+  // Unless the topic is restored as a copy, keep its storage name (the permanent name of its
+  // directories), because restored group offsets and transactions refer to it by that name.
   const storage = isCopy ? storageNameFor(image, topic) : { storageName: source.storageName };
   const records: MetadataRecord[] = [
     { kind: 'topicCreation', topicId, name, internal, ...storage },
@@ -300,8 +308,9 @@ function topicRecords(
       { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },
     );
   }
-  // A topic restored under a new name or id has sequence numbers of producers that never wrote to
-  // it. These epochs let its leaders tell the old batches from new ones.
+  // A topic restored under a new name or id contains batches that producers wrote to the original
+  // topic. Record the original's leader epochs, so that leaders can tell those batches and their
+  // sequence numbers from new writes.
   const afterEpochs = isCopy
     ? partitions.map((one) => one.leaderEpoch)
     : source.restoredAfterEpochs;

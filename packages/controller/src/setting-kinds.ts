@@ -8,9 +8,9 @@ export type SettingKind =
       readonly type: 'integer';
       readonly min: number;
       readonly max: number;
-      /** Values below this one are accepted, but treated as this one. */
+      /** The effective minimum: smaller values are accepted, but are treated as this minimum. */
       readonly least?: number;
-      /** Values above this one are accepted, but treated as this one. */
+      /** The effective maximum: larger values are accepted, but are treated as this maximum. */
       readonly most?: number;
     }
   | { readonly type: 'fraction'; readonly min: number; readonly max: number }

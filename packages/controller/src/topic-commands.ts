@@ -129,8 +129,9 @@ export function decideCreateTopic(
 }
 
 /**
- * Gives a new topic a storage name with its id as a suffix, if the plain name is taken. A deleted
- * topic, or one that was restored under another name, may still store its data under that name.
+ * Chooses a new topic's storage name, which its directories use. The topic id is appended if the
+ * plain name is taken: a deleted topic, or a topic that was restored under another name, may still
+ * store its data under it.
  */
 export function storageNameFor(
   { topicsByStorageName }: ClusterImage,
@@ -159,8 +160,8 @@ const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
 });
 
 /**
- * The replication factor for new partitions of the topic: that of partition 0, after any running
- * move.
+ * The replication factor for new partitions of the topic: the number of replicas that partition 0
+ * will have once any reassignment in progress has finished.
  */
 export const factorOfTopic = ({ partitions: [first] }: LiveTopic): number =>
   first === undefined ? 0 : targetOf(first).length;
@@ -378,8 +379,8 @@ function checkSpan(name: string, { assignment, isGiven, racks }: NewReplicas): v
 }
 
 /**
- * Creates all partitions in one log entry. If there are many, the later ones get their leaders
- * afterwards.
+ * Returns the metadata records that create all new partitions in one log entry. Only the first
+ * `firstElectionsPerEntry` partitions get a leader at once; the rest get theirs later.
  */
 function newPartitions(
   image: ClusterImage,
@@ -465,7 +466,7 @@ function levelNeeded(name: string, value: string): number {
   if (name === 'leader.preferred.racks' && value !== '') return ZONES_LEVEL;
   if (value.length > OLDER_VALUE_MAX) return ALL_SETTINGS_LEVEL;
   if (name !== CLEANUP_POLICY || value === 'delete') return 0;
-  // A broker that does not know the policy would delete old segments.
+  // An older broker that does not know this `cleanup.policy` would delete old segments.
   return value === '' ? ALL_SETTINGS_LEVEL : COMPACTION_LEVEL;
 }
 
@@ -594,8 +595,8 @@ export function decideAlterTopicConfig(
   if (topic.internal) checkAcceptsWrites(topic.name, before, after);
   checkRackSettings(image, { before, after }, topic);
   records.push(...changeTiering(image, topic.id, { before, after }));
-  // Compaction lags are checked only when one is set: values that an older version has accepted
-  // must not prevent other changes.
+  // Validate the `*.compaction.lag.ms` settings only if the request sets one of them. Invalid
+  // values that an older version has accepted must not block changes to other settings.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
     checkCompactionLags(after);
   records.push(...electionsAfter(image, topic, rulesOf(image, config, defaults.topic)));
@@ -603,9 +604,10 @@ export function decideAlterTopicConfig(
 }
 
 /**
- * Elections after a change of settings: unclean elections may be allowed now. Also empties `elr` if
- * a minimum was lowered, before records are acknowledged without those replicas, and sorts the
- * replicas by leader.preferred.racks.
+ * Returns the partition changes that a topic's new settings cause. An unclean election may be
+ * allowed now, and replicas are sorted by `leader.preferred.racks`. If an in-sync minimum was
+ * lowered, the eligible leader replicas (`elr`) are cleared, because records can now be
+ * acknowledged that those replicas lack.
  */
 export function electionsAfter(
   image: ClusterImage,

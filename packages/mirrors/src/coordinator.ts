@@ -81,8 +81,8 @@ export class Coordinator {
   }
 
   /**
-   * Whether the mirror still copies. During a pause and after the last promotion, the source is
-   * only watched, and may go away.
+   * Whether the mirror still copies records. While it is paused, and once all its topics are
+   * promoted (made writable), the source cluster is only monitored, and may be shut down.
    */
   get #isCopying(): boolean {
     const mirror = this.#deps.image().mirrors.get(this.#link.name);
@@ -204,8 +204,9 @@ export class Coordinator {
 
   /**
    * Once the topics being promoted have caught up with the source, moves them to `sealing`, the
-   * last phase before they become writable (invariant X3). They move atomically, because one
-   * application may use them all. Returns messages about problems that prevent the move.
+   * last phase before they become writable (invariant X3: a promoted topic has all that the source
+   * had at the last check). All topics change phase atomically, because one application may use
+   * them all. Returns messages about problems that prevent this.
    */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
     const { groupOffsets, aclCopy, schemas, progress } = this.#deps;

@@ -87,8 +87,9 @@ export class Mirrors {
     const definition = { source, registry: registry?.url === '' ? undefined : registry, options };
     const isOnlyPaused = isPaused && !given.source && !given.registry && !given.options;
     if (!isOnlyPaused) checkDefinition(definition);
-    // Check against the source only if more than the rate or the refresh interval changes. A pause
-    // or a lower rate must not depend on a source that is overloaded.
+    // Validate the new definition against the source cluster only if more than the rate limit or
+    // the refresh interval changes. Pausing or slowing a mirror must work even if the source is
+    // overloaded.
     const scopeOf = (one: api.MirrorDefinition): string =>
       encodeDefinition({
         ...one,

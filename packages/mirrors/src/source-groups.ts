@@ -21,7 +21,10 @@ import { SourceError } from './source/source.ts';
 const GROUPS_PER_FETCH = 200;
 /** The first version of OffsetFetch that accepts several groups. */
 const WITH_GROUPS = 8;
-/** These are the last versions of OffsetFetch with the names of topics, and of FindCoordinator with one key. */
+/**
+ * The last OffsetFetch version that identifies topics by name, and the last FindCoordinator version
+ * that asks for a single key.
+ */
 const [WITH_NAMES, WITH_ONE_KEY] = [9, 3];
 
 export interface ListedGroup {

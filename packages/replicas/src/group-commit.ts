@@ -47,7 +47,7 @@ export class GroupCommit {
     this.#deps = deps;
   }
 
-  /** Syncs at the end of the turn, together with everything appended until then. */
+  /** Schedules one sync for the end of this event-loop turn, covering all appends until then. */
   request(): void {
     if (this.#startedMs === undefined) this.#deps.turn.atEnd(this.#start);
   }
@@ -73,8 +73,8 @@ export class GroupCommit {
       return;
     }
     const { isNew } = log;
-    // Only the sync of an up-to-date follower counts as client latency. A leader's sync is measured
-    // with its acknowledgements, and nobody waits for a follower that is behind.
+    // Only the sync of an up-to-date follower counts as client latency. On a leader, the sync is
+    // already part of the measured produce latency, and no client waits for a lagging follower.
     const isWaitedFor = partition.follower?.replica.hasCommitted === true;
     const startedMs = this.#deps.clock.monotonicMs();
     this.#startedMs = startedMs;

@@ -1,6 +1,7 @@
 /**
  * What this broker may answer for the partitions that it leads, depending on when a controller last
- * confirmed it (P7). Time counts from when the last acknowledged heartbeat was sent:
+ * confirmed it (invariant P7: a leader answers only while it holds a lease). Time counts in session
+ * timeouts, from when the last acknowledged heartbeat was sent:
  *
  *     up to 1/3 session   no controller can have fenced this broker: it knows where its logs end
  *     up to 1 session     it serves records that it knows to be committed
@@ -9,7 +10,8 @@
  *
  * A controller fences a silent broker a third of a session after its stream broke, at the earliest.
  * Until then this broker is in the in-sync set of every partition that it leads, and nothing is
- * committed without it. The end of a move is the exception: see `knowsLatest` in `LeaderReplica`.
+ * committed without it. The end of a reassignment is the exception: see `knowsLatest` in
+ * `LeaderReplica`.
  */
 import type { ApiError } from '@relevo/base/errors';
 
@@ -23,8 +25,9 @@ export interface Lease {
    */
   isValidOrExtended(): boolean;
   /**
-   * Whether the lease was confirmed so recently that this broker cannot have been fenced. Only then
-   * does it know where its logs end, and which offsets they do not have.
+   * Whether the controller confirmed the lease so recently that this broker cannot have been
+   * fenced. Only then can no other leader have newer records, so only then may this broker report a
+   * log's end, or call an offset out of range.
    */
   isCertain(): boolean;
   /** Asks the controller to confirm the lease. Resolves when `isCertain`, or after a timeout. */

@@ -31,7 +31,9 @@ export interface HeldPartition {
   readonly isHidden: boolean;
   /** The partition's name, such as `orders-3`. */
   readonly name: string;
-  /** For metrics: must be told which batches are sent to consumers. */
+  /**
+   * The partition's traffic metrics. Call `fetched` with all batches that are sent to consumers.
+   */
   readonly traffic: { fetched(batches: Uint8Array): void };
 }
 
@@ -55,7 +57,10 @@ export interface LedPartition {
   readonly isr: readonly BrokerId[];
   /** Whether enough replicas are in sync. If not, appends with acks -1 are refused. */
   readonly hasEnoughInSync: boolean;
-  /** A replica that could be elected may have uncommitted records that this log lacks. */
+  /**
+   * Whether another electable replica may hold uncommitted records from an earlier leader, which
+   * this leader's log lacks.
+   */
   readonly mayLackRecords: boolean;
   /**
    * Whether the partition is mirrored from another cluster. Only its mirror may then write to it.
@@ -116,9 +121,9 @@ export interface AppendOptions {
   /** The size limit of the batch, within `sizeLimits`. Default: `max.message.bytes` of the topic. */
   readonly maxBytes?: number | undefined;
   /**
-   * The guard that `PartitionIo.verify` has returned. A client's batch that begins a transaction in
-   * this partition needs it. Without a valid one it is refused with INVALID_TXN_STATE. Services
-   * need none.
+   * The token from `PartitionIo.verify`, which proves that the transaction has not ended since its
+   * coordinator was asked. A client's first batch of a transaction in this partition is refused
+   * with INVALID_TXN_STATE without a valid token. The broker's own services need none.
    */
   readonly guard?: VerificationGuard | undefined;
   readonly check?: RecordCheck | undefined;
@@ -129,7 +134,10 @@ export type RecordSource = Pick<
   'next' | 'key' | 'value' | 'hasHeaders' | 'lastHeader'
 >;
 
-/** Looks at the records of a well-formed batch. Each call of `open` starts at the first one. */
+/**
+ * Inspects the records of a well-formed batch before it is appended, and may return a last check
+ * that can refuse the batch. Each call of `open` reads from the batch's first record.
+ */
 export type RecordCheck = (open: () => RecordSource) => Promise<PreAppendCheck | undefined>;
 
 /**
@@ -221,7 +229,10 @@ export interface ClientZone {
 }
 
 export interface ReadOptions {
-  /** A follower in this zone may serve the read, and the leader may name one. Default: only the leader serves it. */
+  /**
+   * The client's zone (rack). A follower in this zone may serve the read, and the leader may
+   * redirect the client to such a follower. By default, only the leader serves reads.
+   */
   readonly zone?: ClientZone | undefined;
   readonly offset: number;
   /** The leader epoch that the client knows; -1: do not check. */
@@ -264,14 +275,18 @@ export interface ReadRecords {
   readonly logStartOffset: Offset;
   /** The leader returns no batches, because the client is to read from this follower. */
   readonly readReplica?: BrokerId;
-  /** There are no batches yet, because they are on their way from the object store. */
+  /**
+   * Set if the read returned no batches because they are still being loaded from the object store.
+   */
   readonly loading?: Loading;
 }
 
-/** Records that the client has read were truncated from the log. */
+/** The result of a fetch whose client has read records that were since truncated from the log. */
 export interface Diverging {
   readonly kind: 'diverging';
-  /** The last common epoch, and where it ends here. */
+  /**
+   * The last leader epoch that the client's records share with this log, and its end offset here.
+   */
   readonly from: EpochEnd;
   readonly highWatermark: Offset;
   readonly lastStableOffset: Offset;
@@ -299,9 +314,11 @@ interface Found {
 
 export interface OffsetQuery extends LogQuery {
   /**
-   * Which offset to find: the log start, the high watermark, the first record at or after a time
-   * (ms since 1970), or the first one with the latest timestamp of all. For tiered logs: the first
-   * offset on the disk, the last one in the object store, and the one after that.
+   * Which offset to find. `earliest`: the log start. `latest`: the high watermark. A number: the
+   * first record at or after that time (ms since 1970). `latestTimestamp`: the first record with
+   * the log's highest timestamp. For tiered logs, `earliestLocal` is the first offset on the disk,
+   * `latestTiered` the last offset in the object store, and `earliestPending` the next offset to
+   * upload.
    */
   readonly spec:
     | 'earliest'
@@ -337,7 +354,10 @@ export interface EpochQuery extends LogQuery {
 }
 
 export interface FoundEpochEnd extends Found {
-  /** The latest epoch up to the one in the query; -1: the log has none that old, or the epoch is still to come. */
+  /**
+   * The log's highest leader epoch that is not above the requested epoch. -1 if the requested epoch
+   * is older than all in the log, or has not begun yet.
+   */
   readonly epoch: number;
   /** The offset after the epoch's last record; -1 if no epoch was found. */
   readonly endOffset: number;
@@ -386,8 +406,8 @@ export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
   led?(partition: HeldPartition, leaderEpoch: LeaderEpoch): void;
   /**
-   * Called when the high watermark has advanced, making `bytes` more bytes readable. Records never
-   * become readable for read_committed without such a call either.
+   * Called when the high watermark has advanced, making `bytes` more bytes readable. It covers
+   * read_committed too: the last stable offset never exposes records without such a call.
    */
   committed?(
     partition: HeldPartition,
@@ -412,7 +432,10 @@ export interface PartitionWatcher {
   followerChanged?(partition: HeldPartition): void;
 }
 
-/** What only the mirror of a partition may do. */
+/**
+ * Writes to mirrored partitions, which only the mirror that copies them from another cluster may
+ * make.
+ */
 export interface MirroredLogs {
   /** Appends whole batches that continue the log and have its leader epoch, without the checks for producers. */
   append(
@@ -433,7 +456,10 @@ export interface PartitionIo {
    */
   hasLease(): boolean;
 
-  /** Whether this broker leads the partition, and no other leader can have committed more (P7). */
+  /**
+   * Whether this broker leads the partition, and is sure that no newer leader has committed more
+   * records. Only then may it report the end of the log (invariant P7).
+   */
   knowsLatest(at: PartitionAddress): boolean;
 
   /** Asks the controller to confirm the lease. Resolves when it has, or after a timeout. */
@@ -466,19 +492,20 @@ export interface PartitionIo {
   ): void;
 
   /**
-   * Call it before a transactional batch is appended. If it returns a guard, ask the coordinator
-   * whether the partition is in the transaction, then append with the guard. Calls for the same
-   * producer share a guard. An old epoch is refused with INVALID_PRODUCER_EPOCH. The version 2 marker
-   * of the transaction before does not void the guard, but the append is refused with
-   * CONCURRENT_TRANSACTIONS until that marker is here.
+   * Call it before a transactional batch is appended (KIP-890). It may return a guard, a token that
+   * becomes void if the transaction ends. Then ask the coordinator whether the partition is in the
+   * transaction, and pass the guard to the append. Calls for the same producer share a guard. An
+   * old epoch is refused with INVALID_PRODUCER_EPOCH. With `transaction.version` 2, the marker of
+   * the producer's previous transaction does not void the guard, but the append is refused with
+   * CONCURRENT_TRANSACTIONS until that marker is in the log.
    */
   verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification;
 
   /**
-   * Appends a marker, and calls `done` once it is below the high watermark. A repeated marker
-   * appends nothing and succeeds. INVALID_PRODUCER_EPOCH and TRANSACTION_COORDINATOR_FENCED are
-   * final. With version 1 the epoch stays, so a marker that is repeated after the producer's next
-   * transaction has begun cannot be recognised.
+   * Appends a transaction marker, and calls `done` once it is below the high watermark. A repeated
+   * marker appends nothing and succeeds. INVALID_PRODUCER_EPOCH and TRANSACTION_COORDINATOR_FENCED
+   * are final. With `transaction.version` 1, successive transactions share a producer epoch, so a
+   * repeat cannot be recognised once the producer's next transaction has begun.
    */
   appendMarker(
     at: PartitionAddress,
@@ -525,7 +552,8 @@ export interface PartitionIo {
   damageReported(at: PartitionAddress, offset: number): void;
 
   /**
-   * Tells this broker's leaders how far the groups that are coordinated on this broker have read.
+   * Passes the lowest committed offsets of the groups that this broker coordinates to the
+   * partitions that it leads.
    */
   reportMinCommittedOffsets(report: ReportFloorsRequest): void;
 

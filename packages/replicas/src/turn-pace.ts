@@ -3,7 +3,7 @@ import type { Pace } from '@relevo/log/files/steps';
 
 const SLICE_MS = 8;
 
-/** Lets the event loop turn after each slice of long work. */
+/** Paces long computations: after each time slice, it yields to the event loop. */
 export class TurnPace implements Pace {
   readonly #clock: Clock;
   readonly #timers: Timers;

@@ -62,8 +62,9 @@ export class Presence {
   }
 
   /**
-   * Returns which brokers are away, and which have been away for `delayMs` and so are lost. Call it
-   * regularly: while many brokers are absent, each call restarts their delays.
+   * Divides the absent brokers into `lost` (absent for at least `delayMs`) and `away` (the rest).
+   * Call it regularly: while many brokers are absent at once, each call restarts the delay of those
+   * not yet lost.
    */
   absences(image: ClusterImage, delayMs: number, nowMs: number): Absences {
     const members = [...image.brokers.keys()]

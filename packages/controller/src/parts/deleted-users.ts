@@ -1,6 +1,7 @@
 /**
- * The users that were deleted. What a user leaves outside the metadata, such as an MQTT session, is stored with the
- * epoch of its name. A deletion raises that epoch, so a later user of the same name inherits nothing.
+ * Remembers deleted users. Each user name has an epoch, which a deletion raises. A user's state
+ * outside the metadata, such as an MQTT session, is stored with that epoch, so a later user of the
+ * same name inherits nothing.
  */
 import { validateText } from './limits.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';

@@ -13,7 +13,7 @@ import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
 
 export const SUBJECT_LENGTH_MAX = 1024;
-/** Stands for the name of a subject in the settings that all subjects inherit. */
+/** The placeholder subject name for the registry's global settings, which all subjects inherit. */
 export const ALL_SUBJECTS = '';
 /** The fixed overhead that each schema, version and setting adds to the size of the registry. */
 const ENTRY_SIZE = 100;

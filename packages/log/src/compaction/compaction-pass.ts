@@ -66,7 +66,7 @@ export interface CompactionHost extends ScrubHost {
   sync(): Promise<void>;
   /** Starts a new segment. */
   roll(): void;
-  /** Segments were replaced: running reads must start again. */
+  /** Tells the log that compaction has replaced segments, so that reads in progress start again. */
   replaced(): void;
   /** Forgets the aborted transactions below `offset`; see `LogCheckpoints`. */
   dropAbortedBelow(offset: Offset): void;
@@ -80,8 +80,9 @@ export interface CompactionTools {
   readonly mapBytes: number;
   readonly nowMs: number;
   /**
-   * Whether tombstones may be removed when their time is over. False while a replica is missing: it
-   * would keep older records of the key, and never learn that they were deleted. The same holds for markers.
+   * Whether expired tombstones and transaction markers may be removed. False while a replica is
+   * missing: without the tombstone, that replica would never learn of the deletion, and would keep
+   * the key's older records. It could miss a marker in the same way.
    */
   readonly dropsTombstones: boolean;
 }
@@ -109,8 +110,8 @@ export type PassEnd =
 /** The callbacks through which a compaction pass hands its results to the log. */
 interface PassResults {
   /**
-   * Replaces the `old` segments with the compacted file. Returns the log's new generation, or
-   * undefined if nothing was replaced.
+   * Replaces the `old` segments with the compacted file. Returns the log's new generation (its
+   * count of truncations and compactions), or undefined if nothing was replaced.
    */
   replace(old: readonly Segment[], by: CompactedFile): Promise<number | undefined>;
   /**
@@ -189,7 +190,8 @@ export class CompactionPass {
       );
       return { kind: 'failed', why: damage.message };
     }
-    // A batch that matches its CRC but cannot be decompressed is not a fault of the disk.
+    // These errors fail the compaction without marking the log as damaged. For instance, a batch
+    // that matches its CRC but cannot be decompressed is not a fault of the disk.
     const isExpected = [DiskError, LogError, BatchError].some((kind) => error instanceof kind);
     if (!isExpected) throw error;
     return { kind: 'failed', why: messageOf(error) };
@@ -416,7 +418,7 @@ export class CompactionPass {
     return left;
   }
 
-  /** The batch with the records that are left, compressed as before. */
+  /** Rebuilds a batch from the records that survive compaction, with its original compression. */
   #changed(
     bytes: Uint8Array,
     { compression }: BatchHeader,

@@ -58,8 +58,8 @@ import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 /**
- * How many new logs are created or first synced at once. The rest of the disk threads stay free for
- * others.
+ * How many new logs may be created, or synced for the first time, concurrently. The limit keeps
+ * disk threads free for other work.
  */
 const NEW_LOGS_AT_A_TIME = 6;
 
@@ -70,7 +70,10 @@ export interface LogDirectoryOptions extends DirectoryOwner {
   readonly reserveBytes?: number;
   /** How many old segments of all logs are kept open. Default: 256. */
   readonly openSegmentsMax?: number;
-  /** The size limit for all journal-backed logs together; see `Journal`. Default: 32 MiB. */
+  /**
+   * The limit for the total size of new logs that exist only in the shared journal, without files
+   * of their own; see `Journal`. Default: 32 MiB.
+   */
   readonly journalBackedBytesMax?: number | undefined;
 }
 
@@ -97,7 +100,10 @@ export class LogDirectory {
   readonly root: string;
   readonly clusterId: string;
   readonly directoryId: Uuid;
-  /** The last starts of this directory, oldest first; this one is the last. */
+  /**
+   * The most recent broker starts on this data directory, oldest first, including the current
+   * start.
+   */
   readonly incarnations: readonly Incarnation[];
   /** The last shutdown was clean: logs are opened without recovery. */
   readonly wasCleanShutdown: boolean;
@@ -307,7 +313,8 @@ export class LogDirectory {
         directory,
         topic: statedTopic(directoryName, topic),
         makeLater: true,
-        // A journal-backed log has no index files, so it is recovered even after a clean shutdown.
+        // A new log that exists only in the shared journal has no index files, so it needs recovery
+        // even after a clean shutdown.
         cleanShutdown: this.wasCleanShutdown && !isJournalBacked && !acceptsLoss,
         acceptsLoss,
         heldRecords,
@@ -326,8 +333,9 @@ export class LogDirectory {
         syncParent: () => this.#namesSync.request(),
         holdsRecords,
         beginsAt,
-        // `beforeTruncation` would replace the log's `accepted` line in `failed-logs`, which must
-        // stay until the log has been opened.
+        // Omit `beforeTruncation` if the operator has accepted data loss. The hook would overwrite
+        // the line in `failed-logs` that records this consent, which must stay until the log is
+        // open.
         ...(!acceptsLoss && { beforeTruncation }),
         writeFailed,
         ...(onOffline && { onOffline }),
@@ -383,8 +391,8 @@ export class LogDirectory {
   }
 
   /**
-   * `failed-logs` has a line for the log: it went offline, now or earlier, or an operator accepted
-   * its loss.
+   * Whether the file `failed-logs` lists this log, because it went offline (now or earlier) or
+   * because an operator has accepted that it loses records.
    */
   isNoted(name: string, topicId: Uuid): boolean {
     return this.#failedLogs.isNoted(name, topicId);
@@ -401,8 +409,8 @@ export class LogDirectory {
   }
 
   /**
-   * Call it when the replica is healthy and the cluster metadata agree. Removes what `noteOffline`
-   * has recorded.
+   * Clears the offline mark that `noteOffline` has stored for a log. Call it when the replica is
+   * healthy, and the cluster metadata say so too.
    */
   settled(name: string): void {
     this.#failedLogs.settled(name);
@@ -417,8 +425,8 @@ export class LogDirectory {
   }
 
   /**
-   * Call it when the log has caught up with the other replicas, or no other replica has more.
-   * `wasTruncated` becomes false.
+   * Resets `wasTruncated` for a log. Call it when the log has caught up with the other replicas, or
+   * when no other replica has more records.
    */
   clearTruncated(name: string): void {
     this.#failedLogs.clearTruncated(name);
@@ -490,10 +498,10 @@ export class LogDirectory {
   }
 
   /**
-   * Writes appends that have been buffered for some seconds, flushes some logs in the background,
-   * and deletes the journal files that no log needs. Call it every second. Creating files for
-   * journal-backed logs costs more than writing their records, so it is rate-limited after a burst
-   * of about a hundred logs.
+   * Periodic upkeep; call it every second. Writes appends that have been buffered for some seconds,
+   * flushes some logs in the background, and deletes the journal files that no log needs. A new log
+   * exists only in the shared journal until it is flushed. Creating its files costs more than
+   * writing its records, so that is rate-limited after a burst of about a hundred logs.
    */
   flushSome(pace?: Pace): void {
     void this.#journal.tails.step(this.space.isLow, pace);
@@ -514,8 +522,8 @@ export class LogDirectory {
   }
 
   /**
-   * Renames the directory of a closed log durably, and returns both paths. Undefined if there is
-   * none, or if it belongs to another topic id.
+   * Moves a closed log's directory out of the way with a durable rename, and returns the old and
+   * new paths. Undefined if the directory is missing or belongs to another topic id.
    */
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
     return this.#removal.setAside(name, topicId, nowMs);
@@ -572,8 +580,8 @@ export class LogDirectory {
     for (const { written } of noted) written();
     await this.#durableLogs.close();
     await this.#journal.close();
-    // A log that was found but not opened was not recovered either, unless the last shutdown was
-    // clean.
+    // After an unclean shutdown, a log that was never opened still needs recovery. In that case
+    // this shutdown must not be marked as clean.
     const opened = new Set(logs.map(([name]) => name));
     const isDone = ({ name, directory }: PartitionDirectory): boolean =>
       opened.has(name) || !this.#deps.disk.exists(`${this.root}/${directory}`);

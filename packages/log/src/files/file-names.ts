@@ -13,9 +13,15 @@ export const TIME_INDEX_SUFFIX = '.timeindex';
 /** The aborted transactions whose markers are in the segment; see `aborted-index.ts`. */
 export const TRANSACTION_INDEX_SUFFIX = '.txnindex';
 export const SNAPSHOT_SUFFIX = '.snapshot';
-/** Proves that everything before the segment of that number was synced; see `known-extent.ts`. */
+/**
+ * The suffix of the empty file `N.synced`, which proves that all records before the segment with
+ * base offset N were synced; see `known-extent.ts`.
+ */
 export const SYNCED_SUFFIX = '.synced';
-/** Where recovery can start reading; see `recovery-start.ts`. */
+/**
+ * The suffix of a file that tells crash recovery where in a log it can start reading; see
+ * `recovery-start.ts`.
+ */
 export const RECOVERY_SUFFIX = '.recovery';
 /**
  * The suffix of files and directories that are marked for deletion. Leftovers are removed at

@@ -20,7 +20,10 @@ export class SyncedSegment {
     this.#offset = offset;
   }
 
-  /** The segment that starts here exists, and everything before it is durable. */
+  /**
+   * The N of the log's `N.synced` file, if it has one. The file states that the segment with base
+   * offset N exists, and that all earlier records are durable.
+   */
   get offset(): Offset | undefined {
     return this.#offset;
   }
@@ -45,7 +48,8 @@ export class SyncedSegment {
       this.#offset = base;
       if (before !== undefined) this.#disk.remove(this.#path(before));
     } catch (error) {
-      // The file is optional. The next write will show the disk error.
+      // Ignore a disk error: the log works without its `N.synced` file, and its next write will
+      // reveal a failing disk.
       if (!(error instanceof DiskError)) throw error;
     }
   }

@@ -13,12 +13,13 @@ import { RetainedFiles } from './retained-files.ts';
 import type { OfflineLog } from './retained-files.ts';
 
 /**
- * The journal accepts no more appends while its sealed files have the size of this many full ones.
+ * The journal refuses appends while its closed files, which await deletion, add up to this many
+ * times the size limit of one file.
  */
 const FULL_FILES_MAX = 4;
 /**
- * The journal accepts no more appends while it has this many sealed files, of any size. Each failed
- * write or sync leaves one.
+ * The journal refuses appends while this many closed files, of any size, await deletion. Each
+ * failed write or sync closes a file early.
  */
 const FILES_MAX = 32;
 
@@ -46,7 +47,10 @@ export class JournalFiles {
    */
   #toCompact: { readonly offline: readonly OfflineLog[]; readonly below: number } | undefined;
   #retained: RetainedFiles | undefined;
-  /** The size of the sealed files, without those that are retained for offline logs. */
+  /**
+   * The total size of the journal files that are no longer written to. Files that are kept only for
+   * offline logs do not count.
+   */
   #sealedBytes = 0;
   #sealedCount = 0;
   #active: JournalFile | undefined;
@@ -65,8 +69,8 @@ export class JournalFiles {
     return this.#sealed[0]?.number ?? this.#activeNumber;
   }
   /**
-   * Journal files with a lower number should be deleted now, because too much has piled up. It is 0
-   * if there is no hurry.
+   * Journal files numbered below this value should be deleted now, because the files that are no
+   * longer written are too many or too large. 0 if there is no hurry.
    */
   get overdueBelow(): number {
     const isOverdue =
@@ -77,14 +81,17 @@ export class JournalFiles {
     const bytesMax = FULL_FILES_MAX * this.#deps.fileBytes;
     return this.#sealedBytes < bytesMax && this.#sealedCount < FILES_MAX;
   }
-  /** Whether logs with files of their own may copy an append to the journal. */
+  /**
+   * Whether all logs may copy appends to the shared journal now, and not only new logs that have no
+   * files of their own yet.
+   */
   get acceptsAppends(): boolean {
     return this.#acceptsAppends && this.hasRoom;
   }
 
   /**
-   * Lets logs with files of their own copy appends to the journal. Older versions of Relevo cannot
-   * read the journal files that are written from now on.
+   * Lets all logs copy their appends to the journal, not only new logs that have no files of their
+   * own yet. Older versions of Relevo cannot read the journal files written after this call.
    */
   allowAppends(): void {
     this.#seal();
@@ -95,8 +102,8 @@ export class JournalFiles {
   active(): JournalFile {
     const { disk, root, crc32c, fileBytes } = this.#deps;
     const active = this.#active;
-    // With a size limit of 0 the journal is off, and a file is never full: it still gets the
-    // releases that cancel entries from an earlier start.
+    // A size limit of 0 turns the journal off, but entries from an earlier run must still be
+    // cancelled by writing "release" entries. The file for those never counts as full.
     const isFull = fileBytes > 0 && (active?.sizeBytes ?? 0) >= fileBytes;
     if (active !== undefined && active.failure === undefined && !isFull) return active;
     this.#seal();
@@ -111,8 +118,8 @@ export class JournalFiles {
   }
 
   /**
-   * Deletes unneeded files like `trim`, and shrinks the files that only the `offline` logs need.
-   * The other logs need the files from number `neededFrom` on.
+   * Deletes unneeded journal files like `trim`, and shrinks those that only the `offline` logs
+   * still need. `neededFrom` is the number of the oldest file that any other log needs.
    */
   trimAround(offline: readonly OfflineLog[], neededFrom: number): Promise<void> {
     if (neededFrom > this.#activeNumber) this.#seal();

@@ -1,6 +1,6 @@
 /**
- * The tails (appends that are buffered in memory) of all logs of a data directory: their shared
- * memory budget, and when they are due.
+ * Manages the appends that the logs of a data directory buffer in memory (their "tails"): limits
+ * their total size, and decides when they are written to the segment files.
  */
 import type { Pace } from '../files/steps.ts';
 

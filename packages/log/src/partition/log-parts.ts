@@ -180,7 +180,10 @@ export class LogParts {
     this.commit.request().catch(() => undefined);
   }
 
-  /** What reads and scrubs need. `onDamage` is called before the log's health changes. */
+  /**
+   * Returns the view of this log that reads and scrubs (background checks for damage) use. When
+   * they find damage, `onDamage` is called before the log's health state changes.
+   */
   readHost(
     options: PartitionLogOptions,
     onDamage: (segment: Segment) => void,

@@ -1,7 +1,8 @@
 /**
- * The `.txnindex` files of a log (`aborted-index.ts`). Kafka's format has no checksum, and a missing
- * file looks like a segment without aborts. So each producer snapshot lists the files with their
- * lengths and CRCs, and only what it lists is read. Later entries come from the batches.
+ * The `.txnindex` files of a log, which list its aborted transactions (`aborted-index.ts`). Kafka's
+ * format has no checksum, and a missing file looks like a segment without aborts. So each producer
+ * snapshot records the files' lengths and CRCs, and only that much is read. Aborts after the
+ * snapshot are rebuilt from the log's batches.
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
@@ -16,7 +17,7 @@ import type { Steps } from '../files/steps.ts';
 /** What a producer snapshot records about one `.txnindex` file. */
 export interface ListedIndex {
   readonly baseOffset: Offset;
-  /** The offset of the last marker. */
+  /** The offset of the last abort marker that the `.txnindex` file lists. */
   readonly lastOffset: number;
   readonly count: number;
   /** CRC-32C of the first `count` entries. */

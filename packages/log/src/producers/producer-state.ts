@@ -1,7 +1,8 @@
 /**
  * The state of idempotent producers (KIP-98): the epoch and the last five batches of each, to
- * recognise repeated batches (I2) and reject gaps (I1). It depends only on the log. At the same offset it is
- * equal on all replicas, except for expired producers (I3).
+ * recognise repeated batches (invariant I2) and reject sequence gaps (invariant I1). The state
+ * depends only on the log, so at the same offset it is equal on all replicas, except for expired
+ * producers (invariant I3).
  *
  * A producer expires when this replica has received no batch from it for the expiration time, on
  * the monotonic clock of this process. Record timestamps are not used: producers choose them, and
@@ -48,7 +49,7 @@ export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
   readonly openFrom?: Offset | undefined;
 }
 
-/** What the owner of a log may do with its producers. */
+/** The part of `ProducerState` that a partition log exposes to its callers. */
 export type LogProducers = Pick<
   ProducerState,
   | 'admit'
@@ -163,11 +164,12 @@ export class ProducerState {
   }
 
   /**
-   * Checks whether a batch may be appended next. If it repeats one of the last five, returns that
-   * one. Throws a LogError for a gap, an old epoch, an older repeat, or an unknown producer that
-   * does not start at 0, unless the batch was admitted. Also if the batch does not fit the
-   * producer's open transaction. Markers are checked by `checkMarker`, and batches without sequence
-   * numbers by the coordinator that writes them.
+   * Checks whether a batch may be appended next. If it repeats one of its producer's last five
+   * batches, returns the original. Throws a LogError for a sequence gap, an old epoch, a repeat of
+   * an older batch, or an unknown producer that does not start at sequence 0, unless `admit` has
+   * exempted the batch. Also throws if the batch does not fit the producer's open transaction.
+   * Markers are checked by `checkMarker`, and batches without sequence numbers by the coordinator
+   * that writes them.
    */
   check(batch: ProducerBatchHeader): ProducerBatch | undefined {
     if (batch.producerId === NO_PRODUCER_ID || batch.isControl || !hasSequence(batch))
@@ -181,8 +183,8 @@ export class ProducerState {
   }
 
   /**
-   * Checks whether a marker may be appended next. If it repeats the producer's last one, returns
-   * that. Throws a LogError: `oldProducerEpoch` or `oldCoordinator`.
+   * Checks whether a transaction marker may be appended next. If it repeats the producer's last
+   * marker, returns the original. Throws a LogError: `oldProducerEpoch` or `oldCoordinator`.
    */
   checkMarker(marker: NewMarker): Duplicate | undefined {
     const { producerId, producerEpoch, coordinatorEpoch } = marker;
@@ -199,13 +201,15 @@ export class ProducerState {
     if (producerEpoch > entry.epoch) return undefined;
     const isSame = last?.producerEpoch === producerEpoch && last.result === marker.result;
     if (marker.transactionVersion >= EPOCH_BUMP_VERSION && !isMutated('late-marker-ends-next')) {
-      // Such a marker bumps the producer's epoch (KIP-890), and the producer already has that
-      // epoch. So the marker is a repeat or late, and must not end the producer's next transaction.
+      // With `transaction.version` 2, a marker bumps the producer's epoch (KIP-890), but the
+      // producer already has this marker's epoch. So the marker is a repeat or late, and must not
+      // end the producer's next transaction.
       if (isSame) return repeatOf(last);
       throw new LogError('oldProducerEpoch', `${name()} is late: that epoch has begun already`);
     }
-    // Even a repeated marker is appended if a transaction is open or the coordinator is new. The
-    // latter fences the old coordinator, so that it cannot end the next transaction.
+    // Even a repeated marker is appended if the producer has an open transaction, or if the
+    // coordinator epoch is higher. Storing that epoch fences the old coordinator, which could
+    // otherwise end the producer's next transaction.
     const isNeeded = this.transactions.open.has(entry.producerId) || coordinatorEpoch > latest;
     return isSame && !isNeeded ? repeatOf(last) : undefined;
   }
@@ -226,8 +230,8 @@ export class ProducerState {
   }
 
   /**
-   * Decides whether a batch is new, by the strictest rules (those for the SDK) whoever its producer
-   * is. The leader makes exceptions through `admit`.
+   * Decides whether a batch is new, a duplicate or invalid. The strictest sequence rules, those for
+   * Relevo's SDK, apply to every producer here; the leader exempts a batch by calling `admit`.
    */
   #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchDecision {
     return decideBatch(batch, {
@@ -308,7 +312,10 @@ export class ProducerState {
     this.#evict(receivedMs);
   }
 
-  /** Like `note`, while a log is loaded: skips what a snapshot has provided. */
+  /**
+   * Applies a stored batch to the producer and transaction state while the log is being opened.
+   * Batches below the offsets in `from` are skipped, because a snapshot already covers them.
+   */
   replay(batch: ProducerBatchHeader, marker: StoredMarker | undefined, from: ReplayStart): void {
     if (batch.baseOffset >= from.producers) this.note(batch, marker);
     else if (batch.baseOffset >= from.transactions) {
@@ -339,8 +346,8 @@ export class ProducerState {
   }
 
   /**
-   * Removes expired producers, and the longest silent ones above `PRODUCERS_MAX`. Both come first
-   * in the map. Producers with an open transaction stay.
+   * Removes expired producers and, while there are more than `PRODUCERS_MAX`, the least recently
+   * active. Both kinds are at the front of `#entries`. Producers with an open transaction stay.
    */
   #evict(nowMs: number): void {
     for (const [producerId, entry] of this.#entries) {
@@ -362,7 +369,9 @@ const repeatOf = ({ offset, timestamp }: LastMarker): Duplicate => ({
 
 const timestampOf = (entry: ProducerEntry): number => entry.batches.at(-1)?.timestamp ?? 0;
 
-/** The result of an append that repeats the batch. */
+/**
+ * Builds the result for a duplicate append from the offsets and timestamp of the original batch.
+ */
 export const duplicateOf = ({ firstOffset, lastOffset, timestamp }: ProducerBatch): Duplicate => ({
   kind: 'duplicate',
   baseOffset: firstOffset,

@@ -48,7 +48,7 @@ export class IntactBatches {
     this.#check = check;
   }
 
-  /** The batch at the boundary. Undefined if it is damaged. */
+  /** Reads the batch expected at this file position and offset. Undefined if it is damaged. */
   async at({ position, offset }: Boundary): Promise<Uint8Array | undefined> {
     const header = await this.bytes(position, BATCH_OVERHEAD);
     if (header.length < BATCH_OVERHEAD) return undefined;
@@ -62,7 +62,7 @@ export class IntactBatches {
       : undefined;
   }
 
-  /** The intact batches from the boundary on. */
+  /** Yields the segment's intact batches, beginning at the file position and offset in `start`. */
   async *from(start: Boundary): AsyncGenerator<IntactBatch, undefined, void> {
     let followsDamage = false;
     for (let place = start; place.position < this.end.position;) {
@@ -78,7 +78,10 @@ export class IntactBatches {
     return undefined;
   }
 
-  /** The first intact batch at or after the position and the offset; else the end of the segment. */
+  /**
+   * Finds the first intact batch whose file position and offset are both at or after `from`.
+   * Returns the end of the segment if there is none.
+   */
   async search(from: Boundary): Promise<Boundary> {
     const last = this.end.position - BATCH_OVERHEAD;
     for (let start = from.position; start <= last; start += WINDOW_BYTES) {
@@ -136,7 +139,7 @@ export class IntactBatches {
   }
 }
 
-/** The boundary after `batch`, which is at `before`. */
+/** The file position and offset just after `batch`, given those at which it starts (`before`). */
 export const after = (before: Boundary, batch: Uint8Array): Boundary => ({
   position: before.position + batch.length,
   offset: nextOffsetAt(batch, 0),

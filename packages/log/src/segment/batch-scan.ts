@@ -53,7 +53,10 @@ export class FileWindow {
     return this.#buffer.subarray(at, Math.min(at + wanted, this.#length));
   }
 
-  /** The step that loads these bytes for `view`. Undefined if they are already in memory. */
+  /**
+   * Returns a disk read, for the caller to run, that makes this byte range available to `view`.
+   * Undefined if the bytes are already in memory.
+   */
   missing(position: number, length: number, readAhead: number): Step | undefined {
     const wanted = Math.min(length, this.end - position);
     if (wanted <= 0) return undefined;

@@ -37,7 +37,9 @@ export interface ReadHost {
   epochAt(offset: number): number;
   /** The readable offsets. Throws if the log is not online. */
   range(): { readonly start: Offset; readonly end: Offset };
-  /** False while the log has no files of its own. */
+  /**
+   * Whether the log has files of its own. A new log is at first stored only in the shared journal.
+   */
   hasFiles(): boolean;
   /**
    * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
@@ -62,8 +64,8 @@ export class LogReads {
   }
 
   /**
-   * Reads whole batches; see `PartitionLog.read`. Only a read with `allocate` can end without a
-   * result.
+   * Reads whole batches; see `PartitionLog.read`. Returns undefined only if the caller's `allocate`
+   * refuses the memory.
    */
   read(
     options: LogReadOptions & { readonly allocate?: undefined },

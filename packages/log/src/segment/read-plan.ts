@@ -22,8 +22,8 @@ import { validateStoredBatch, mayFollow } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
 /**
- * Extra bytes to read when the search starts at an index entry, which is normally at most this far
- * away.
+ * Extra bytes to read when the search for a batch starts at an index entry. The batch is normally
+ * at most this many bytes after the indexed position.
  */
 const SEARCH_BYTES = 8192;
 
@@ -57,8 +57,8 @@ export class ReadPlan {
   readonly #request: ReadRequest;
   readonly #end: number;
   /**
-   * Extra bytes to read where compaction may have left gaps: the start of the following batch,
-   * whose offset confirms that of the last batch returned.
+   * How many bytes to read beyond the returned batches, where compaction may have left offset gaps.
+   * They hold the next batch's base offset, against which the last returned batch is checked.
    */
   readonly #ahead: number;
   #byIndex: boolean;
@@ -90,7 +90,10 @@ export class ReadPlan {
     return Math.min(wanted + this.#ahead, this.#end - this.position);
   }
 
-  /** How many of the bytes that were read may be returned, leaving out the `#ahead` extra bytes. */
+  /**
+   * How many of the bytes read from the file may be returned. The last `#ahead` bytes are excluded:
+   * they were read only to see the next batch's base offset.
+   */
   #usable({ length }: Uint8Array): number {
     return this.position + length < this.#end ? length - this.#ahead : length;
   }
@@ -116,8 +119,9 @@ export class ReadPlan {
   }
 
   /**
-   * Handles a first batch that seems to end above `upTo`, so that nothing can be returned.
-   * Validates it all the same: with a damaged header the reader would wait forever.
+   * Handles a read whose first batch seems to end above the offset limit `upTo`, so that nothing
+   * can be returned. The batch is still validated: if damage has inflated its last offset, the
+   * consumer would otherwise wait for it forever.
    */
   #tooHigh(bytes: Uint8Array, start: number, size: number): Uint8Array | undefined {
     const { segment } = this.#request;
@@ -130,7 +134,10 @@ export class ReadPlan {
     return NOTHING;
   }
 
-  /** The position in `bytes` of the batch that contains `from`. */
+  /**
+   * Returns the position in `bytes` of the batch that contains the first requested offset, or
+   * undefined if more of the file must be read.
+   */
   #skip(bytes: Uint8Array): number | undefined {
     const { from } = this.#request;
     let at = 0;

@@ -1,4 +1,7 @@
-/** Checks a batch that was read from disk, before it is returned to a reader (invariant L5). */
+/**
+ * Checks a batch that was read from disk, before it is returned to a reader (invariant L5: a
+ * damaged batch is never served or replicated).
+ */
 import { isMutated } from '@relevo/base/mutations';
 import {
   CRC_AT,
@@ -44,8 +47,9 @@ export function validateStoredBatch(
 }
 
 /**
- * Whether the batch of `size` bytes at `at` may follow one that ends at `end`. After a gap it must
- * also fit the next batch, if `bytes` has the start of that: nothing else confirms its base offset.
+ * Whether the batch of `size` bytes at position `at` may follow a batch that ends at offset `end`.
+ * After a compaction gap, `end` cannot confirm the base offset. So the batch must then also not
+ * overlap the next batch, if `bytes` includes that batch's base offset.
  */
 export function mayFollow(
   end: number,

@@ -80,8 +80,8 @@ export interface LogReport {
   /** Number of findings with severity `damage`. */
   readonly damages: number;
   /**
-   * The first offset at which the log is damaged or does not continue. If the loss was accepted, the
-   * next start deletes the records from here on. Undefined if there is no such offset.
+   * The first offset at which the log is damaged or has a gap; undefined if there is none. After
+   * `relevo log accept-loss`, the broker's next start deletes the records from this offset on.
    */
   readonly brokenAt?: Offset;
   /** Records that are damaged, missing, or behind a damaged header in their segment. */
@@ -179,15 +179,18 @@ function errorOf(bytes: Uint8Array, crc32c: Crc32c): BatchError | undefined {
 
 export interface VerifyOptions {
   readonly directory: string;
-  /** What the log must contain. Default: unknown. */
+  /** What is known about the offsets that the log must contain. By default, nothing is. */
   readonly known?: KnownExtent;
-  /** The log's entry in `durable-logs`: it had synced records. Default: unknown. */
+  /**
+   * The log's entry in `durable-logs`, the file that lists the logs that have had synced records.
+   * Default: unknown.
+   */
   readonly noted?: NotedLog | undefined;
   /** Why `failed-logs` lists the log, from `recordedFailure`. Default: none. */
   readonly failure?: FailedLog['why'] | undefined;
   /**
-   * Some synced records were only in the journal, and are missing there.
-   * Default: false.
+   * Whether the log has lost synced records whose only copy was in the journal, the write-ahead
+   * file that all logs share. Default: false.
    */
   readonly lacksEntries?: boolean;
   /** The last shutdown was clean, so the next start trusts every file. Default: false. */
@@ -360,7 +363,10 @@ class Verification {
     }
   }
 
-  /** Missing metadata or segments are only harmless if nothing in the log was ever synced. */
+  /**
+   * Reports a log's missing metadata file or segments. That counts as damage, unless no record of
+   * the log was ever synced.
+   */
   #judgeMissing(topicId: Uuid | undefined, segments: number): void {
     const [path, what] =
       topicId === undefined
@@ -519,8 +525,8 @@ class Verification {
     }
     const start = this.#epochs.entries[0]?.startOffset ?? endOffset;
     const countsBelow = this.#isClosed ? endOffset : this.#readFrom;
-    // The epoch file must have the batches' epochs only below `countsBelow`. Recovery rebuilds
-    // later ones from the batches.
+    // The leader epoch file must match the batches only below the offset `countsBelow`. From there
+    // on, recovery rebuilds the file's entries from the batches.
     const inLog = this.#epochs.entries.filter(({ startOffset }) => startOffset < countsBelow);
     for (const startOffset of new Set(
       [...cache.entries, ...inLog].map((each) => each.startOffset),

@@ -68,11 +68,14 @@ export class BrokerArchive {
   readonly #commits: PointerCommits;
   readonly #jobs = new Semaphore(JOBS_AT_ONCE);
   readonly #led = new WeakMap<LeaderRole, Led>();
-  /** The log start of each tiered follower when it last deleted segments. */
+  /**
+   * For each tiered partition that this broker follows, its local log start offset as last seen.
+   * When that offset changes, retention is applied at once.
+   */
   readonly #followed = new WeakMap<Partition, number>();
   /**
-   * The cluster's generation (its folder), once it was found registered in this node's object
-   * store.
+   * The name of this cluster's folder in the object store (its "generation"), once an upload has
+   * checked that the folder is registered there. Later uploads skip that check.
    */
   #registered = '';
   readonly #untilAllowed: (bytes: number) => Promise<void>;
@@ -171,8 +174,8 @@ export class BrokerArchive {
   }
 
   /**
-   * Schedules retention for a leader's uploaded records. Returns how many bytes the last run has
-   * kept only because groups need them.
+   * Schedules retention for a leader's records in the object store. Returns how many bytes the last
+   * run kept past their retention because consumer groups have not read them yet.
    */
   expire(partition: Partition, expiry: Expiry): number {
     if (partition.leader === undefined || partition.pointer.manifest === undefined) return 0;
@@ -182,8 +185,9 @@ export class BrokerArchive {
   }
 
   /**
-   * Starts the next step that the archive needs before a leader deletes its records below `offset`.
-   * Await the step and call this again, until it returns undefined.
+   * Prepares the archive for a leader's deletion of records below `offset`, for instance by
+   * advancing a tiered log's start in the cluster metadata. Await the result and call this again,
+   * until it returns undefined.
    */
   beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
     if (offset <= partition.logStartOffset) return undefined;
@@ -242,7 +246,8 @@ export class BrokerArchive {
     if (!uploader.leads || !partition.knowsLatest || partition.isHidden) return undefined;
     const { pointer, isTiered, logStartOffset } = partition;
     const isMarked = (): boolean => this.points.limitOf(partition) < Infinity;
-    // A restore point is about to read this partition, and uploads what is due itself.
+    // Start no archive job while a restore point is being made of this partition. Making it uploads
+    // the pending records anyway.
     if (isMarked()) return undefined;
     if (pointer.seed !== undefined) return () => uploader.commit(() => ({ seed: undefined }));
     if (logStartOffset > partition.localLogStartOffset && logStartOffset <= partition.highWatermark)

@@ -30,7 +30,10 @@ import type { ArchiveParts } from './archive-parts.ts';
  */
 const DISTANT_RANGES_PER_COMMIT = 16;
 
-/** The part of an archive pointer that describes its manifest. */
+/**
+ * Describes a partition's records in the object store: their index (the manifest), offset range,
+ * last leader epoch and size.
+ */
 export type Uploaded = Pick<
   ArchivePointer,
   'manifest' | 'startOffset' | 'endOffset' | 'lastEpoch' | 'bytes'
@@ -43,13 +46,13 @@ export class Uploader {
   readonly #jobs = new Semaphore(1);
   readonly #commits = new Semaphore(1);
   /**
-   * Whether a metadata update that marks the partition as tiered is in flight to the controller.
-   * That update would set the log start for clients, so the local log start must not move until the
-   * outcome is known.
+   * Whether a request to mark the partition as tiered is in flight to the controller. The request
+   * would store the log start offset in the cluster metadata, so the local log start must not move
+   * until the outcome is known.
    */
   #isTiering = false;
   #uploadsTo = Infinity;
-  /** Since when there are records to upload. */
+  /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
 
   constructor(partition: Partition, role: LeaderRole, parts: ArchiveParts) {
@@ -70,7 +73,7 @@ export class Uploader {
     return this.#isTiering || hasRemotePart(this.partition.pointer);
   }
 
-  /** Where the running upload ends; Infinity: there is none. */
+  /** The offset at which the upload in progress ends, or Infinity if nothing is being uploaded. */
   get uploadsTo(): number {
     return this.#uploadsTo;
   }
@@ -94,7 +97,7 @@ export class Uploader {
 
   /**
    * The offset below which compaction may have removed tombstones or transaction markers. A backup
-   * that ends below it cannot be continued, because it might never get them.
+   * that ends below this offset must start over, because it may have missed those records.
    */
   get removedBelow(): number {
     const { tombstonesRemovedBelow, markersRemovedBelow } = this.partition.log.compaction;
@@ -111,8 +114,8 @@ export class Uploader {
     const nowMs = clock.monotonicMs();
     this.#waitingSinceMs ??= nowMs;
     const bytes = Math.max(1, bytesFrom(partition, from) - bytesFrom(partition, upTo));
-    // Upload as soon as a closed segment has records that are not uploaded: local retention rolls a
-    // segment when it wants to delete it.
+    // Upload as soon as a closed segment has records that are not uploaded. Local retention may
+    // have rolled the segment in order to delete it, and cannot do so before the upload.
     const hasRolled = partition.isTiered && from < (partition.log.segments.at(-1)?.baseOffset ?? 0);
     const isOld = nowMs - this.#waitingSinceMs >= options.rangeMs;
     return bytes >= options.rangeBytes || hasRolled || isOld ? bytes : 0;
@@ -130,8 +133,8 @@ export class Uploader {
   }
 
   /**
-   * Uploads the next ranges below `upTo`, which must not be above the last stable offset. Call it
-   * within `exclusively`.
+   * Uploads the next part of the log to the object store, at most to the offset `upTo`, which must
+   * not be above the last stable offset. Call it within `exclusively`.
    */
   async upload(upTo: number): Promise<void> {
     const { partition } = this;
@@ -142,8 +145,8 @@ export class Uploader {
     let rangesLeft = this.#parts.roundTripMs ? DISTANT_RANGES_PER_COMMIT : 1;
     this.#uploadsTo = upTo;
     try {
-      // Upload the whole compacted part of the log before the commit: a backup that ends within it
-      // cannot be continued.
+      // Upload the whole compacted part of the log before recording the upload in the metadata. A
+      // backup that ends inside that part could not be continued later.
       do after = await this.#parts.slots.run(() => this.#addRange(after, upTo, scope));
       while (
         after.endOffset < Math.min(upTo, this.#compactedBelow()) ||
@@ -198,9 +201,10 @@ export class Uploader {
   }
 
   /**
-   * Changes the partition's archive pointer through the controller, unless `change` returns
-   * undefined. Rejects if the controller refuses. With a new manifest, `scope` names the garbage
-   * collection round in which its upload began.
+   * Asks the controller to update the partition's archive pointer, the metadata entry that says
+   * which records are in the object store. Does nothing if `change` returns undefined, and rejects
+   * if the controller refuses. After an upload, `scope` names the garbage collection round in which
+   * that upload began.
    */
   commit(
     change: (current: ArchivePointer) => Partial<ArchivePointer> | undefined,
@@ -235,7 +239,10 @@ export class Uploader {
     });
   }
 
-  /** Deletes the local records that lie below the start of the archive pointer. */
+  /**
+   * Deletes the local records below the log start offset that the cluster metadata give for this
+   * tiered partition.
+   */
   followStart(): void {
     const { logStartOffset, localLogStartOffset, highWatermark, log } = this.partition;
     if (logStartOffset <= localLogStartOffset || logStartOffset > highWatermark) return;
@@ -302,8 +309,8 @@ const nothingAt = (offset: number): Uploaded => ({
 });
 
 /**
- * Returns `uploaded` without the records below `offset`. The next run of retention corrects its
- * size.
+ * Returns the description of a partition's uploaded records with its start moved up to `offset`.
+ * Its size in bytes may be too high until retention next runs.
  */
 export function startingAt(uploaded: Uploaded, offset: number): Uploaded {
   if (offset <= uploaded.startOffset) return uploaded;

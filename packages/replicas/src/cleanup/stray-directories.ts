@@ -27,7 +27,7 @@ export interface StrayDirectoriesDeps {
   readonly logger: Logger;
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
-  /** How long a directory is kept after it was found to be left over. */
+  /** How long a leftover partition directory is kept before removal, from when it is first seen. */
   readonly delayMs: number;
 }
 

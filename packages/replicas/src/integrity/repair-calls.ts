@@ -46,7 +46,10 @@ export interface RemoteReplicaOptions {
   readonly partition: Pick<Partition, 'topicId' | 'number'>;
 }
 
-/** Another replica, for one attempt of a repair. It is not asked again after a call has failed. */
+/**
+ * A replica on another broker, from which one attempt to repair a damaged log reads batches. After
+ * a failed call, that attempt does not ask the replica again.
+ */
 export class RemoteReplica implements RepairPeer {
   readonly id: BrokerId;
   readonly isInSync: boolean;

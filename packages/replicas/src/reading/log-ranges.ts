@@ -39,7 +39,7 @@ export type RangeRead =
   | { readonly kind: 'loading'; readonly loading: Loading }
   /** `ReadOptions.allocate` has refused to provide memory for the batches. */
   | { readonly kind: 'noMemory' }
-  /** The reader skips empty batches, and there are no others before `nextOffset`. */
+  /** The read found only empty batches before `nextOffset`, and the reader asked to skip those. */
   | { readonly kind: 'onlyEmpty'; readonly nextOffset: Offset }
   /** Local retention has deleted the segment during the read, but the object store has the records. */
   | { readonly kind: 'movedToStore' }
@@ -143,8 +143,8 @@ const withLocalAborts = (
 });
 
 /**
- * Lists the aborted transactions that overlap the batches. Those that were aborted during the read
- * begin after the batches, so they are not listed.
+ * Lists the aborted transactions that overlap `batches`, which were just read from the log. A
+ * transaction that was aborted during that read begins after these batches, so it is not listed.
  */
 function abortedIn(
   { log, follower }: Partition,

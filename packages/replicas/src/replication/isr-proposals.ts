@@ -30,8 +30,8 @@ import type { LoopTurn } from '../loop-turn.ts';
 /** The most ISR proposals in one request to the controller. */
 export const PROPOSALS_PER_REQUEST = 5_000;
 /**
- * Delay before a request with unknown outcome is sent again. Usually the image shows the outcome
- * first.
+ * Delay before an ISR proposal with an unknown outcome is sent to the controller again. Usually a
+ * metadata update shows the outcome sooner.
  */
 export const UNKNOWN_RETRY_MS = 250;
 
@@ -191,7 +191,7 @@ export class IsrProposals {
     this.#deps.timers.after(UNKNOWN_RETRY_MS, () => {
       if (this.#closed) return;
       for (const item of items) {
-        // A newer proposal of the same partition wins.
+        // Queue the ISR proposal again, unless a newer one for its partition is already queued.
         if (!this.#queue.has(item.partition)) this.#queue.set(item.partition, item);
       }
       this.#send();
@@ -214,16 +214,17 @@ function meaningOf(outcome: PartitionOutcome, item: Item): IsrOutcome {
         isr: outcome.isr as BrokerId[],
         elr: outcome.elr as BrokerId[],
       };
-    // The controller checks the epochs first, so an earlier copy of this proposal has not been
-    // applied yet. It may still be on its way.
+    // The controller reports these errors only if the proposal's epochs are current. So no earlier
+    // copy of the proposal was applied, which would have raised the partition epoch. Such a copy
+    // may still be in transit, though.
     case 'INELIGIBLE_REPLICA':
     case 'INVALID_REQUEST': {
       const inDoubt = item.kind === 'proposal' && item.inDoubt;
       return { kind: inDoubt ? 'doubtful' : 'refused' };
     }
     default:
-      // The partition was changed, or has another leader: the image will show it. A resignation
-      // with this answer is done.
+      // The partition has changed or has another leader, and a metadata update will show how. If
+      // this leader was asking to resign, it need not ask again.
       return item.kind === 'resignation' ? { kind: 'refused' } : { kind: 'unknown' };
   }
 }

@@ -34,7 +34,10 @@ import type { PartitionTable } from '../partition-table.ts';
 import type { PacedCopiesDeps } from './paced-copies.ts';
 import { ReplicationSession } from './replication-session.ts';
 
-/** Limit of subscriptions that wait for this broker's image. More are refused. */
+/**
+ * How many subscriptions of followers may wait for this broker's metadata to reach their leader
+ * epoch. More are refused.
+ */
 export const PARKED_MAX = 100_000;
 
 export interface ReplicationServerDeps extends PacedCopiesDeps {
@@ -75,7 +78,7 @@ export class ReplicationServer {
     return [route(methods.replicate, (stream, caller) => this.#open(stream, caller))];
   }
 
-  /** Brokers with an open stream. */
+  /** The ids of the followers that have an open replication stream to this broker. */
   get followers(): readonly BrokerId[] {
     return [...this.#sessions.keys()];
   }
@@ -101,15 +104,16 @@ export class ReplicationServer {
   }
 
   /**
-   * When the broker last made progress in starting its replicas of partitions led here. See
-   * `BrokerView`.
+   * When the follower `broker` last made progress in starting its replicas of the partitions that
+   * this broker leads. See `BrokerView`.
    */
   tookUpMs(broker: BrokerId): number | undefined {
     return this.#tookUpMs.get(broker);
   }
 
   /**
-   * The role of the partition on this broker has changed: handle the subscriptions parked for it.
+   * Call it when this broker's role for a partition has changed. Handles the followers'
+   * subscriptions that were waiting for this broker to learn of their leader epoch.
    */
   roleChanged(partition: Partition): void {
     const key = keyOf(partition.topicId, partition.number);
@@ -341,8 +345,9 @@ export class ReplicationServer {
       session.refuse(handle, leaderEpoch, 'FENCED_LEADER_EPOCH');
       return;
     }
-    // A new replica may learn of its reassignment before this leader does. Its report would not
-    // count yet, so it is refused and asks again.
+    // A new replica may learn of its reassignment before this leader does. The leader would ignore
+    // the log position of a broker that is not a replica yet, so it refuses the subscription, and
+    // the follower retries.
     if (!role.replica.replicas.includes(session.brokerId) && !isMutated('new-replica-unheard')) {
       session.refuse(handle, leaderEpoch, 'NOT_LEADER_OR_FOLLOWER');
       return;

@@ -28,8 +28,8 @@ import type { ArchiveDeps } from './archive-deps.ts';
 const PREPARE_MS = 30_000;
 const HOLD_MS = 1000;
 /**
- * How long the brokers may take to upload a restore point. The first point of a large cluster takes
- * longer, but the uploaded ranges stay, so the next attempt continues from there.
+ * How long the brokers may take to upload a restore point. A large cluster's first restore point
+ * may exceed this, but what was uploaded is kept, and the next attempt continues from there.
  */
 const UPLOAD_MS = 600_000;
 
@@ -111,8 +111,8 @@ async function cut(deps: ArchiveDeps, pointId: string): Promise<Cut> {
     // Give up if any leader has changed. Each broker listed the partitions that it leads at some
     // moment between these two cluster images, so the lists might not match `image`.
     if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
-    // The restore point would hold records of a deleted topic that it does not name, and erasing
-    // the topic would miss them.
+    // Give up if a topic was deleted meanwhile. The restore point would hold that topic's records
+    // without listing the topic, so erasing it from the object store would miss them.
     if (image.topicsById.size < before.topicsById.size)
       throw unavailable('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };

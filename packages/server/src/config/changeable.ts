@@ -33,8 +33,8 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['log.retention.bytes', 'broker'],
   ['log.message.timestamp.type', 'broker'],
 
-  // Limits. Those of groups are cluster-wide, so that they stay the same when a group's coordinator
-  // moves to another broker.
+  // Limits. Limits on groups are cluster-wide, so that they stay the same when a group's
+  // coordinator moves to another broker.
   ['max.connections', 'broker'],
   ['max.calls', 'broker'],
   ['max.calls.per.connection', 'broker'],
@@ -49,11 +49,11 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['offset.metadata.max.bytes', 'cluster'],
   ['offsets.retention.minutes', 'cluster'],
 
-  // Deleted topics
+  // Settings for deleted topics, which are kept for a while so that they can be restored.
   ['deleted.topic.retention.ms', 'cluster'],
   ['deleted.topic.partitions.max', 'cluster'],
 
-  // The archive
+  // Settings of the archive: tiered storage and restore points.
   ['archive.range.bytes', 'cluster'],
   ['archive.range.ms', 'cluster'],
   ['archive.gc.interval.ms', 'cluster'],
@@ -65,7 +65,7 @@ export const CHANGEABLE: ReadonlyMap<string, Scope> = new Map<keyof NodeConfig, 
   ['remote.log.manager.copy.max.bytes.per.second', 'broker'],
   ['remote.log.manager.fetch.max.bytes.per.second', 'broker'],
 
-  // The balancer
+  // Settings of the balancer, which reassigns partitions between brokers.
   ['balancer.mode', 'cluster'],
   ['balancer.lost.broker.delay.ms', 'cluster'],
   ['balancer.moves.per.broker', 'cluster'],

@@ -210,7 +210,8 @@ export class BalancerCalls implements Duty {
   }
 
   /**
-   * Applies the rebalance's current rate limit to the balancer's moves that are already running.
+   * Applies the current rate limit for rebalancing to the reassignments that the balancer has
+   * already started.
    */
   async #renewLimits(balancer: Balancer): Promise<void> {
     const renewed = [...balancer.queue.running.values()].map(
@@ -226,8 +227,8 @@ export class BalancerCalls implements Duty {
   }
 
   /**
-   * Cancels the balancer's running moves that match `isWanted`. A move that cannot be cancelled
-   * safely goes on.
+   * Cancels the balancer's running reassignments that match `isWanted`. Those that cannot be
+   * cancelled safely continue.
    */
   async #cancel({ queue }: Balancer, isWanted: (move: Move) => boolean): Promise<void> {
     const partitions = [...queue.running.values()].flatMap(
@@ -243,8 +244,8 @@ export class BalancerCalls implements Duty {
     const { confirmed, quorum, topicDefaults } = this.#deps;
     await confirmed();
     const image = this.#deps.image();
-    // A fenced voter counts as down: a killed node is fenced long before the quorum finds it
-    // silent.
+    // Count a quorum voter as down if its broker is fenced. A killed node is fenced long before the
+    // Raft quorum notices its silence.
     const voters = quorum().voters.map(({ id: voter, silentForMs }) => {
       const broker = image.brokers.get(checkedBrokerId(voter));
       const isGoing = broker !== undefined && (broker.fenced || broker.shuttingDown);

@@ -22,8 +22,8 @@ export function notController(known: ControllerInfo | undefined): RpcError {
 }
 
 /**
- * Whether the error is NOT_CONTROLLER, in either form: the RpcError of a standby, which names the
- * active controller, or the ApiError of a lost proposal.
+ * Whether the error is NOT_CONTROLLER, in either form: the RpcError of a standby controller, which
+ * names the active one, or the ApiError for a metadata change that Raft has dropped.
  */
 export const isNotController = (error: unknown): boolean =>
   (error instanceof ApiError || error instanceof RpcError) && error.code === 'NOT_CONTROLLER';

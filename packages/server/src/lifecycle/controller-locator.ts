@@ -34,8 +34,8 @@ export class ControllerLocator {
   }
 
   /**
-   * A call to the address has failed. Returns true if the error names another one, which may be
-   * asked at once.
+   * Reports that a call to the controller at `address` has failed. Returns true if the error names
+   * a different controller, which may be tried at once.
    */
   failed(address: string, error: unknown): boolean {
     const hint = controllerHint(error);

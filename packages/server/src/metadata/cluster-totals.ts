@@ -9,7 +9,10 @@ import { topicSettings, type TopicSettings } from '@relevo/controller/topic-conf
 /** The number of partitions, and of those with each problem. */
 export interface ClusterTotals {
   readonly partitions: number;
-  /** Partitions with fewer in-sync replicas than replicas, not counting those that a move adds. */
+  /**
+   * The number of partitions with a replica out of sync. Replicas that a reassignment is still
+   * adding do not count.
+   */
   readonly underReplicated: number;
   /** Partitions without a leader. */
   readonly offline: number;
@@ -17,7 +20,7 @@ export interface ClusterTotals {
   readonly offlineReplicas: number;
   /** Partitions with too few in-sync replicas or racks for acks=all. */
   readonly underMinIsr: number;
-  /** Partitions that are not led by their first replica, and are not moving. */
+  /** The number of partitions not led by their preferred replica, except those being reassigned. */
   readonly notPreferred: number;
 }
 

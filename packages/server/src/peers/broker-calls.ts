@@ -94,7 +94,10 @@ export class BrokerCalls extends Connections implements Component {
     return sizeLimits(this.#deps.image().features).messageBytes;
   }
 
-  /** Serves `call` on this broker, and returns the function that makes it. */
+  /**
+   * Registers this broker's handler for `call`, and returns a function that sends the call to any
+   * broker.
+   */
   define<Request, Response>(
     call: Call<Request, Response>,
     handler: NoInfer<(request: Request) => Promise<Response>>,

@@ -247,7 +247,8 @@ export class MemberRoutes {
       onDrain: () => events?.onDrain?.(),
       onHalfClose: () => {
         if (events?.onHalfClose !== undefined) return events.onHalfClose();
-        // The response to a unary or server-stream request is still being sent.
+        // The caller has finished sending. Keep a unary or server-streaming call open anyway,
+        // because its response is still being sent.
         if (served.kind !== 'bidi' && state === 'open') return;
         tellEnd(undefined);
         stream.end();

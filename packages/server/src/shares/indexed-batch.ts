@@ -61,7 +61,7 @@ export class IndexedBatch {
     return BATCH_BYTES + indexBytes + this.#bytes.length + (this.#decompressed?.length ?? 0);
   }
 
-  /** Copies the bytes, so that the memory of the read can be used again. */
+  /** Copies the batch's bytes, so that the buffer into which they were read can be reused. */
   detach(): this {
     this.#bytes = new Uint8Array(this.#bytes);
     return this;
@@ -123,7 +123,10 @@ export class IndexedBatch {
     return countOf(spans) === this.offsets.length ? this.#bytes : this.cut(spans, crc32c);
   }
 
-  /** An uncompressed batch with only these records. Its range of offsets stays, as after compaction. */
+  /**
+   * Builds an uncompressed copy of the batch with only the records in `spans`. The copy keeps the
+   * original's offset range, as after compaction.
+   */
   cut(spans: readonly Span[], crc32c: Crc32c): Uint8Array {
     const records = this.#decompressed ?? this.#bytes;
     const size = spans.reduce((sum, span) => sum + this.bytesOf(span), BATCH_OVERHEAD);

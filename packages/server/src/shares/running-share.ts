@@ -39,7 +39,10 @@ const IDLE_MS = 5 * 60_000;
 
 /** A request that waits for records. */
 export interface Waiter {
-  /** Whether the request waits only until partitions have been loaded or read. */
+  /**
+   * Whether the request is held back for a share partition that is still loading its state or
+   * reading its log, and so may have records in a moment.
+   */
   readonly isDeferred: boolean;
   attempt(): void;
   /**
@@ -195,8 +198,8 @@ export class RunningShare {
    */
   deliver(grant: Grant, endOffset: number): AcquiredRange[] {
     if (this.#state !== 'serving') return [];
-    // A leader answers only while it holds a lease (P7). Check that again, because the process may
-    // have been frozen since the records were locked.
+    // A leader answers only while it holds a lease (invariant P7). Check the lease again, because
+    // the process may have been frozen since the records were locked.
     const { partitions, deliveryLease } = this.#deps;
     const maySend = grant.needsWrite ? partitions.hasLease() : deliveryLease.isHeld(this.#id);
     const ranges = this.#core.deliver(grant, maySend ? endOffset : 0, nowOf(this.#deps));
@@ -217,15 +220,17 @@ export class RunningShare {
   }
 
   /**
-   * Applies a member's acknowledgements. Call it only while the share partition serves, or if
-   * `finishes` is true. Changes that are stored need no lease, because the coordinator refuses a
-   * leader that was replaced.
+   * Applies a member's acknowledgements. Call it only while the share partition is serving, or if
+   * `finishes(request)` is true. Acknowledgements that are written to the share coordinator do not
+   * need this broker's leader lease, because the coordinator refuses a leader that was replaced.
    */
   acknowledge(
     { member, acknowledgements }: AcknowledgeRequest,
     done: (refusal: Refusal | undefined) => void,
   ): void {
-    // With order per key a replaced leader must not renew a lock: its successor is about to hand out that key.
+    // If jobs are ordered by key, even a lock renewal is written to the coordinator, which refuses
+    // a replaced leader. That leader must not extend a lock on a key that its successor is about to
+    // hand out.
     const needsWrite =
       this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
     if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
@@ -358,8 +363,8 @@ export class RunningShare {
   }
 
   /**
-   * Returns the partition as its leader sees it, and drops the jobs below its log start offset.
-   * Returns undefined unless the share partition serves.
+   * Returns the leader's state of the underlying topic partition, or undefined unless this share
+   * partition is serving. Also drops the jobs whose records are below the log start offset.
    */
   #led(): LedPartition | undefined {
     const led = this.#state === 'serving' ? this.#deps.partitions.led(this.#id) : undefined;
@@ -433,7 +438,8 @@ export class RunningShare {
   }
 
   #readAhead(): void {
-    // A refused read-ahead is not reported: a member that needs the same records gets the refusal.
+    // A failed read-ahead is not reported to members: they get the error when they need these
+    // records.
     if (this.#hasMembers)
       this.#reader.readAhead().catch((error: unknown) => this.#readRefusal(error));
   }

@@ -15,12 +15,12 @@ import type { Refusal } from '@relevo/replicas/partition-io';
 import { isFenced, retrying } from './retries.ts';
 import type { ShareDeps } from './share-deps.ts';
 
-/** How long a caller waits for a write. */
+/** How long a caller waits for the share coordinator to store a share partition's state. */
 const WRITE_TIMEOUT_MS = 10_000;
 const CALL_DEADLINE_MS = 5_000;
 /**
- * If a state write takes longer than this, no more jobs are handed out: their acknowledgements
- * could be lost.
+ * If a write to the share coordinator takes longer than this, no more jobs are handed out, because
+ * their acknowledgements might never be stored.
  */
 const STALLED_MS = 1_000;
 /**
@@ -30,7 +30,8 @@ const STALLED_MS = 1_000;
 const BEHIND_WRITES = 3;
 const PENDING_WRITES_MAX = 64;
 /**
- * A leader that has nothing to write asks the coordinator this often whether it has missed a reset.
+ * How often a share partition's leader with no state to write asks the share coordinator whether
+ * the group's offsets have been reset.
  */
 const CHECK_EVERY_MS = 5_000;
 
@@ -57,7 +58,7 @@ export class StateStore {
   #calledMs = 0;
   #state: 'idle' | 'due' | 'writing' = 'idle';
   #closed: Refusal | undefined;
-  /** Why the write in flight is being repeated. */
+  /** The last error message of the write to the share coordinator that is being retried. */
   #obstacle: string | undefined;
 
   constructor(

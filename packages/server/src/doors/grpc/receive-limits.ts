@@ -10,7 +10,10 @@ import type { FetchRequest, FetchResponse, FetchedPartition } from '@relevo/rpc/
 import { FETCH_BYTES_MAX } from '../../services/core/fetches.ts';
 import { receiveAdvice } from '../../services/core/request-limits.ts';
 
-/** The receive limit of the first SDK release, whose fetches carry no isolation level. */
+/**
+ * The largest message that the first SDK release can receive. That release is recognized by fetches
+ * without an isolation level.
+ */
 const FIRST_SDK_BYTES_MAX = EARLIER_BATCH_BYTES_MAX + 64 * 1024;
 /**
  * Encoding overhead of the `batches` field: its protobuf tag and length, and the growth of the

@@ -61,8 +61,9 @@ export class ReadPartition implements FetchTarget {
   }
 
   /**
-   * Records the offsets that the client is being sent, and returns whether they have changed. The
-   * last stable offset is not tracked, because it changes only together with one of these two.
+   * Records the high watermark and log start offset that are being sent to the client, and returns
+   * whether either has changed. The last stable offset is not tracked, because it never changes
+   * unless one of those two offsets does.
    */
   tell(highWatermark: number, logStart: number): boolean {
     if (isMutated('session-forgets-epoch')) this.leaderEpoch = -1;

@@ -21,7 +21,8 @@ export const partsOf = (entity: Entity): EntityData[] =>
   );
 
 /**
- * A quota entity's parts as Kafka echoes them: in Kafka's order, and only the last of each type.
+ * Returns a quota entity's parts (user, client id, IP address) as Kafka echoes them in a response:
+ * in Kafka's order and, if a type is repeated, with only its last value.
  */
 export function answeredParts(parts: readonly EntityData[]): EntityData[] {
   const byType = new Map(parts.map((part) => [part.entityType, part]));

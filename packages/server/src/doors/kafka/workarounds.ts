@@ -122,8 +122,8 @@ export class Workarounds {
   }
 
   /**
-   * Decides how a Fetch response leaves out empty batches. The last one is kept only above version
-   * 10: kafka-go, which cannot read even that one, uses at most version 10.
+   * Decides which empty batches a Fetch response omits. The last empty batch is kept only above
+   * Fetch version 10, because kafka-go, which uses at most version 10, cannot read any empty batch.
    */
   skippedEmpty({ version }: KafkaCall): SkippedEmpty {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };

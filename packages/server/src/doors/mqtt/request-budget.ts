@@ -63,7 +63,8 @@ export class RequestBudget {
     if (this.#waiting.size === 0) return;
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    // Wake connections without open requests first, or busy ones would take all the room again.
+    // First wake the connections that have no unanswered requests, or busy connections would take
+    // all the freed memory again.
     for (const requester of waiting) if (!this.has(requester)) requester.wake();
     for (const requester of waiting) if (this.has(requester)) requester.wake();
   }

@@ -76,7 +76,8 @@ export class Backups {
     const { access, admin } = this.#deps;
     for (const operation of ['alterBackups', 'alterRights', 'alterSettings'] as const)
       access.check(caller, operation, 'cluster');
-    // The audit log names the restore point that `latest` stood for.
+    // Copy the request for the audit log, so that the restore point `latest` can be replaced by its
+    // actual id once that is known.
     const details = { ...request };
     const restoring = this.#controller.restoreCluster(request).then((answer) => {
       details.point = answer.point?.id ?? request.point;

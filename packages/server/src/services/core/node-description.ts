@@ -15,7 +15,7 @@ export interface NodeState {
   readonly membership: 'secret' | 'auto' | 'certificate' | 'none';
   /** Replicas whose logs cannot be used, with the reason. */
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
-  /** Damaged replicas that are in use, with their state. */
+  /** The replicas on this node whose logs are damaged but still online, each with its state. */
   readonly damaged: NodeState['offline'];
   readonly repairedSegments: number;
   /**

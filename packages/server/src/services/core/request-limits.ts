@@ -26,7 +26,7 @@ export function checkCount(what: string, count: number, max: number = ENTRIES_MA
   );
 }
 
-/** Removes duplicates. Throws like `checkCount`. */
+/** Removes duplicates from a request's list. Throws INVALID_REQUEST if the list is too long. */
 export function distinct<Entry extends string | number>(
   what: string,
   entries: readonly Entry[],

@@ -126,7 +126,8 @@ export class BacklogServer {
       }
       if (offset >= outcome.highWatermark) return { emptyTo: offset };
       if (offset < lastStableOffset) continue;
-      // Read beyond the last stable offset: records that an open transaction hides have an age too.
+      // Read beyond the last stable offset. The group cannot see records behind an open transaction
+      // yet, but they still count for the age of its oldest unread record.
       const hidden = await this.#deps.partitions.read(position, { ...wanted, offset, maxBytes: 1 });
       if (hidden.kind !== 'records' || hidden.batches.length === 0) return { emptyTo: offset };
       room.bytes -= hidden.batches.length;

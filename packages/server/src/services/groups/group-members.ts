@@ -96,7 +96,8 @@ export class GroupMembers implements MemberRegistry {
     });
     await new Promise<void>((resolve) => {
       const timer = timers.after(RENEWAL_WAIT_MS, resolve);
-      // Errors are ignored: a member that is not renewed gets the reason with its own heartbeat.
+      // Errors are ignored: a member whose session was not renewed here learns why when it sends a
+      // heartbeat of its own.
       void Promise.allSettled(calls).then(() => {
         timer.cancel();
         resolve();

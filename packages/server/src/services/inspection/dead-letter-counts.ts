@@ -1,4 +1,7 @@
-/** Counts the waiting dead letters of queues. The console asks every few seconds, so a count continues where the last one ended. */
+/**
+ * Counts each queue's dead letters (failed jobs) that nobody has dealt with yet. The web console
+ * asks every few seconds, so counts are cached, and updated from new records only.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
 import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
@@ -20,8 +23,8 @@ const ANSWER_MS = 2_000;
 const CONCURRENCY = 4;
 const TALLIES_MAX = 5_000;
 /**
- * How long a cached count is continued before it is made anew, because compaction removes dead
- * letters unnoticed.
+ * How long a cached count of dead letters is updated from new records only. After that it is
+ * counted from scratch, because compaction may have removed records that were counted.
  */
 const TALLY_MS = 300_000;
 

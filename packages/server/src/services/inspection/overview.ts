@@ -1,6 +1,6 @@
 /**
- * Collects what each broker knows only about itself. A broker that does not answer soon is left
- * out.
+ * Gathers from all brokers the facts that are not in the cluster metadata, such as the offsets and
+ * sizes of their logs. A broker that does not answer soon is left out.
  */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
@@ -151,8 +151,8 @@ export class Overview {
     declared: Call<Request, Response>,
     handler: (request: Request) => Promise<Response>,
   ): AskAll<Request, Response> {
-    // These calls get a stream (lane) of their own: a missed deadline can end the stream, which
-    // must not hit other calls.
+    // These calls get their own stream between brokers (a lane). A missed deadline can close that
+    // stream, which would fail any unrelated calls on it.
     const call = this.#deps.brokerCalls.define(declared, handler, { lane: 'overview' });
     return async (request) => {
       const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);

@@ -55,8 +55,8 @@ export class Search {
   constructor(deps: SearchDeps) {
     this.#deps = deps;
     const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
-    // Older brokers still send this call. Their own filters miss records, so their logs are fetched
-    // and searched here.
+    // Older brokers still ask for searches under this name. This broker never asks them in return,
+    // because their filters miss records: it fetches their logs and searches them here.
     deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
     const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>
@@ -140,7 +140,8 @@ export class Search {
   ): ReadonlyMap<BrokerId, readonly Covered[]> {
     const likely =
       key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
-    // This broker checks the filter even if there is nothing to search.
+    // Always include this broker, so that the filter is validated even if there is nothing to
+    // search.
     const byLeader = new Map<BrokerId, Covered[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
       checkPartition(topic, range.partition);
@@ -154,8 +155,8 @@ export class Search {
   }
 
   /**
-   * Searches on this broker, and retries if the CEL watchdog interrupts the search. A stalled
-   * machine looks like a slow expression, but not on every attempt.
+   * Searches on this broker, and retries if the time limit for the CEL filter expression interrupts
+   * the search. A stalled machine can trip that limit too, but not on every attempt.
    */
   #attempt(request: LeaderSearch, attempt = 1): Promise<Found> {
     return this.#here(request).catch((error: unknown) => {
@@ -214,8 +215,9 @@ export class Search {
 }
 
 /**
- * Returns a record's schema decoding error. That of a key is ignored if the key is a binary integer
- * or UUID: it may begin like a schema id, and the filters understand it anyway.
+ * Returns the error from decoding a record with its schema, if any. An error in the key is ignored
+ * if the key is a binary integer or UUID: such bytes can look like a schema id by chance, and
+ * search filters can match them without a schema.
  */
 const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
   decoded?.value?.error ??

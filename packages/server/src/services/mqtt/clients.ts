@@ -93,8 +93,9 @@ export class MqttClients {
   }
 
   /**
-   * Ends the session as if it had expired, so a waiting will is sent. The broker of a connected device learns of it
-   * with its next heartbeat. Rejects with RESOURCE_NOT_FOUND.
+   * Ends an MQTT client's session as if it had expired, so a pending will message is published. If
+   * the client is connected, its broker learns of the deletion at that broker's next heartbeat.
+   * Rejects with RESOURCE_NOT_FOUND if there is no such session.
    */
   async delete(caller: Caller, clientId: string): Promise<void> {
     const { access, image, freshness } = this.#deps;
@@ -129,8 +130,9 @@ export class MqttClients {
   }
 
   /**
-   * Checks that the caller may describe MQTT clients. If the internal topic of MQTT sessions is
-   * unknown, waits for current metadata: a read does not create that topic.
+   * Checks that the caller may describe MQTT clients. If this broker does not know the internal
+   * topic of MQTT sessions, it waits for current metadata instead of creating the topic, because
+   * the request only reads.
    */
   async #admit(caller: Caller): Promise<void> {
     const { access, coordinators, freshness } = this.#deps;

@@ -1,4 +1,7 @@
-/** MQTT messages as records: the key is the name, the value is the payload, and the rest is in headers. */
+/**
+ * Converts between MQTT messages and records. The record's key is the MQTT topic name, its value is
+ * the payload, and its headers hold the other fields.
+ */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
 import type { PackedRecord } from '@relevo/coordination/mqtt/table';
@@ -103,7 +106,10 @@ export const expiresMsOf = ({ timestampMs, expirySeconds }: LoggedMessage): numb
 export const keyOf = (record: Pick<ConsumedRecord, 'key' | 'headers'>): string | undefined =>
   header(record, 'mqtt-client-id') === undefined ? plainTextOf(record.key) : textOf(record.key);
 
-/** Serializes a record and its MQTT name for the coordinators, which store bytes. */
+/**
+ * Serializes a record and its MQTT topic name into the opaque bytes that a coordinator stores, for
+ * instance as a retained message.
+ */
 export function packRecord(name: string, { value, headers = [] }: PlainRecord): Uint8Array {
   const packed: PackedRecord = {
     name,

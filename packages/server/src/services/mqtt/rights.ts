@@ -1,6 +1,7 @@
 /**
- * What an MQTT client may do. Each message has an MQTT name and a topic, and the rules of both count. Every delivery
- * is checked, so a subscription is refused only if it could receive nothing, and a lost right ends no connection.
+ * What an MQTT client may do. Each message has an MQTT topic name and is stored in a Relevo topic;
+ * the ACLs of both apply. Every delivery is checked, so a subscription is refused only if it could
+ * receive nothing, and losing a permission does not close the connection.
  */
 import type { ApiError } from '@relevo/base/errors';
 import type { Access } from '../core/access.ts';
@@ -32,8 +33,9 @@ export class MqttRights {
     topics: readonly string[],
   ): ApiError | undefined {
     const access = this.#access;
-    // In learn mode, check all names of the filter. Deliveries are not audited, so this is the only
-    // chance to learn that some of them lack a right.
+    // With `acl.mode=learn`, which audits missing permissions, check every MQTT topic name that the
+    // filter matches. Deliveries are not audited, so only this check can report a name that the
+    // client may not read.
     const extent = access.mode === 'learn' ? 'all' : 'some';
     const holds = (topic: string): boolean =>
       access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });

@@ -25,7 +25,10 @@ import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
 import { TopicFeed } from './topic-feed.ts';
 import type { FeedOwner } from './topic-feed.ts';
 
-/** The worker's clock is assumed to run at least this fast, compared with this broker's. */
+/**
+ * To estimate a worker's clock between its messages, the broker assumes that it runs at least at
+ * this fraction of the speed of the broker's own clock.
+ */
 const CLOCK_RATE_MIN = 0.99;
 /** Limit for the clock value that a worker sends. Larger values might not fit into an answer. */
 const CLOCK_MAX_MS = 2 ** 50;
@@ -43,8 +46,9 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
   #heardMs = 0;
   #workerMs = -Infinity;
   /**
-   * The start of the worker's lease on its jobs, on the worker's own clock, as last sent to it. The
-   * worker keeps its jobs for most of the disconnect grace period from this time.
+   * The time, on the worker's clock, at which this broker last confirmed that the worker holds its
+   * jobs. Without a newer confirmation, the worker gives them up shortly before the grace period
+   * for disconnected workers has passed.
    */
   #vouchedMs = 0;
   #unanswered = 0;
@@ -184,8 +188,8 @@ export class LeaderStream implements QueueStream<LeaderWorkRequest> {
       this.#unanswered--;
       this.#next().outcomes.push(outcomeOf(id, refusal));
     };
-    // Each acknowledgement is authorized. The holder's name is the client's choice, so it may hold
-    // jobs of topics that this stream does not name.
+    // Authorize each acknowledgement for its own topic. The client chooses its member id, so under
+    // that id it may hold jobs of topics that this stream has not subscribed to.
     const action =
       this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
       checkedAction(range.action);

@@ -206,8 +206,8 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   }
 
   /**
-   * An estimate of how many jobs fit into memory now. It limits the demand, because leaders send
-   * all that is asked for, and what does not fit must be given back.
+   * An estimate of how many jobs fit into memory now. No more are requested from the partition
+   * leaders, because they send all that is requested, and jobs that do not fit must be given back.
    */
   get #jobsWithRoom(): number {
     const { isTight, readBytes } = this.#deps.fetchBudget.responses;
@@ -266,8 +266,8 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   }
 
   /**
-   * Takes the jobs for one message from the session, within the caller's credit and the free
-   * memory.
+   * Collects the jobs for the next message to the worker: no more than the worker has asked for
+   * (its credit), and than fit into free memory.
    */
   #takeJobs(): QueueJob[] {
     const jobs: QueueJob[] = [];

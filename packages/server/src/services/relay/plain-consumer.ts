@@ -30,8 +30,8 @@ import type { ConsumeRequest, NextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
 /**
- * How long a sink must be full before its waiting responses may be dropped. Even a fast client
- * fills its sink for a moment.
+ * How long a client must accept no records before the fetch responses buffered for it may be
+ * dropped. The delay is needed because even a fast client blocks for a moment.
  */
 const STALLED_AFTER_MS = 100;
 /**
@@ -39,7 +39,10 @@ const STALLED_AFTER_MS = 100;
  * reserved for that fetch, if no records arrive.
  */
 const ROOM_KEPT_MS = 2_000;
-/** The smallest amount that is decoded at once. It fits into one message to the client. */
+/**
+ * The initial and lowest limit on the bytes of records that are decoded in one go. This much fits
+ * into one message to the client.
+ */
 const DECODED_BYTES_MIN = 900 * 1024;
 /**
  * While a consumer has more than this in responses waiting to be decoded, its other partitions stop
@@ -109,7 +112,10 @@ export class PlainConsumer {
   readonly #reads = new Set<ReadAhead>();
   /** The bytes of the fetch responses that wait to be decoded. */
   #queuedBytes = 0;
-  /** How much is decoded at once. While memory is short, it starts small, and grows as the sink keeps up. */
+  /**
+   * The limit on the bytes decoded in one go. While memory is short, it starts small, and doubles
+   * as long as the client keeps up.
+   */
   #decodedBytes = DECODED_BYTES_MIN;
   #blocked = false;
   /**
@@ -274,8 +280,8 @@ export class PlainConsumer {
   }
 
   /**
-   * Looks up where to start and, with `stop_at_end`, where to stop. `refused`: retriable errors by
-   * partition.
+   * Asks the leader for each partition's start offset and, with `stop_at_end`, its end offset.
+   * Retriable errors are added to `refused`, by partition number.
    */
   async #lookUp(
     leader: BrokerId,
@@ -361,14 +367,15 @@ export class PlainConsumer {
         read.answer = answer;
         if (this.#blocked && this.#stallTimer === undefined) this.#stall(read);
         this.#queuedBytes += bytes;
-        // Decode one response at a time, and only if the sink has room: a small one may become
-        // large.
+        // Decode one fetch response at a time, and only while the client accepts more records: a
+        // small response may take much memory once decoded.
         this.#receiving = this.#receiving
           .then(() => {
             this.#queuedBytes -= bytes;
             return this.#receive(position, read);
           })
-          // Keep the memory reserved while the sink is full, because it may still hold the records.
+          // Keep the response's memory reserved while the client accepts no more records, because
+          // the decoded records may still be waiting to be sent.
           .then(() =>
             this.#hasEnough() || this.#isAtEnd(position) ? undefined : this.#whileBlocked(),
           )
@@ -444,12 +451,12 @@ export class PlainConsumer {
       ? { offset: Math.max(endOffset, before), leaderEpoch: -1 }
       : { offset, leaderEpoch: lastEpoch };
     this.#sink.advanced?.(next, position.partition);
-    // The records before the damage were sent, and may be all that the client wants.
+    // Ignore a damaged batch if the records before it were all that the client asked for.
     if (damage === undefined || this.#hasEnough()) return;
     if (this.#request.stopAtEnd && this.#isAtEnd(position)) return;
     if (!damage.onTheWay || position.refetches >= REFETCHES_MAX) throw damage.error;
-    // The leader checks what it sends. Report the damage and fetch again: the data may then arrive
-    // intact.
+    // The leader validates what it sends, so the batch was probably damaged in transit. Tell the
+    // leader, and fetch the batch again.
     position.mustReportDamage = true;
     position.failures = position.refetches++;
     throw new Refetch('CORRUPT_MESSAGE', damage.error.message);
@@ -525,7 +532,7 @@ export class PlainConsumer {
     const name = partitionName(this.#topic.name, position.partition);
     const past = afterDamage === undefined ? '' : `; start at offset ${afterDamage} to skip it`;
     const message = `${name} at offset ${position.offset ?? 0}: the stored batch cannot be read: ${damage.message}${past}`;
-    // If the CRC matches, the batch was written this way, so the damage did not happen on the way.
+    // An unreadable batch with a valid CRC was written that way, and not damaged in transit.
     const onTheWay = afterDamage === undefined || damage.code === 'BAD_CRC';
     return { onTheWay, error: new ReadError('damaged', damage.wireCode, message) };
   }
@@ -538,7 +545,8 @@ export class PlainConsumer {
       position.busy = true;
       position.failures = attempt + 1;
       position.failsSinceMs ??= nowMs;
-      // The next response must confirm the offset again, and that the partition is readable.
+      // The next fetch response must confirm again that the consumer's offset is in the log, and
+      // that the partition is readable.
       position.isInLog = false;
     }
     if (!this.#deps.image().topicsById.has(this.#topic.id)) {
@@ -567,14 +575,14 @@ export class PlainConsumer {
 
   #isAtEnd({ offset, endOffset, isInLog, lastEpoch }: Position): boolean {
     if (offset === undefined || endOffset === undefined) return false;
-    // The leader has not confirmed yet that the last record read is still in its log.
+    // Do not finish until the leader has confirmed that the last record read is still in its log.
     if (lastEpoch !== undefined && !isInLog) return false;
     return offset === endOffset || (offset > endOffset && isInLog);
   }
 
   /**
-   * Whether all requested records are sent. A busy partition is not done, because its position may
-   * advance before its records are sent.
+   * Whether all requested records are sent. A partition with a fetch in progress never counts as
+   * done, because its position may advance before its records are sent.
    */
   #isDone(): boolean {
     if (this.#sending > 0) return false;

@@ -1,4 +1,7 @@
-/** Plain records: what a door gives to the relay, and what it gets back. An absent key or value is null. */
+/**
+ * Decoded records, as protocol handlers exchange them with the relay: the broker's own producer and
+ * consumer for clients that do not know the leaders. An absent key or value is null.
+ */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ReadEnd } from '@relevo/replicas/partition-io';
@@ -71,7 +74,7 @@ export interface ConsumeRequest {
   readonly upTo?: ReadEnd;
   /** Ends after this many records. Default, or 0: no limit. */
   readonly maxRecords?: number;
-  /** Ends after the records that were committed at the start. */
+  /** Whether to stop at the end offsets that the partitions had when consuming began. */
   readonly stopAtEnd?: boolean;
 }
 
@@ -114,7 +117,7 @@ export class ReadError extends ApiError {
   }
 }
 
-/** Records that were sent before are no longer in the log. */
+/** The error for a consumer that has received records which were since truncated from the log. */
 export class LogTruncated extends ApiError {
   /** The offset of the first record that has replaced the lost records. */
   readonly offset: number;

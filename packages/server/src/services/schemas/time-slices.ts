@@ -9,7 +9,10 @@
 import type { Ports } from '@relevo/base/ports';
 
 const SLICE_MS = 8;
-/** A slice that has taken this long is followed by a pause of half its time. */
+/**
+ * If schema work runs this long without yielding to the event loop, it then pauses for half the
+ * time that it ran.
+ */
 const LONG_SLICE_MS = 50;
 /**
  * Limit for the pause after a long time slice. A slice also seems long if the whole process was
@@ -49,7 +52,7 @@ export class TimeSlices {
     });
   }
 
-  /** Runs `work` as a single, uninterrupted step of a time slice. */
+  /** Queues `work` with the broker's other schema work, and runs it without yielding in between. */
   step<Result>(work: () => Result): Promise<Result> {
     return this.run({ next: () => ({ done: true, value: work() }) });
   }

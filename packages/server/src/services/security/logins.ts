@@ -186,8 +186,8 @@ export class Logins {
     const startMs = clock.monotonicMs();
     const exists = passwords.isCurrent(credential);
     const verdict = exists && isRight();
-    // Await only a real promise: an `await` would let other waiting attempts pass before the delay
-    // for this failure is set.
+    // Await only if the verdict is a promise. A needless `await` would let other waiting login
+    // attempts run before a wrong password has set the delay that should hold them back.
     if (verdict instanceof Promise ? await verdict : verdict) {
       return this.#accepted(applicant, mechanism, {
         principal: { kind: 'user', name: user, isAdmin: passwords.isAdmin(user) },

@@ -7,8 +7,8 @@
  *     its token expires                      at the next sweep
  *     this node may have missed a change     after `security.stale.metadata.max.ms` without proof that it is current
  *
- * The broker's lease is no such proof, because heartbeats and metadata come on different streams
- * (invariant A1).
+ * A valid broker lease does not prove that the metadata is current, because heartbeats and metadata
+ * come on different streams. All this upholds invariant A1: what was revoked gives no more access.
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';

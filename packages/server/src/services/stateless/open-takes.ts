@@ -11,8 +11,8 @@ import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 
 /**
- * Limit for the tracked requests that hold leases or locks. Above it, the oldest are left to
- * expire.
+ * How many takes (HTTP requests that lease records or lock jobs) are tracked. Beyond this number
+ * the oldest are forgotten, and their leases or locks are left to expire.
  */
 const TAKES_MAX = 20_000;
 

@@ -86,7 +86,10 @@ export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
     refuse: ({ errorCode }) => apiVersionsResponse({ errorCode }),
   });
 
-/** The answer to a client that is newer than this broker: it tries again with a version of the list (KIP-511). */
+/**
+ * The response to an ApiVersions request that is newer than this broker supports. It lists the
+ * supported versions, so that the client can retry with one of them (KIP-511).
+ */
 export const unsupportedApiVersions = (
   apis: Iterable<KafkaApi>,
   correlationId: number,
