@@ -67,10 +67,10 @@ export class TailWriter {
 }
 
 /**
- * Chooses which of the blocks of batches that an earlier restore point has uploaded can be reused
- * by a new point that ends at `endOffset`. Small blocks at the end are instead merged with the new
- * records and uploaded again. So after n points a partition has about log n small blocks, and each
- * record was uploaded about log n times.
+ * Chooses the blocks (uploaded runs of batches) that a new restore point, ending at `endOffset`,
+ * reuses from an earlier restore point. Small blocks at the end are not reused, but merged with the
+ * new records and uploaded again. So after n restore points a partition has about log n small
+ * blocks, and each record was uploaded about log n times.
  */
 export function reusedBlocks(
   earlier: readonly ManifestEntry[],

@@ -15,9 +15,10 @@
  *        │ ───unknown────> pending, sent again unchanged (same partition epoch, so only one copy can win)
  *        └ ───image with a higher partition epoch──> the image replaces it
  *
- * The high watermark never decreases (P3, P6), and advances only while there are enough in-sync
- * replicas and no eligible leaders beside them (`elr`). A follower joins the in-sync set only if
- * one image and its own report prove that it can (P4).
+ * The high watermark never decreases (invariants P3 and P6), and advances only while there are
+ * enough in-sync replicas and no eligible leaders beside them (`elr`). A follower joins the in-sync
+ * set only if it has reported a durable log end at or beyond both the high watermark and the start
+ * of the epoch, and the current metadata shows its broker as not fenced (invariant P4).
  */
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
@@ -35,8 +36,9 @@ export interface PartitionState {
   readonly replicas: readonly BrokerId[];
   readonly isr: readonly BrokerId[];
   /**
-   * Eligible leader replicas (KIP-966): not in sync, but they may be elected because nothing was
-   * acknowledged without them. So nothing is acknowledged while there are any.
+   * Eligible leader replicas (KIP-966): they have left the ISR, but may be elected because they
+   * have every committed record. To keep that true, the leader commits no new records while this
+   * list is not empty.
    */
   readonly elr: readonly BrokerId[];
   /** Replicas whose logs cannot be used. */
@@ -118,8 +120,10 @@ export interface IsrProposal {
   readonly joining: readonly BrokerId[];
   readonly leaving: readonly BrokerId[];
   /**
-   * Tells the controller not to complete the reassignment yet. An in-sync replica that would be
-   * removed has not followed this leader so far, so it may believe that it still leads (P7).
+   * Tells the controller not to complete the reassignment yet. An in-sync replica that it would
+   * remove has not reported to this leader, and may believe that it still leads. Records committed
+   * without that replica would make the log end that it tells clients stale, which invariant P7
+   * forbids.
    */
   readonly keepsMove?: boolean;
 }
@@ -278,16 +282,18 @@ export class LeaderReplica {
     return this.areEnough(this.#isr.filter((id) => id !== this.#options.localId));
   }
   /**
-   * Whether the high watermark is known to be the end of the committed records. If not, questions
-   * about that end get OFFSET_NOT_AVAILABLE.
+   * Whether this leader is sure that no record beyond its high watermark is committed. A new
+   * leader, for example, is not sure at first. While false, requests for the latest offset get
+   * OFFSET_NOT_AVAILABLE.
    */
   get knowsLatest(): boolean {
     return this.#highWatermark >= this.epochStartOffset && !this.#mayBeRemoved;
   }
 
   /**
-   * Whether this leader's own ISR proposal may have completed a reassignment that removes it.
-   * Another leader then commits without it at once, even if this broker's lease is still valid.
+   * Whether an unanswered ISR proposal may have completed a reassignment that removes this broker
+   * from the partition. If so, a new leader may already be committing records, even while this
+   * broker's lease is still valid.
    */
   get #mayBeRemoved(): boolean {
     const isOpen = this.#pending !== undefined || this.#doubtful.size > 0;
@@ -315,7 +321,10 @@ export class LeaderReplica {
     return this.#followers.every(({ inSync, syncedEnd }) => !inSync || syncedEnd !== NO_REPORT);
   }
 
-  /** A replica that could be elected may still have uncommitted records of an earlier leader, which this log lacks. */
+  /**
+   * Whether another ISR or ELR member may still have uncommitted records of an earlier leader that
+   * this log lacks. If that replica were elected, those records would reappear.
+   */
   get mayLackRecords(): boolean {
     const hasCommitted = this.#highWatermark > this.epochStartOffset;
     return this.leaderEpoch > 0 && !hasCommitted && !this.hasHeardAll;
@@ -391,8 +400,9 @@ export class LeaderReplica {
   }
 
   /**
-   * The follower's broker has registered again. Its earlier reports no longer count, and it gets a
-   * short time to check its logs, less than the usual lag time.
+   * Call it when a follower's broker has registered again. The log end that the follower reported
+   * before no longer counts. To stay in the ISR, it must catch up within `RESTART_GRACE_MS` instead
+   * of the usual lag time.
    */
   restarted(brokerId: BrokerId, brokerEpoch: BrokerEpoch, nowMs: number): void {
     const follower = this.#followers.find((each) => each.brokerId === brokerId);
@@ -428,8 +438,8 @@ export class LeaderReplica {
           joining.push(follower.brokerId);
       }
     }
-    // Proposing the same set increments the partition epoch, so older proposals can no longer be
-    // applied.
+    // If the outcome of an earlier ISR proposal is unknown, propose even an unchanged ISR. That
+    // increments the partition epoch, so the earlier proposal can no longer be applied.
     const settles = this.#doubtful.size > 0;
     const handsOver =
       awaitsHandOver && nowMs >= this.#handOverNotBeforeMs && !this.#keepsMove(this.#isr);
@@ -505,8 +515,8 @@ export class LeaderReplica {
   }
 
   /**
-   * Call this when `isHeld` has stopped holding the high watermark. Returns true if the high
-   * watermark advanced.
+   * Recomputes the high watermark after the `isHeld` option has stopped freezing it. Returns true
+   * if the high watermark advanced.
    */
   released(): boolean {
     return this.#advance();
@@ -582,9 +592,9 @@ export class LeaderReplica {
   }
 
   /**
-   * Whether an in-sync follower has lagged for so long that it must leave the set. A follower
-   * without any records gets more time while its broker is still starting other replicas. But not
-   * forever: this may be the replica that the broker cannot start.
+   * Whether an in-sync follower has lagged for so long that it must leave the ISR. A follower
+   * without any records gets more time while its broker is still starting other replicas. The extra
+   * time is limited, because the broker may be unable to start this particular replica.
    */
   #isLagging(follower: Follower, brokers: BrokerViews, nowMs: number): boolean {
     if (follower.syncedEnd >= this.#logEnd) return false;

@@ -78,8 +78,9 @@ function checkRackDefaults(
 }
 
 /**
- * The partition changes that follow from new cluster-wide topic defaults. They are decided as if
- * every topic had changed its own settings.
+ * Returns the leader elections and other partition changes that follow from new cluster-wide topic
+ * defaults, such as `min.insync.replicas`. The same rules as after a change of one topic's settings
+ * are applied to every topic.
  */
 function electionsUnder(
   image: ClusterImage,

@@ -1,4 +1,7 @@
-/** Changes of mirrors and their topics. All can be repeated. `parts/mirrors.ts` has the phases. */
+/**
+ * The controller's commands that change mirrors and mirrored topics. Each command is safe to retry.
+ * `parts/mirrors.ts` describes the phases that a mirrored topic goes through.
+ */
 import { bytesEqual } from '@relevo/base/bytes';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
@@ -200,9 +203,10 @@ export function decideCommitCheckpoints(
 }
 
 /**
- * The records that make a mirrored topic writable, once copying has ended for good in all its
- * partitions. Like a restored topic, it gets new leader epochs. They set apart the copied batches,
- * whose sequence numbers belong to producers of the source cluster.
+ * Returns the metadata records that make a mirrored topic writable, once copying has ended for good
+ * in all its partitions. Like a restored topic, it gets new leader epochs. By the epoch, a leader
+ * tells copied batches from new batches, and so does not take a new batch for a duplicate of one
+ * from the source cluster's producers.
  */
 function promotion(image: ClusterImage, topicId: Uuid): MetadataRecord[] {
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];

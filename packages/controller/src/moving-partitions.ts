@@ -9,8 +9,8 @@ export interface MovingPartition {
 }
 
 /**
- * Cache of each topic's moving partitions. Images share unchanged topics, so only changed topics
- * are searched again.
+ * Caches, for each topic, the partitions that are being reassigned. Successive metadata images
+ * share unchanged topic objects, so only changed topics are searched again.
  */
 const found = new WeakMap<StoredTopic, readonly MovingPartition[]>();
 

@@ -58,6 +58,7 @@ export function decideAlterSecurity(
   }
   const epoch = ([...image.deletedUsers.values()].at(-1) ?? 0) + 1;
   const numbered = records.map((one) => (one.kind === 'userDeletion' ? { ...one, epoch } : one));
-  // The change is atomic, because half of it could allow what an ACL in its other half denies.
+  // Commit all records atomically. If only some were applied, an ALLOW ACL could take effect
+  // without the DENY ACL that restricts it.
   return { records: [...numbered, mark], atomic: true, response: {} };
 }

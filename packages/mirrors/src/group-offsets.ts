@@ -54,8 +54,8 @@ export interface GroupOffsetsDeps {
 export class GroupOffsets {
   readonly #deps: GroupOffsetsDeps;
   /**
-   * For each mirror name, the source's groups that had offsets when all were last read
-   * successfully.
+   * For each mirror name, the consumer groups of the source cluster that had committed offsets at
+   * the last successful read of all groups.
    */
   readonly #known = new Map<string, readonly string[]>();
 
@@ -256,7 +256,10 @@ export class GroupOffsets {
   }
 }
 
-/** Finds the selected groups that the source is known to hide from the mirror's user. */
+/**
+ * Returns messages about consumer groups that the mirror should copy, but that its user may not
+ * describe in the source cluster. `seen` is the number of groups that the user can see there.
+ */
 async function missingRights(link: Link, seen: number): Promise<string[]> {
   const names = [...link.options.groups.filter(isPlainName), ...(seen === 0 ? [ANY_GROUP] : [])];
   const denied = await deniedGroups(link, names.filter(link.selectsGroup));

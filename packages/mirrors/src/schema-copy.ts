@@ -1,8 +1,8 @@
 /**
  * Copies the source's schema registry, keeping its schema ids. Each sync lists all versions, and
- * then reads the subjects whose versions have changed. That list lacks settings and soft deletions,
- * so subjects are also reread round-robin, and all of them after a change of the mirror, such as a
- * promotion.
+ * then reads the subjects whose versions have changed. The list of versions shows neither settings
+ * nor soft deletions, so subjects are also reread round-robin. All subjects are reread after a
+ * change of the mirror, such as a promotion (which makes its topics writable).
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
@@ -168,8 +168,10 @@ export class SchemaCopy {
       for (const subject of [...due, ...remote.subjects.keys()]) {
         const own = problems.filter((one) => one.subject === subject);
         subjects.delete(subject);
-        // Reread a subject in every sync while its ids or versions conflict with local schemas.
-        // Such a conflict is repaired in this cluster, so the source would show no change.
+        // A subject is normally reread when its versions at the source change. If its ids or
+        // versions conflict with local schemas, remember no versions, so that every sync rereads
+        // it. Such a conflict is fixed in this cluster, so no change at the source would trigger a
+        // retry.
         const versions = own.some(({ isClash }) => isClash) ? '' : versionsOf(subject);
         subjects.set(subject, { versions, problems: own });
       }
@@ -193,8 +195,9 @@ export class SchemaCopy {
       state = replay(state, records, state).image;
       changes.push([subject, value]);
     };
-    // Move this cluster's next schema id far above the source's ids. The distance is random,
-    // because the source may itself have been the target of a mirror.
+    // Move this cluster's next schema id far above the source's ids. The source may itself have
+    // been the target of a mirror, and have made such a jump. The distance is random, so that the
+    // two clusters are unlikely to assign ids from the same range.
     const floor = highest(remote.versions.map(({ id }) => id)) + ID_GAP;
     if (state.lastSchemaId < floor)
       plan('', {
@@ -288,8 +291,9 @@ export class SchemaCopy {
 }
 
 /**
- * Returns the settings that a copied subject must change to match the source. They include values
- * that it inherits from the source's defaults, because this cluster's defaults stay as they are.
+ * Returns the settings of a mirrored schema subject that must change here to match the source
+ * registry. Values that the subject inherits from the source's defaults are set on the subject
+ * itself, because a mirror does not change this cluster's defaults.
  */
 function changedSettings(
   state: ClusterImage,

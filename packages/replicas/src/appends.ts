@@ -82,7 +82,8 @@ export interface AppendsDeps {
 type Done = (outcome: AppendOutcome) => void;
 
 /**
- * A batch that is not appended yet: it or an earlier one is being checked, or the log has no files.
+ * A produced batch that waits to be appended, because it or an earlier batch is still being
+ * validated, or because the log's files have yet to be created.
  */
 interface CheckedAppend extends CheckedBatch {
   readonly at: PartitionAddress;
@@ -267,7 +268,8 @@ export class Appends {
         done(refusal);
         return;
       }
-      // This runs asynchronously, so nobody above could report the error to the caller.
+      // Log an internal error and answer the producer here, instead of throwing. This code runs
+      // asynchronously, so no request handler would catch the exception.
       const { name } = partition;
       this.#deps.logger.error('an append failed', { partition: name, error: messageOf(error) });
       const message = `${name}: the batch could not be appended: ${messageOf(error)}`;
@@ -304,9 +306,10 @@ export class Appends {
   }
 
   /**
-   * Whether acks=all appends may continue in the grace period that a stalling broker gets after its
-   * lease has expired. They may not if unclean elections are enabled: a replica outside the in-sync
-   * set could lead without our knowledge.
+   * Whether this broker may accept acks=all appends under its lease from the controller, counting
+   * the grace period that an overloaded broker gets after the lease expires. Always false if the
+   * topic allows unclean elections, because a replica outside the ISR could have become leader
+   * unnoticed.
    */
   #hasExtendedLease(partition: Partition | undefined): boolean {
     const { lease, image, settingsOf } = this.#deps;
@@ -404,9 +407,10 @@ export class Appends {
     const { replica } = roleOf(partition);
     let refusal = log.producers.check(header) === undefined ? preAppendCheck() : undefined;
     if (refusal === undefined) return;
-    // If the batch is rejected, the producer resends its valid records with new sequence numbers.
-    // That would duplicate them if a future leader already has the batch (invariant I2). While
-    // another replica may have it, return a retriable error instead.
+    // After a final rejection, the producer resends the batch's valid records with new sequence
+    // numbers. If another replica has the batch from an earlier attempt and becomes leader, those
+    // records exist twice, which invariant I2 forbids. So return a retriable error for as long as
+    // another replica may have the batch.
     if (replica.mayLackRecords) refusal = new ApiError('NOT_ENOUGH_REPLICAS', notHeard(name));
     if (refusal.retriable)
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerKind);
@@ -414,8 +418,8 @@ export class Appends {
   }
 
   /**
-   * Throws if too few replicas are in sync for a new batch. Callers skip this for a repeat, because
-   * its producer must learn that the batch is in the log.
+   * Throws if too few replicas are in sync for a new batch. Callers skip this for a retried batch
+   * that is already in the log, because its producer must learn that it was written.
    */
   #checkInSync(partition: Partition, options: AppendOptions, header: BatchHeader): void {
     const { acks, producerKind } = options;
@@ -451,9 +455,10 @@ export class Appends {
       if (error.kind === 'diskFull' && partition?.leader !== undefined) {
         partition.leader.hasFullDisk = true;
       }
-      // After an out-of-order error, the producer resends the batch with new sequence numbers. That
-      // would duplicate it if a future leader already has it (invariant I2). While another replica
-      // may have it, return a retriable error instead.
+      // After an out-of-order error, the producer resends the batch with new sequence numbers. If
+      // another replica has the original and becomes leader, the batch exists twice, which
+      // invariant I2 forbids. So return a retriable error for as long as another replica may have
+      // the batch.
       if (
         error.kind === 'outOfOrderSequence' &&
         partition?.leader?.replica.mayLackRecords === true

@@ -21,8 +21,8 @@ import type { PartitionTable } from './partition-table.ts';
 import type { Watchers } from './watchers.ts';
 
 /**
- * How often each follower checks whether it may serve clients. This catches changes without an
- * event, such as the end of the lease.
+ * How often each follower rechecks whether it may serve fetches from clients. This catches changes
+ * that raise no event, such as the expiry of the broker's lease from the controller.
  */
 const REVIEW_INTERVAL_MS = 500;
 /**
@@ -32,9 +32,10 @@ const REVIEW_INTERVAL_MS = 500;
 const STORE_PAUSE_MS = 10_000;
 /**
  * How long a follower keeps serving clients after it has lost its leader, in network round trips.
- * This exceeds the delay that network latency adds to a failover (session timeout and election). If
- * they were sent back, Kafka's clients would wait up to a minute for the unreachable leader. They
- * miss little, because nothing more is committed without an in-sync follower.
+ * This exceeds the delay that network latency adds to a failover (session timeout and election).
+ * Kafka's clients would wait up to a minute if they were redirected to the unreachable leader. By
+ * staying they miss little: while this follower is in the ISR, the leader cannot commit records
+ * that the follower lacks.
  */
 const FAILOVER_ROUND_TRIPS = 42;
 
@@ -104,8 +105,9 @@ export class FollowerReads {
     const { brokers } = image();
     if (!zone || !leader || offset > highWatermark || brokers.get(localId)?.rack === zone.rack)
       return undefined;
-    // Do not redirect a client whose last epoch is newer than the record before its offset. A
-    // follower knows only epochs with records, so it may take that position for diverging.
+    // Do not redirect a client to a follower if the client's `lastEpoch` is newer than the epoch of
+    // the record before its fetch offset. A follower knows only the epochs that have records, so it
+    // could wrongly conclude that the client has diverged from the log.
     if (offset > localLogStartOffset && lastEpoch > partition.epochAt(offset - 1)) return undefined;
     return leader.replica.isr.find((id) => {
       const broker = brokers.get(id);
@@ -117,7 +119,11 @@ export class FollowerReads {
 
   // -------------------------------------------------------------------------------- as follower
 
-  /** Returns the first offset that this replica may serve as a follower, or undefined if it may serve none (P8). */
+  /**
+   * Returns the first offset that this follower may serve to clients, or undefined if it may serve
+   * none. Invariant P8 demands that it has a valid lease, is in the ISR, and has caught up in the
+   * current leader epoch.
+   */
   readableFrom(partition: Partition): Offset | undefined {
     const { clock, image, lease, localId, roundTripMs = 0 } = this.#deps;
     const { follower: role, topicId, number } = partition;
@@ -129,7 +135,9 @@ export class FollowerReads {
     if (!isInSync || !((isConfirmed && hasCommitted) || awaitsFailover)) return undefined;
     const { logStartOffset, localLogStartOffset, pointer } = partition;
     if (logStartOffset >= localLogStartOffset) return logStartOffset;
-    // The leader's new log start may arrive before the image that has the upload.
+    // The leader may upload records to the object store and raise the local log start before this
+    // broker's metadata shows the upload. Until it does, this follower can find those records
+    // neither on its disk nor in the object store.
     const hasGap = pointer.endOffset < localLogStartOffset;
     const isPaused = clock.monotonicMs() < this.#stateOf(role).storePausedUntilMs;
     return hasGap || isPaused ? localLogStartOffset : logStartOffset;
@@ -198,9 +206,9 @@ export class FollowerReads {
     state.highWatermark = highWatermark;
     let bytes = 0;
     state.uncommitted.reach(highWatermark, (size) => (bytes += size));
-    // `bytes` is 0 if the size of the newly committed batches is unknown. Either they were appended
-    // before this replica began to follow, or only some of the batches of one message are
-    // committed.
+    // Notify the fetches that wait on this follower. If the high watermark has moved and `bytes` is
+    // 0, the size of the newly committed batches is unknown: they were appended before this replica
+    // began to follow, or they are only part of one message from the leader.
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);
     else if (hasMoved) watchers.followerCommitted(partition, bytes);
   }

@@ -41,8 +41,8 @@ function describe({ log }: Partition, entry: ProducerEntry, clock: Clock): Known
   };
   const batch = batches.at(-1);
   const isBatchLast = batch !== undefined && batch.lastOffset > (marker?.offset ?? -1);
-  // A fallback timestamp. Batches of the brokers' own services have no sequence numbers, so the
-  // producer state does not remember them.
+  // The producer's last timestamp if the producer state remembers none of its batches. That happens
+  // with the brokers' own services, whose batches have no sequence numbers.
   const otherMs = transaction?.startedMs ?? marker?.timestamp ?? NO_TIMESTAMP;
   return {
     producerId,

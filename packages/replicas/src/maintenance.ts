@@ -43,7 +43,10 @@ export const SPACE_CHECK_MS = 5_000;
  */
 const REBUILD_PAUSE_MIN_MS = 10_000;
 const REBUILD_PAUSE_MAX_MS = 3_600_000;
-/** A resignation that has had no effect after this time counts as refused. */
+/**
+ * If a leader has asked the controller to replace it and still leads after this time, the request
+ * counts as refused.
+ */
 const RESIGNATION_MS = 5_000;
 
 export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
@@ -72,7 +75,10 @@ export class Maintenance {
    * replica that has moved away and back has a new log.
    */
   readonly #checkpointed = new WeakMap<Partition, Offset | undefined>();
-  /** When a damaged replica may be copied again. */
+  /**
+   * The back-off for each damaged replica: the earliest time at which it may again be rebuilt from
+   * the leader, and the current pause between such attempts.
+   */
   readonly #rebuilds = new Map<
     string,
     { readonly pauseMs: number; readonly notBeforeMs: number }
@@ -200,26 +206,28 @@ export class Maintenance {
   }
 
   /**
-   * Resigns a leader that cannot append, sync or read while other replicas can. It leads again once it
-   * can.
+   * Gives up this broker's leadership of a partition that it cannot append to, sync or read, while
+   * other replicas can. The broker may lead again once the problem is gone.
    */
   #resign(partition: Partition, why: string): void {
     const { image, localId, proposals, logger } = this.#deps;
     const known = storedPartition(image(), partition.topicId, partition.number);
     if (known?.leader !== localId) return;
     logger.warn(`${why}: resigning leadership`, { partition: partition.name });
-    // Note the resignation, so that this leader stops answering queries for the latest offset. Its
-    // successor may commit records without it (invariant P7).
+    // Note the resignation, so that this leader stops answering queries for the latest offset. A
+    // successor may soon commit further records, and invariant P7 allows a leader to report its log
+    // end only while no other leader can have been elected.
     if (partition.leader !== undefined)
       partition.leader.resignedMs = this.#deps.clock.monotonicMs();
     proposals.resign(partition);
   }
 
   /**
-   * Reports the replica as offline. If another replica leads and this one is in neither the ISR nor
-   * the ELR, the leader has all its records. Then a log that is damaged, missing, or may lack
-   * synced records is set aside and copied again. Data that a failed sync left only in the page
-   * cache goes with the old files.
+   * Reports a failed replica as offline, and rebuilds it from the leader if its log is damaged,
+   * missing, or may lack synced records. The rebuild waits until another replica leads and this
+   * replica is in neither the ISR nor the ELR, so that no committed record depends on it. The old
+   * directory is renamed and not reused, so data that a failed sync left only in the page cache is
+   * never trusted.
    */
   #handleFailed(partition: Partition, nowMs: number): void {
     const { image, localId, reports } = this.#deps;

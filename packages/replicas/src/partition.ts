@@ -57,15 +57,24 @@ export interface PartitionEvents {
   followerSynced(partition: Partition): void;
   /** As follower: the disk has no room to make the log durable. */
   followerSyncRefused(partition: Partition, error: LogError): void;
-  /** As follower: the phase or the high watermark may have changed. */
+  /** Called on a follower when its replication state or its high watermark may have changed. */
   followerMoved(partition: Partition): void;
   /** The role has changed: fetches and waiting subscriptions must check again. */
   roleChanged(partition: Partition): void;
-  /** The replica may not lead, and the controller may have to be told. */
+  /**
+   * Called when this replica is barred from leading, so that this can be reported to the controller
+   * if necessary.
+   */
   ineligible(partition: Partition): void;
-  /** The log was truncated by a recovery, and has caught up with its leader. */
+  /**
+   * Called when a replica whose log was truncated by a recovery has caught up with its leader
+   * again.
+   */
   caughtUp(partition: Partition): void;
-  /** Begins or continues a repair, see `repairs.ts`. False: the log cannot be repaired. */
+  /**
+   * Begins or continues repairing a damaged log (see `repairs.ts`). Returns false if the log cannot
+   * be repaired.
+   */
   repairs(partition: Partition, damage: LogError): boolean;
   /** The replica is offline: note that on disk, and tell the controller. */
   failed(partition: Partition): void;
@@ -254,8 +263,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * Compares a replica whose log was truncated with the image. Returns true if it has now become
-   * eligible to lead again.
+   * Checks against the current cluster metadata whether a replica that was barred from leading,
+   * because its log was truncated, may lead again. Returns true if the bar was lifted just now.
    */
   reconciled(): boolean {
     const situation = this.state.mayLead ? undefined : this.#situation();
@@ -269,8 +278,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * The image says that this broker leads the partition, or nobody does, but it may not lead: the
-   * controller must be told.
+   * Makes this replica idle, and reports to the controller that it must not lead. Call it if the
+   * replica is barred from leading while the metadata names this broker, or nobody, as leader.
    */
   becomeIneligible(): void {
     this.becomeIdle();
@@ -330,8 +339,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     this.#leaveRole('NOT_LEADER_OR_FOLLOWER');
     const { log } = this;
     const committedMayBeLost = log.latestEpoch < uncleanEpoch;
-    // Drops an epoch of this replica's own leadership that has no records: the new leader may have
-    // records of an older epoch at the same offset.
+    // Truncating at the log end removes no records. It only drops a leader epoch in which this
+    // replica led but wrote nothing. That epoch must go, because the new leader may have records of
+    // an older epoch at its start offset.
     log.truncateTo(log.logEndOffset);
     const replica = new FollowerReplica({
       leaderEpoch,
@@ -355,8 +365,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * Takes the replica offline, because its log has failed, or could not be opened (L3, L4).
-   * `advice`: what the operator should do, if it does not follow from the reason.
+   * Takes the replica offline, because its log has failed or could not be opened. Invariants L3 and
+   * L4 forbid appending after a failed write, and truncating damaged data. `advice` tells the
+   * operator what to do, if that does not follow from `reason`.
    */
   fail(
     reason: string,
@@ -393,7 +404,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     return true;
   }
 
-  /** Takes the log offline when the damaged replica is neither being repaired nor needed. */
+  /**
+   * Takes a partly damaged log offline, unless it is being repaired or the partition cannot do
+   * without this replica.
+   */
   reviewDamage(): void {
     const damage = this.isDamagedInPart ? this.log.damage : undefined;
     if (damage !== undefined && !this.damageFound(damage)) this.log.giveUp();
@@ -425,8 +439,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   // ---------------------------------------------------------------------------------- as leader
 
   /**
-   * Whether this replica leads and its high watermark is the end of the acknowledged records. An
-   * unverified leader does not know that before each of its peers has subscribed.
+   * Whether this replica is the leader and is sure that no record beyond its high watermark was
+   * acknowledged. A leader whose log may lack records cannot be sure until the other ISR and ELR
+   * members have reported their log ends.
    */
   get knowsLatest(): boolean {
     const role = this.#leader;
@@ -443,8 +458,9 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
   }
 
   /**
-   * Checks whether this leader's log is now verified, and if so tells the followers. Call it when a
-   * follower was accepted, or the ISR or ELR has changed.
+   * Checks whether this leader is now sure that its log has all acknowledged records, and if so
+   * tells the followers. Call it when a follower's subscription was accepted, or the ISR or ELR has
+   * changed.
    */
   reviewPeers(): void {
     if (this.state.peersChanged()) this.#leader?.boundsMoved();
@@ -524,7 +540,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 
   // --------------------------------------------------------------------------------- both roles
 
-  /** The log is durable up to `end`. That counts for the current role, even if the sync began in another. */
+  /**
+   * Reports that the log is now durable up to `end`. The replica handles that in its current role
+   * (leader or follower), even if it had another role when the sync began.
+   */
   synced(end: Offset): void {
     const role = this.#leader;
     if (role !== undefined) {
@@ -536,7 +555,10 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
     }
   }
 
-  /** A sync found no room on the disk. It will be repeated, but nobody should wait for that. */
+  /**
+   * Handles a sync of the log that failed because the disk is full. The sync will be retried, but
+   * the replica notes or reports the full disk now, so that nobody waits for the retry.
+   */
   syncRefused(error: LogError): void {
     if (this.#leader !== undefined) this.#leader.hasFullDisk = true;
     else if (this.#follower !== undefined) this.#deps.events.followerSyncRefused(this, error);
@@ -611,8 +633,8 @@ export class Partition implements HeldPartition, EpochHistory, StatedPosition {
 }
 
 /**
- * The log end, and the leader epoch of the last record. The log's latest epoch may differ: earlier
- * epochs of this replica's own leadership may have no records.
+ * Returns the log end offset and the leader epoch of the last record. That can be older than the
+ * log's latest epoch, because this replica may since have led without writing any records.
  */
 function endOfRecords({
   epochEntries,

@@ -1,7 +1,7 @@
 /**
- * Makes the replicas on this broker match the image. Changes only name partitions. Each partition
- * is compared with the image *as it is when its turn comes*, so that outdated changes are never
- * applied, and a step can be repeated safely.
+ * Makes the replicas on this broker match the cluster image (the metadata). A metadata change only
+ * queues the affected partitions. Each partition is then compared with the image *as it is when its
+ * turn comes*, so that outdated changes are never applied, and a step can be repeated safely.
  *
  *     the image says                      this broker
  *     ──────────────                      ───────────
@@ -21,7 +21,8 @@
  * Work is done in slices of some milliseconds, so that heartbeats are not delayed by thousands of
  * partitions. A partition that a client needs is handled at once. Nothing is done before the image
  * shows this broker with its current epoch: an older image may describe the broker before its
- * restart, whose leader epochs must not be used again (P2).
+ * restart, whose leader epochs must not be used again (invariant P2: a leader epoch and an offset
+ * always identify the same record).
  */
 import { AUDIT_TOPIC } from '@relevo/base/audit-event';
 import { assert } from '@relevo/base/assert';
@@ -58,7 +59,10 @@ import { UnplacedLogs } from './cleanup/unplaced-logs.ts';
 const TURN_MS = 10;
 /** Delay before creating a log again for which the disk had no room. */
 const DISK_FULL_RETRY_MS = 5_000;
-/** How often to check whether the image has this broker's epoch. */
+/**
+ * How often the reconciler checks whether the cluster metadata shows this broker's current
+ * registration (broker epoch). It does no work before that.
+ */
 const REGISTRATION_POLL_MS = 10;
 
 export interface ReconcilerDeps {
@@ -146,7 +150,8 @@ export class Reconciler {
     return this.#queue.size;
   }
   /**
-   * Directories of partitions that the image does not place here. They are kept for the operator.
+   * Log directories of partitions that the cluster metadata does not assign to this broker. They
+   * are kept for the operator.
    */
   get stray(): readonly string[] {
     return this.#unplaced.stray;
@@ -197,12 +202,17 @@ export class Reconciler {
     if (found !== undefined) this.#recoveries.prioritize(found);
   }
 
-  /** Compares a replica with the image again, although the image has not changed. */
+  /**
+   * Reconciles one replica with the cluster metadata again, although the metadata has not changed.
+   */
   review({ topicId, number }: Partition): void {
     this.#add(topicId, number);
   }
 
-  /** Creates a replica again after its log was set aside. */
+  /**
+   * Recreates a replica with an empty log, after the directory of its failed log was renamed out of
+   * the way.
+   */
   reopen(partition: Partition): void {
     this.#unplaced.forget(partition.name);
     this.#deps.table.remove(partition);
@@ -350,8 +360,8 @@ export class Reconciler {
       this.#setForeignAside(partition);
       const isKnown = directory.isNoted(name, topicId);
       if (wanted.offline.includes(this.#deps.localId) && !isKnown) {
-        // The cluster metadata says that this replica is offline, but the failed disk has lost its
-        // own record of that.
+        // The cluster metadata lists this replica as offline, but the data directory has no note of
+        // the failure: the failing disk has lost it. So mark the log as untrusted again.
         directory.distrust(name, topicId);
       }
       if (directory.found(name) === undefined) this.#opened(partition, directory.openLog(options));
@@ -409,22 +419,23 @@ export class Reconciler {
   }
 
   /**
-   * Sets aside a directory with this name that belongs to a deleted topic. Its contents are kept
-   * for the operator.
+   * Renames the partition's directory out of the way if it belongs to a deleted topic of the same
+   * name. Its contents are kept for the operator.
    */
   #setForeignAside(partition: Partition): void {
     const { directory, image } = this.#deps;
     const foreignId = directory.found(partition.name)?.topicId;
     if (foreignId === undefined || foreignId === partition.topicId) return;
-    // If this log is known to have held the partition's records, its topic id file is damaged.
-    // Opening the log will report that.
+    // The directory names a different topic id. If it is known to have held this partition's
+    // records, it is no other topic's: its `partition.metadata` is damaged. Leave it in place, so
+    // that opening the log reports the damage.
     if (directory.heldRecords(partition.name, partition.topicId)) return;
     if (image().storedTopics.has(foreignId)) return;
     const why = `it belongs to topic id ${foreignId}, which was deleted`;
     this.setAside(partition.name, foreignId, why);
   }
 
-  /** Renames the directory of a closed log, durably. */
+  /** Takes a closed log out of use without deleting its data, by renaming its directory durably. */
   setAside(name: string, topicId: Uuid, why: string): void {
     const { directory, clock, logger } = this.#deps;
     const renamed = directory.setAside(name, topicId, clock.wallMs());
@@ -527,7 +538,8 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
   if (log.state !== 'online') return;
   if (sameFields<LogConfig>(config, log.config)) return;
   log.configure(config);
-  // If flush.mode is sync from now on, earlier appends are not durable yet.
+  // Request a sync: if `flush.mode` has just changed to `sync`, the earlier appends are not durable
+  // yet, and must become so.
   partition.groupCommit.request();
 }
 

@@ -14,22 +14,24 @@ const TRIES = 100_000;
 /** Annealing is skipped in clusters with more partitions, where `TRIES` swaps find nothing. */
 const PARTITIONS_MAX = 1000;
 /**
- * Annealing stops once the brokers' bytes are even and the plan copies at most this many times the
- * minimum number of replicas. Further random swaps would harm the spread of topics over brokers,
- * which by then matters more.
+ * Simulated annealing stops once the bytes per broker are even and the plan copies no more than
+ * this factor times the minimum number of replicas. Further random swaps might save a few copies,
+ * but would spread each topic less evenly over the brokers.
  */
 const COPIES_ENOUGH = 1.1;
 /** A swap that adds one replica to copy is accepted with probability e^(-1 / TEMPERATURE). */
 const TEMPERATURE = 0.25;
 /**
- * The weight of uneven bytes in the annealing's cost function, at the first and at the last swap.
- * Exceeding the tolerance by an average broker's bytes costs as much as copying this many replicas.
+ * How heavily simulated annealing penalizes uneven bytes per broker, rising from `first` at the
+ * first swap to `last` at the final one. An imbalance beyond the tolerance that is as large as an
+ * average broker's data costs as much as copying this many replicas.
  */
 const WEIGHT = { first: 2, last: 200 } as const;
 
 /**
- * Searches by simulated annealing for a layout with even bytes and few replicas to copy. `fewest`
- * is the number of replicas that the plan copied before it looked at bytes.
+ * Searches by simulated annealing for a replica placement that gives all brokers about the same
+ * bytes, and needs few replicas to be copied. `fewest` is the baseline: the number of copies that
+ * the plan needed before it began to balance bytes.
  */
 export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): Steps {
   const { serving, partitions } = layout;
@@ -44,8 +46,9 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
   let best = { copies: copiesIfEven(), places: places() };
   if (best.copies <= COPIES_ENOUGH * fewest) return;
 
-  // The target range for a broker's bytes lies around the mean. It lies higher if earlier swaps
-  // could not bring the fullest broker down.
+  // Each broker's bytes should end up in a band around the mean; `top` is its upper end, as a
+  // multiple of the mean. The band is shifted upwards if earlier steps of the planner have left the
+  // fullest broker well above the mean.
   const mean = meanOf(layout, 'bytes');
   const { share } = tolerance;
   const top = Math.min(Math.max(most() / mean, 1 + 0.45 * share), 1 + 0.7 * share);
@@ -61,8 +64,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
     if (out === undefined || other === undefined || out.broker === other.broker) continue;
     const source = out.broker;
     const target = other.broker;
-    // `back` is the replica that goes to the source in exchange. A source that has more replicas
-    // than the target may get none.
+    // `out` moves from `source` to `target`, and `back` moves the other way in exchange. If
+    // `source` has more replicas than `target`, half of the tries move nothing back.
     const back = source.replicas > target.replicas && random() < 0.5 ? undefined : other;
     const shift = out.partition.bytes - (back?.partition.bytes ?? 0);
     const before = outside(source.bytes) + outside(target.bytes);
@@ -87,8 +90,8 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
 }
 
 /**
- * Whether annealing cannot succeed: racks or disks keep the brokers' replica counts uneven, or the
- * sizes of the partitions rule out even bytes.
+ * Whether simulated annealing has no chance to balance the brokers: rack or disk constraints keep
+ * their replica counts uneven, or the partition sizes allow no even spread of bytes.
  */
 function isHopeless(layout: Layout, tolerance: Tolerance): boolean {
   const counts = layout.serving.map(({ replicas }) => replicas);

@@ -1,4 +1,7 @@
-/** The planned moves that have not started. Each broker sends and receives only a few at a time. */
+/**
+ * Queues the partition reassignments that the balancer has planned but not started, so that each
+ * broker sends and receives only a few replicas at a time.
+ */
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from '../cluster-load.ts';
 import { isEligible } from '../image.ts';
@@ -57,8 +60,8 @@ export class MoveQueue {
    */
   take(image: ClusterImage, load: ClusterLoad, perBroker: number): PlannedMove[] {
     const all = new Map<BrokerId, number>();
-    // Counts, per broker, the running moves that empty a decommissioned or lost broker. They have
-    // their own concurrency limit, so that they need not wait hours for the moves of a rebalance.
+    // Counts, per broker, the running reassignments that empty a decommissioned or lost broker.
+    // They have their own concurrency limit, so that they need not wait hours behind a rebalance.
     const urgent = new Map<BrokerId, number>();
     const occupy = (ids: readonly BrokerId[], isUrgent: boolean): void => {
       for (const busy of isUrgent ? [all, urgent] : [all]) {
@@ -69,8 +72,8 @@ export class MoveQueue {
       const targets = addingOf(state).filter(
         (id) => isEligible(image, id) && !state.isr.includes(id),
       );
-      // A move that waits for an absent broker does not count against the limit of moves per
-      // broker.
+      // A reassignment that copies nothing now, for example because it waits for a broker that is
+      // down, does not count against the limit of concurrent reassignments per broker.
       if (targets.length === 0 || !canCopy(state)) continue;
       occupy([state.leader, ...targets], state.move !== undefined && emptiesBroker(state.move));
     }

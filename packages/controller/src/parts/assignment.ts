@@ -12,19 +12,25 @@ export interface Assignment {
   readonly replicas: readonly BrokerId[];
   /** The running reassignment, if there is one. Needs metadata.version 8. */
   readonly move?: Move | undefined;
-  /** A user has chosen the brokers, so the balancer leaves them. Needs metadata.version 8. */
+  /**
+   * Whether a user has chosen the partition's replicas, in which case the balancer leaves them
+   * where they are. Needs metadata.version 8.
+   */
   readonly placedByHand?: boolean | undefined;
 }
 
 export interface Move {
-  /** The replicas before the move. A cancel returns to them, also after a change of `to`. */
+  /**
+   * The replicas before the reassignment. Cancelling it restores these replicas, even if its target
+   * (`to`) was changed in between.
+   */
   readonly from: readonly BrokerId[];
   /** The replicas after the move, the preferred leader first. */
   readonly to: readonly BrokerId[];
   readonly reason: MoveReason;
   /** The maximum copy rate of the move; 0 means no limit. */
   readonly bytesPerSecond: number;
-  /** Moves with the same id share their rate limit. Empty if the move has no limit. */
+  /** Reassignments with the same `limitId` share one rate limit. Empty if there is no limit. */
   readonly limitId: string;
 }
 

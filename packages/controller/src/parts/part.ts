@@ -4,14 +4,18 @@
  * Replay, snapshots and the encoding work from these definitions.
  */
 
-/** One definition for each field that a part adds to the image, in the order of the snapshot. */
+/**
+ * Defines each field that one part of the cluster metadata (brokers, topics, and so on) adds to the
+ * image. Snapshots store the fields in this order.
+ */
 export type FieldDefinitions<State, Records> = {
   readonly [Field in keyof State]-?: {
     /** The value before the first record. */
     readonly empty: State[Field];
     /**
-     * The records that rebuild the field. Equal values must give equal records in the same order.
-     * A new field must give none for `empty`: during an upgrade, old nodes read the snapshot too.
+     * Returns the metadata records that rebuild this field from a snapshot. Equal values must give
+     * equal records in the same order. A newly introduced field must give no records while it has
+     * its `empty` value, because older nodes read the snapshot too during an upgrade.
      */
     readonly snapshot: (state: State) => readonly Records[];
   };

@@ -46,7 +46,7 @@ export const RECORDS_PER_STEP = 250;
 /** Computes in steps: the caller may do something else after each. */
 export type Work<Result> = Generator<undefined, Result, void>;
 
-/** A batch, and its records if they were compressed. */
+/** A record batch with its parsed header and, if it is compressed, its decompressed records. */
 export interface OpenedBatch {
   readonly bytes: Uint8Array;
   readonly header: BatchHeader;
@@ -158,8 +158,8 @@ export function* compactRecords(
   }
   if (count === 0) return { kind: 'none' };
   if (hasTombstone && horizonMs !== undefined && !isOver) rules.onTombstonesKept(horizonMs);
-  // This pass removes the older records of the tombstones' keys, so `delete.retention.ms` counts
-  // from now.
+  // This compaction pass removes the older records that the batch's tombstones delete. So the
+  // tombstones' own retention, `delete.retention.ms`, starts now.
   if (hasTombstone && isNew && header.nextOffset <= rules.upTo) {
     const deleteHorizonMs = newHorizon(rules);
     rules.onTombstonesKept(deleteHorizonMs);
@@ -186,8 +186,9 @@ export function* compactMarker(
   const isOver = horizonMs !== undefined && horizonMs <= rules.nowMs;
   if (isOver && rules.dropsTombstones && !isListed) return { kind: 'none' };
   const deleteHorizonMs = horizonMs ?? newHorizon(rules);
-  // An expired marker that stays for the index of aborted transactions is not reported, or it would
-  // cause one compaction pass after another.
+  // Report the marker's delete horizon, so that another compaction pass runs then. Skip that if the
+  // marker has expired and stays only because the index of aborted transactions lists it: a horizon
+  // in the past would trigger one pass after another.
   if (!isOver || !isListed) rules.onTombstonesKept(deleteHorizonMs);
   if (horizonMs !== undefined) return { kind: 'all' };
   const { recordCount: count, maxTimestamp } = batch.header;
@@ -196,8 +197,9 @@ export function* compactMarker(
 }
 
 /**
- * The delete horizon for tombstones that are compacted now. It is capped, so that its delta to any
- * record timestamp is exact.
+ * Returns the time from which tombstones that are first compacted now may be removed (the delete
+ * horizon). A batch stores record timestamps as deltas from this value, so it is capped to keep
+ * those deltas exact in a JavaScript number.
  */
 const newHorizon = ({ nowMs, deleteRetentionMs }: CompactionRules): number =>
   Math.min(nowMs + deleteRetentionMs, TIMESTAMP_MIN_MS + 2 ** 52);

@@ -21,7 +21,7 @@ export class LastBatches {
   /** The offset of the last marker that was noted, by producer. */
   readonly #markers: Map<ProducerId, Offset> = new Map();
 
-  /** `end`: the end of the compacted part. */
+  /** `end` is the offset up to which the log is compacted. */
   constructor(producers: ProducerState, end: Offset) {
     this.#producers = producers;
     this.#end = end;
@@ -44,8 +44,9 @@ export class LastBatches {
   }
 
   /**
-   * Whether compaction must keep the batch for the producer state. It may also return true for
-   * older batches, if few of the producer's batches were noted in this pass.
+   * Whether compaction must keep this batch's header, so that its producer's state can be rebuilt
+   * from the log. It errs towards keeping: if this pass has seen only a few of the producer's
+   * batches, it may return true for older batches too.
    */
   has(batch: Batch): boolean {
     const { producerId, isControl, lastOffset } = batch;

@@ -1,10 +1,11 @@
 /**
- * The starts of a data directory, in its file `incarnations`: one per line, the newest last. A
- * start is recorded before the broker acknowledges anything. So an old copy of the directory can be
- * recognised: it lacks the later starts (`@relevo/base/incarnation`).
+ * The file `incarnations` lists the broker starts on a data directory, one per line, the newest
+ * last. A start is recorded before the broker acknowledges anything. So an old copy of the
+ * directory can be recognised: it lacks the later starts (`@relevo/base/incarnation`).
  *
- * A broker that forgets its starts looks like an old copy, and the others reject it. So the file has
- * a CRC, and there is a second one: the one with more starts counts.
+ * If the list were lost, the directory would look like an old copy, and the other nodes would
+ * reject the broker. So the file has a CRC and a duplicate, `incarnations.copy`. If the two differ,
+ * the file with more starts is used.
  */
 import type { Uuid } from '@relevo/base/ids';
 import { makeIncarnation, numberOfStart, parseIncarnation } from '@relevo/base/incarnation';

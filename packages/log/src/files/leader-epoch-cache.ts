@@ -65,7 +65,10 @@ export class LeaderEpochCache {
     return this.#entries.at(-1)?.epoch ?? NO_LEADER_EPOCH;
   }
 
-  /** Starts `epoch` at `startOffset`, unless it is the current one. Epochs never decrease (L1). */
+  /**
+   * Starts `epoch` at `startOffset`, unless it is the current one. Leader epochs in a log must
+   * never decrease (invariant L1).
+   */
   begin(epoch: LeaderEpoch, startOffset: Offset): void {
     const latest = this.latestEpoch;
     if (epoch === latest || epoch === NO_LEADER_EPOCH) return;

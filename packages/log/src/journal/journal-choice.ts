@@ -1,7 +1,8 @@
 /**
- * Decides whether the journal is the cheaper way to make a log's appends durable. It shares one sync
- * among logs, but each byte is written twice. A *round* is what the log appends between two syncs;
- * the last one predicts the next.
+ * Decides whether a log's appends are made durable through the broker's journal or by syncing the
+ * log's own segment. The journal shares one sync among all logs, but each byte is written twice. A
+ * *round* is what the log appends between two syncs. The choice assumes that the next round
+ * resembles the previous round.
  */
 import type { WriteCount } from '../files/recent-writes.ts';
 

@@ -3,8 +3,9 @@
  * entries into its own files, so they must stay in the journal. Each file is rewritten with only
  * the entries that must stay, oldest file first.
  *
- * A torn or damaged file may be kept whole, because the next start must examine it again. It then
- * still has entries of other logs, so the later releases that cancel those are kept as well.
+ * A torn or damaged file may be kept whole, because the next start must examine it again. Such a
+ * file still has obsolete entries of online logs. So the `release` entries in later files, which
+ * tell recovery to ignore the obsolete entries, are kept as well.
  */
 import type { Crc32c, Disk } from '@relevo/base/ports';
 import { parentOf, readFile, replaceFileDurably } from '../files/checkpoint-file.ts';
@@ -22,7 +23,8 @@ const NOTHING = new Uint8Array(0);
 
 export class RetainedFiles {
   /**
-   * The journal files up to this number were already reduced to what must stay for offline logs.
+   * Journal files up to this number have already been filtered, so that they keep only the entries
+   * that offline logs need.
    */
   compactedTo = 0;
   readonly #disk: Disk;
@@ -30,8 +32,9 @@ export class RetainedFiles {
   readonly #offline: ReadonlySet<string>;
   readonly #lastFile: number;
   /**
-   * The logs that are not offline, but have entries in journal files that were kept whole. For each
-   * of them, the later release entry that cancels those entries must be kept too.
+   * Ids of online logs that still have obsolete entries in journal files that were kept unfiltered.
+   * When a later file is filtered, such a log's `release` entry must be kept, because it tells
+   * recovery to ignore the obsolete entries.
    */
   #unreleased: ReadonlySet<string> = new Set();
 
@@ -49,9 +52,10 @@ export class RetainedFiles {
   }
 
   /**
-   * Durably rewrites the next journal file with only the entries that must stay. Only offline logs
-   * may still need the file. Returns its new size, or 0 if it was deleted. `isOwn`: this process
-   * wrote it. Rejects with a DiskError, and can then be repeated.
+   * Durably rewrites a journal file with only the entries that must stay for offline logs. Call it
+   * for the files in order, once no online log needs them. Returns the file's new size, or 0 if it
+   * was deleted. `isOwn` says that this process wrote the file. After a DiskError, the call can be
+   * repeated.
    */
   async compact({ number, path }: StoredFile, isOwn: boolean): Promise<number> {
     const disk = this.#disk;
@@ -70,8 +74,9 @@ export class RetainedFiles {
   #select(bytes: Uint8Array, number: number): { kept: Uint8Array; unreleased: Set<string> } {
     const writer = new EntryWriter(this.#crc32c);
     const unreleased = new Set(this.#unreleased);
-    // Tracks whether this journal file must be kept whole, and which logs would then have entries
-    // that are not cancelled. Cancellations in the file itself do not count, as it may be unsynced.
+    // `stays`: this journal file must be kept unfiltered. `unreleased`: the logs whose entries
+    // would then need a `release` entry in a later file to cancel them. A `release` in this file
+    // does not count, because the file may not be synced.
     const whole = { stays: false, unreleased: new Set(unreleased) };
     scanEntries(bytes, this.#crc32c, {
       entry: (log, entry) => {
@@ -82,9 +87,10 @@ export class RetainedFiles {
         if (!isOffline) whole.unreleased.add(id);
       },
       bad: ({ isTorn, remains }) => {
-        // Keep a damaged journal file whole. Keep a torn one whole only if offline logs have
-        // entries in it or after it, or each later power cut would add a file. `failed-logs` lists
-        // the logs that the power cut may have hit.
+        // Keep a damaged journal file unfiltered. Keep a torn file (an interrupted write)
+        // unfiltered only if offline logs have entries in it or in a later file. Otherwise each
+        // further power cut would leave one more file behind. The file `failed-logs` lists the logs
+        // that the power cut may have hit.
         whole.stays ||= !isTorn || number <= this.#lastFile;
         if (remains !== undefined) whole.unreleased.add(idOf(remains.log));
       },

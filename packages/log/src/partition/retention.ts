@@ -14,7 +14,8 @@ export interface RetentionLimits {
   readonly highWatermark: Offset;
   readonly localLogStartOffset: Offset;
   /**
-   * Keeps records beyond the limits for those who must still read them. Undefined if nobody must.
+   * Keeps records past the retention time and size because they still have to be read, for example
+   * by a consumer group. Undefined if no reader needs that.
    */
   readonly hold: RetentionHold | undefined;
   /**
@@ -32,11 +33,17 @@ export interface RetentionHold {
   readonly from: Offset;
   /** The hold keeps at most this many bytes beyond the retention limits. */
   readonly bytesMax: number;
-  /** Records that are older than this are deleted despite the hold. */
+  /** Records older than this are deleted even if they still have to be read. */
   readonly ageMaxMs: number;
-  /** Segments that exceed the retention size are deleted despite the hold. Default: false. */
+  /**
+   * If true, segments that exceed `retention.bytes` are deleted even if they still have to be read.
+   * Default: false.
+   */
   readonly yieldsToSize?: boolean;
-  /** Called with the size of the segments that are kept only because of this hold. */
+  /**
+   * Called with the total size of the segments that exceed the retention limits, and are kept only
+   * because they still have to be read.
+   */
   readonly kept: (bytes: number) => void;
 }
 
@@ -87,8 +94,9 @@ function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segm
 }
 
 /**
- * How many of the oldest segments exceed the retention time or size or are below the log start,
- * without those on hold. Never includes the active one.
+ * Counts the oldest segments that can be deleted: they exceed the retention time or size, or lie
+ * below the local log start offset. The active segment is never counted, nor are segments that
+ * `limits.hold` keeps because they still have to be read.
  */
 export function segmentsToDrop(segments: readonly Segment[], limits: RetentionLimits): number {
   const due = segmentsDue(segments, limits);
@@ -114,8 +122,9 @@ function segmentsDue(segments: readonly Segment[], limits: RetentionLimits): num
 }
 
 /**
- * How many of the segments that are due for deletion the hold keeps. If its limits do not allow
- * all, the oldest are deleted first.
+ * Counts the segments in `due` (past retention) that are kept because they still have to be read.
+ * If keeping all of them would exceed the age or size limit of `limits.hold`, only the newest are
+ * kept.
  */
 function segmentsOnHold(due: readonly Segment[], limits: RetentionLimits): number {
   const { hold, nowMs, localLogStartOffset } = limits;

@@ -39,8 +39,8 @@ const CRC_AT = 2;
 const BODY_AT = 6;
 const TAIL_MARK = 0x524c5632;
 /**
- * The mark with which older versions began Relevo's part of a snapshot. That format has times that
- * are not used any more.
+ * The magic number ("RLV1") with which older versions began Relevo's extension of Kafka's producer
+ * snapshot. That format contains timestamps that are no longer used.
  */
 const OLD_TAIL_MARK = 0x524c5631;
 /**

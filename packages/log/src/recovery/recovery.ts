@@ -2,11 +2,12 @@
  * Opens a log from its directory, in steps (`steps.ts`).
  *
  * After a clean shutdown everything is used as it is. Otherwise, data below the *recovery point* is
- * used without checks, because it was synced. Reading starts in the segment with the last record
- * below it, at its last recovery start (`recovery-start.ts`). From there on all batches are read
- * and their CRCs checked. If a batch is invalid and below the recovery point, the log is corrupt
- * and does not open. If it is above, `torn-tail.ts` decides: damage is corruption too, but a torn
- * tail is truncated. Everything that is kept is synced before it is used. `known-extent.ts` defines
+ * used without checks, because it was synced. Reading starts in the segment that holds the last
+ * record below the recovery point, at the latest position saved for this purpose
+ * (`recovery-start.ts`). From there on all batches are read and their CRCs checked. If a batch is
+ * invalid and below the recovery point, the log is corrupt and does not open. Above the recovery
+ * point, `torn-tail.ts` tells an interrupted write, which is truncated, from damage, which is
+ * corruption too. Everything that is kept is synced before it is used. `known-extent.ts` defines
  * what the log must contain. Batches that no producer snapshot covers are always checked.
  */
 import { isMutated } from '@relevo/base/mutations';
@@ -195,7 +196,10 @@ class Recovery {
     }
   }
 
-  /** Deletes old segments again that a power cut brought back. */
+  /**
+   * Deletes the segments below the log's recorded start, and removes them from `bases`. They were
+   * deleted before, but a power cut has undone that.
+   */
   #removeOldest(bases: Offset[]): void {
     const { directory } = this.#options;
     const start = this.#known.start ?? ZERO;
@@ -310,7 +314,8 @@ class Recovery {
    * Opens the log without scanning it. Undefined if the log is not as a clean shutdown leaves it.
    */
   *#openClosed(bases: readonly Offset[]): Steps<RecoveredLog | undefined> {
-    // The checkpoint was written after all logs were closed, so it includes all truncations.
+    // At a clean shutdown, the recovery point was checkpointed after all logs were closed. So it
+    // already reflects every truncation, and needs no correction.
     const { directory, recoveryPoint } = this.#options;
     const segments = bases.map((base) => this.#segment(base));
     const active = adoptSealed(segments, segments.length - 1);
@@ -319,8 +324,8 @@ class Recovery {
     const end = active.nextOffset;
     if (!whole || end !== (recoveryPoint ?? end)) {
       const facts = { directory, logEndOffset: end, recoveryPoint };
-      // Missing indexes are no reason to warn: a journal-backed log that has just got its own files
-      // has none yet.
+      // Missing indexes are no reason to warn: a new log has none right after it was copied from
+      // the shared journal to its own files.
       const hasIndex = this.#names.has(offsetFileName(active.baseOffset, OFFSET_INDEX_SUFFIX));
       this.#deps.logger[whole || hasIndex ? 'warn' : 'info'](
         'log does not match its clean-shutdown checkpoint; scanning it',
@@ -433,7 +438,10 @@ class Recovery {
     for (const path of paths) yield syncFileStep(this.#deps.disk, path);
   }
 
-  /** Deletes N.synced files of truncated segments. They must not become valid again. */
+  /**
+   * Deletes the `N.synced` marker files, except the latest if its offset N is at most `end`. The
+   * marker of a truncated segment must not become valid again when the log grows.
+   */
   #dropMarks(end: Offset): void {
     const { directory } = this.#options;
     const latest = this.#known.segment;
@@ -470,8 +478,9 @@ class Recovery {
     const fileBytes = segment.file().size();
     if (end.position === fileBytes || isMutated('damage-is-torn-tail')) return;
     const expected = segment.nextOffset;
-    // After a truncation a new segment is started. A power cut may have undone the truncation, so
-    // old bytes can follow here.
+    // The valid batches end exactly where the next segment starts, so no record is missing. The
+    // bytes after them can be left from a truncation: it starts a new segment, and a power cut may
+    // have undone the shortening of this file.
     if (expected === next?.baseOffset) return;
     const place = `${segment.path(LOG_SUFFIX)} at byte ${end.position} (offset ${expected})`;
     const what = end.error?.message ?? 'the batch does not continue the log';
@@ -491,7 +500,10 @@ class Recovery {
     }
   }
 
-  /** Removes what was not kept, and syncs the segments that were read. */
+  /**
+   * Makes the result of recovery durable: deletes the `found` segments that are not in `kept`,
+   * truncates invalid tails, and syncs the segments that recovery has scanned.
+   */
   *#makeDurable(
     found: Segment[],
     kept: Segment[],
@@ -515,8 +527,8 @@ class Recovery {
       }
     }
     if (changed) {
-      // With recovery point 0 the log may never have been synced, so the metadata may not be
-      // either.
+      // With recovery point 0 the log may never have been synced, so sync its `partition.metadata`
+      // file too.
       const { disk } = this.#deps;
       if (recoveryPoint === ZERO) yield syncFileStep(disk, `${directory}/${METADATA_FILE}`);
       yield syncDirectoryStep(disk, directory);
@@ -553,7 +565,10 @@ class Recovery {
     }
   }
 
-  /** The log start. If the log was emptied, the checkpoint is outdated. */
+  /**
+   * Returns the local log start offset: the checkpointed value, but at least the first segment's
+   * base offset. If a truncation has emptied the log, the checkpoint is outdated and is ignored.
+   */
   #startOffset(segments: readonly Segment[]): Offset {
     const first = segments[0]?.baseOffset ?? ZERO;
     if (this.#truncation?.isEmptied === true) return first;
@@ -590,9 +605,10 @@ class Recovery {
 const ascending = (a: number, b: number): number => a - b;
 
 /**
- * The index of the first segment that crash recovery reads: the one with the last record below the
- * recovery point. That holds even if the next segment starts exactly at the recovery point, because
- * the epoch file may lack the epochs from when the log had only one segment (`epoch-file.ts`).
+ * Returns the index of the first segment that crash recovery reads, which is the segment with the
+ * last record below the recovery point. It is read even if it lies wholly below that point:
+ * `leader-epoch-checkpoint` may lack the epochs from when the log had only one segment
+ * (`epoch-file.ts`), so they must be read from the batches.
  */
 export function firstToScan(bases: readonly Offset[], recoveryPoint: Offset): number {
   const mayBeginThere = isMutated('only-segment-not-read') ? 1 : 0;

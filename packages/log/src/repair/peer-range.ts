@@ -26,8 +26,8 @@ import type { Segment } from '../segment/segment.ts';
 import type { BatchCheck } from '../segment/stored-batch.ts';
 
 /**
- * A peer's answer to a repair's request for the batches from `start` on. The repair has used those
- * below `offset`; `rest` holds the others.
+ * The batches from offset `start` on, as another replica has sent them for the repair of this log.
+ * Batches below `offset` have been used already, and `rest` holds the unused batches.
  */
 interface Answer {
   readonly peer: RepairPeer;
@@ -37,18 +37,23 @@ interface Answer {
   offset: Offset;
   rest: Uint8Array;
   /**
-   * The base offsets of open transactions' batches below `start` that the peer is known to have, so
-   * that it is not asked for them again.
+   * A repair checks that the peer still has the latest batch of each open transaction. These are
+   * the base offsets, below `start`, of the batches already confirmed, so that they are not
+   * requested again.
    */
   readonly kept: Set<Offset>;
 }
 
 export class PeerRange {
-  /** What the log's `compaction-checkpoint` must allow before the log gets the peers' batches. */
+  /**
+   * The offsets below which the batches copied from other replicas may have gaps, or lack markers
+   * or tombstones, because of compaction. They must be recorded in the log's
+   * `compaction-checkpoint` before those batches enter the log.
+   */
   limits: GapLimits = higherLimits(new Gaps(), {});
   /**
-   * The next compaction must begin at this offset or earlier: the peers' batches may have outdated
-   * records.
+   * After the repair, compaction must resume at this offset or earlier. The batches copied from
+   * other replicas may still contain records that this log had already compacted away.
    */
   compactedToMax: number = Infinity;
   readonly #end: Offset;
@@ -65,8 +70,9 @@ export class PeerRange {
   }
 
   /**
-   * Gets a peer's batch that continues the log at `from`. `differs`: an in-sync peer has one, but
-   * it is refused.
+   * Fetches from another replica the batch that continues this log at offset `from`. Returns
+   * `differs` if no batch was accepted although an in-sync replica offered one, and otherwise
+   * `none` if there is no usable batch.
    */
   async at(from: Offset, peers: readonly RepairPeer[]): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#answer?.offset === from ? await this.#take(this.#answer) : undefined;

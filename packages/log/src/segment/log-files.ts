@@ -1,6 +1,7 @@
 /**
  * Creates and deletes the files of a log. A new log has no files until its first records, so an
- * unused partition costs no disk space. The first records go to the journal, if there is one:
+ * unused partition costs no disk space. The first records go to the journal, if there is one; the
+ * log is then called journal-backed:
  *
  *     unmade ──(first records)──> journal-backed ──(its turn, or it has grown)──> made
  *        └──────────────────(no journal, or the journal is full)───────────────────^
@@ -8,7 +9,8 @@
  * Files are created without blocking the event loop, a few logs at a time. An append that cannot
  * wait creates them immediately, blocking. The files of a journal-backed log are created in a
  * temporary directory, which is renamed when it durably contains the whole log. Without a journal,
- * the asynchronous and the blocking way may create the same file: each keeps what it finds.
+ * the asynchronous and the blocking code may both try to create the same file, so neither
+ * overwrites an existing one.
  */
 import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -34,8 +36,9 @@ import { JournalBackedFile } from '../journal/journal-backed-file.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
- * While a journal-backed log is copied to its own files, new appends may arrive. They are copied
- * and synced asynchronously up to this many times; then the sync blocks, so that the copy ends.
+ * A new log is stored only in the broker's shared journal, and is later copied to its own files.
+ * Appends that arrive during the copy are copied and synced in up to this many asynchronous rounds.
+ * After that, a blocking sync keeps further appends out, so that the copy ends.
  */
 const CATCH_UP_ROUNDS = 3;
 
@@ -69,12 +72,13 @@ export class LogFiles {
   #isMade: boolean;
   #making: Promise<void> | undefined;
   /**
-   * The in-memory first segment while the log is journal-backed. Undefined before the first append,
-   * and once the log has its own files.
+   * The log's first segment, held in memory while the log has no files of its own and only the
+   * shared journal stores its records. Undefined before the first append, and once the files exist.
    */
   #journalBacked: JournalBackedFile | undefined;
   /**
-   * Whether the log has moved from the journal to its own directory, whose name is not durable yet.
+   * Whether the log, stored only in the shared journal at first, now has its own directory, but a
+   * power cut could still undo that directory's rename to its final name.
    */
   #isUnsettled = false;
   /**
@@ -100,8 +104,8 @@ export class LogFiles {
   /** Whether this many bytes can be appended without creating files first. */
   acceptsNow(bytes: number): boolean {
     if (this.#isMade) return true;
-    // A log whose directory may exist must not become journal-backed: a restart that finds the
-    // directory ignores such journal entries.
+    // Once the log's directory may exist, records must not be stored in the shared journal alone. A
+    // restart that finds the directory ignores such journal entries, so the records would be lost.
     const memory = this.#isBegun ? undefined : this.#host.deps.journal?.journalBackedMemory;
     return memory?.acceptsNow(bytes, this.#journalBacked) ?? false;
   }
@@ -136,7 +140,10 @@ export class LogFiles {
     return this.#making;
   }
 
-  /** Resolves when files that are being created are done. Undefined if there are none. */
+  /**
+   * Returns a promise that resolves when the creation of the log's files has ended, or undefined if
+   * no files are being created.
+   */
   settled(): Promise<void> | undefined {
     return this.#making?.catch(() => undefined);
   }
@@ -263,7 +270,8 @@ export class LogFiles {
     try {
       await Promise.all([metadata.datasync(), real.datasync(), disk.syncDirectory(aside)]);
       let size = content.length;
-      // If the log was truncated meanwhile, give up; it will be tried again later.
+      // Copy what was appended meanwhile, until the file has caught up with the log. If the log is
+      // truncated (`cuts` changes), give up: the copy is retried later.
       for (let round = 0; !this.#isOver(journalBacked) && journalBacked.cuts === cuts; round++) {
         if (journalBacked.size() === size) {
           this.#nameIt(journalBacked, real, aside);
@@ -279,7 +287,8 @@ export class LogFiles {
       }
     } finally {
       metadata.close();
-      // `makeNow` may have created the directory in the meantime.
+      // Remove the temporary directory if it has not become the log's directory, for example
+      // because `makeNow` has created the log's files in the meantime.
       if (!isNamed) {
         real.close();
         this.#removeAside(aside);
@@ -288,8 +297,8 @@ export class LogFiles {
   }
 
   /**
-   * Removes the temporary directory. Disk errors are ignored, because the next start removes it
-   * too.
+   * Removes the temporary directory in which a new log's files were being created. Disk errors are
+   * ignored, because the broker removes leftovers at its next start.
    */
   #removeAside(aside: string): void {
     const { disk } = this.#host.deps;
@@ -301,16 +310,16 @@ export class LogFiles {
   }
 
   /**
-   * Whether the asynchronous move out of the journal must stop, because `makeNow` has created the
-   * files in the meantime or the log is closed.
+   * Whether the asynchronous copy of a new log from the shared journal to its own files must stop,
+   * because `makeNow` has created the files in the meantime or the log is closed.
    */
   #isOver(journalBacked: JournalBackedFile): boolean {
     return this.#isClosed || journalBacked.hasOwnFile;
   }
 
   /**
-   * Gives a journal-backed log its own files, blocking. An asynchronous `#move` that is still
-   * running then gives up.
+   * Synchronously creates the files of a log that is so far stored only in the shared journal. If
+   * the asynchronous variant, `#move`, is still running, it gives up.
    */
   #moveNow(journalBacked: JournalBackedFile): void {
     const { directory, topicId, topic, deps } = this.#host;
@@ -350,8 +359,9 @@ export class LogFiles {
   }
 
   /**
-   * Call it when the name of the log's directory is durable. Cancels the entries that the log wrote
-   * while it was journal-backed, because replaying them would hide a loss of the directory.
+   * Call it once the log's directory is durable under its final name. It cancels the journal
+   * entries from the time when the log had no files of its own. Otherwise, if the directory were
+   * lost, recovery would rebuild the log from those early entries and not notice the loss.
    */
   named(): void {
     if (this.#isUnsettled) this.#host.deps.journal?.account.releaseLater();

@@ -16,8 +16,9 @@ export const corrupt = (place: string, what: string): LogError =>
   );
 
 /**
- * Calls `visit` with the headers of a segment's batches from `position` on. Throws a LogError if
- * one is damaged. `checks`: which batches are read and checked too.
+ * Calls `visit` with the header of each batch in a segment, from byte `position` on. Throws a
+ * LogError at a damaged batch. `checks` selects the batches that are also read in full to verify
+ * their CRC: all batches (`crc32c`), or only transaction markers (`markerCrc32c`).
  */
 export function* walkHeaders(
   segment: Segment,

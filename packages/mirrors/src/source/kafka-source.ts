@@ -56,8 +56,9 @@ export class KafkaSource implements Api.Source {
   /** The address that is tried first for calls that any broker can answer. */
   #preferred: string | undefined;
   /**
-   * Set when a leader was not where the metadata said. The preferred broker may be cut off from its
-   * cluster, so the next call for any broker chooses again.
+   * Set when the source cluster's metadata has named a wrong leader. The broker that supplied the
+   * metadata (`#preferred`) may be cut off from its cluster, so the next request that any broker
+   * can answer selects a broker anew.
    */
   #isStale = false;
   #turn = 0;
@@ -208,7 +209,8 @@ export class KafkaSource implements Api.Source {
       }
     }
     this.#preferred = undefined;
-    // Prefer the error of a broker that was reached: it says more than that of one that is down.
+    // Prefer the error from a broker that was reached, because it tells the user more than a
+    // failure to connect.
     const errors = all.map((one) => failures.get(one));
     throw errors.find((one) => !(one instanceof Unreachable)) ?? errors[0];
   }

@@ -1,7 +1,8 @@
 /**
- * Retention for uploaded records: advances the start of a partition's archive pointer, by whole
- * ranges. In a tiered log, `retention.ms` and `retention.bytes` decide; the backup of an untiered
- * log follows the local log start. Garbage collection deletes the objects.
+ * Retention for records in the object store. It raises the start offset in the partition's archive
+ * pointer (the metadata that says which records are stored there), by whole uploads. In a tiered
+ * log, `retention.ms` and `retention.bytes` decide how far. The backup of an untiered log follows
+ * the local log start. Garbage collection deletes the objects.
  */
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
@@ -10,31 +11,35 @@ import type { ArchiveParts } from './archive-parts.ts';
 import { startingAt } from './uploader.ts';
 import type { Uploader } from './uploader.ts';
 
-/** The most uploaded ranges that one run of retention looks at. */
+/** The most offset ranges in the object store (one per upload) that a run of retention examines. */
 const RANGES_MAX = 100_000;
 
 type Range = Pick<ManifestEntry, 'endOffset' | 'bytes' | 'endsMs'>;
 
 /**
- * The callbacks for one run of remote retention. They come from the broker's `Retention`, which
- * knows what groups still need.
+ * The callbacks for one run of retention in the object store. The broker's `Retention` provides
+ * them, because it knows which records consumer groups have yet to read.
  */
 export interface Expiry {
   /**
-   * Returns which records must be kept for groups. It is called just before the log start is moved.
+   * Returns the records that retention must keep because consumer groups have not read them yet. It
+   * is called just before the log start offset is raised.
    */
   readonly holdNow: () => RetentionHold | undefined;
   readonly deleted: (despite: RetentionHold | undefined) => void;
 }
 
 export class RemoteRetention {
-  /** The size of the expired ranges that the last run kept only because groups need them. */
+  /**
+   * Bytes in the object store that exceed the retention limits, but that the last run of retention
+   * kept because consumer groups have not read them yet.
+   */
   keptBytes = 0;
   readonly #uploader: Uploader;
   readonly #parts: Pick<ArchiveParts, 'clock' | 'remote'>;
   /**
-   * The oldest uploaded range, valid while the archive pointer starts at `from`. Caching it saves a
-   * request to the object store in each run.
+   * Caches the partition's oldest offset range in the object store, which saves a request in each
+   * run of retention. Valid as long as the records in the object store start at offset `from`.
    */
   #oldest: { readonly from: number; readonly range: Range } | undefined;
 
@@ -52,7 +57,8 @@ export class RemoteRetention {
   }
 
   /**
-   * Moves the start of the archive pointer past the expired ranges. Call it within
+   * Applies retention to the partition's records in the object store: raises their start offset in
+   * the metadata past the uploads that exceed the retention limits. Call it within
    * `Uploader.exclusively`.
    */
   async run({ holdNow, deleted }: Expiry, isPaused: () => boolean): Promise<void> {
@@ -104,8 +110,9 @@ export class RemoteRetention {
   }
 
   /**
-   * Whether an expired range must be kept for groups. `dueBytes` is the size of this range and of
-   * the expired ones after it.
+   * Whether an uploaded offset range that exceeds the retention limits must be kept because a
+   * consumer group has not read it. Keeping it keeps all later ranges too, so `dueBytes` is the
+   * size of this range plus the later ranges that also exceed the limits.
    */
   #isHeld(range: Range, hold: RetentionHold, dueBytes: number, spareBytes: number): boolean {
     if (hold.yieldsToSize === true && spareBytes >= range.bytes) return false;

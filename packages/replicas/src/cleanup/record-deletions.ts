@@ -3,8 +3,9 @@
  *
  *     the log start moves ──> durable here, and on all in-sync followers ──> answered
  *
- * Nobody can read the records from the first step on, and no failover brings them back after the last. Retention deletes
- * the files later. In a tiered log, the start moves in the metadata first.
+ * The records are unreadable as soon as the log start moves. Once the request is answered, no
+ * failover can bring them back. Retention deletes the files later. In a tiered log, the start moves
+ * in the metadata first.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, Offset } from '@relevo/base/ids';

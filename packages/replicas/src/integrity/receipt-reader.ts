@@ -64,7 +64,11 @@ interface OpenBatch extends Pick<ReceiptCheck, 'committed' | 'aborted'> {
   sought: number;
 }
 
-/** Verifies the receipts of one request. Receipts with rising offsets in one batch share a read. */
+/**
+ * Checks the receipts (acknowledgements that producers got for their records) of one request
+ * against the local replicas. A batch is read only once for consecutive receipts that point into it
+ * with rising offsets.
+ */
 export class ReceiptReader {
   /** Bytes read and compared so far, after decompression. */
   bytes = 0;
@@ -102,8 +106,8 @@ export class ReceiptReader {
       return last;
     }
     const { log } = partition;
-    // Flush first, so that the disk is checked: a journal-backed log is read from memory until it
-    // has its own files.
+    // Flush first, so that the check reads the disk and not memory. A new log without files of its
+    // own is served from memory until those files exist.
     if (log.isInJournal) await log.flush();
     const isRemote = (): boolean => offset < log.localLogStartOffset && partition.pointer.isTiered;
     const remote = isRemote() ? await this.#deps.remote.batchAt(partition, offset) : undefined;
@@ -127,8 +131,8 @@ export class ReceiptReader {
   async #compare(batch: OpenBatch, claim: ReceiptClaim): Promise<ReceiptCheck> {
     const { header, cursor, committed = false, aborted = false } = batch;
     const lost = isFinal(batch.leadsEpoch, claim);
-    // A gap left by compaction has the leader epoch of the batch after it, so the epoch check also
-    // covers removed records.
+    // Compare leader epochs first. That works even if compaction has removed the receipt's record,
+    // because removed offsets belong to the leader epoch of the next remaining batch.
     const epoch = header.partitionLeaderEpoch;
     if (claim.leaderEpoch >= 0 && epoch !== claim.leaderEpoch) {
       const message = `the offset was written in leader epoch ${epoch}, not ${claim.leaderEpoch}`;
@@ -152,8 +156,9 @@ export class ReceiptReader {
 }
 
 /**
- * Returns the finding for a receipt if it needs no read of the log. Undefined if the offset is in
- * the durable part of a usable log, and so must be read.
+ * Checks a produce receipt (the acknowledgement of a record) as far as that is possible without
+ * reading the log. Returns undefined if the record must be read, because its offset is in the
+ * durable part of a usable log.
  */
 function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck | undefined {
   const { failure } = partition.state;
@@ -183,8 +188,9 @@ const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
   knowsLatest ? leader?.replica.leaderEpoch : undefined;
 
 /**
- * Whether this replica may declare a receipt's record lost: only as leader in the receipt's epoch
- * or a later one. A replaced leader may not know that its successor has written the record.
+ * Whether this replica may declare an acknowledged record lost if it does not have the record. Only
+ * a leader of the acknowledgement's epoch or a later epoch may. An older leader may have been
+ * replaced without knowing it, and lack what its successor wrote.
  */
 const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
   (leadsEpoch !== undefined && leadsEpoch >= leaderEpoch) || isMutated('any-replica-calls-lost');

@@ -2,8 +2,8 @@
  * Throttles the replicas that reassignments add to one follower broker, at the rate that `CopyPace`
  * sets. They queue here, round-robin, before each chunk of the log that is read for them.
  *
- * Only committed records are paced. A replica cannot join the in-sync set before it has all of those,
- * so no acknowledgement ever waits for one that waits here.
+ * A replica is throttled only while it lacks committed records. Such a replica cannot be in the
+ * ISR, so the throttle never delays an acknowledgement to a producer.
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
@@ -16,13 +16,14 @@ import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 
 /**
- * Limit for the bytes of backlog that were sent to the target broker and that it has not synced
- * yet.
+ * Flow control for reassignments: the most bytes of existing records that may have been sent to the
+ * new replicas' broker without having been synced there.
  */
 const UNSYNCED_BYTES_MAX = 8 * 2 ** 20;
 /**
- * The overload factor (see `ClientLatency.strain`) that is assumed while ordinary followers catch
- * up on the same stream. It is above 1, so copies for reassignments slow down in their favour.
+ * Slows down reassignments while ordinary followers on the same broker are catching up. The
+ * throttle then acts as if this broker were overloaded by this factor (see `ClientLatency.strain`;
+ * above 1 means overload).
  */
 const GIVE_WAY = 2;
 
@@ -49,7 +50,10 @@ export interface PacedCopy {
    * producer adds its size, so that the throttle applies only to the backlog; see `CopyPace`.
    */
   earnedBytes: number;
-  /** The size limit of the next read for this follower; undefined if the follower is not paced. */
+  /**
+   * The byte limit of the next log read for this follower, or undefined if its copy is not
+   * throttled.
+   */
   pieceBytes: number | undefined;
 }
 
@@ -71,15 +75,15 @@ export class PacedCopies<Copy extends PacedCopy> {
   #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
   /**
-   * For a replica copy that must restart because of retention: how many of the bytes appended under
-   * this leader it has already made up for by exceeding its throttle. The restarted copy may send
-   * the rest unthrottled.
+   * A new replica may exceed its throttle by as many bytes as producers append. When retention
+   * forces its copy to restart, this remembers how much of the leader's `appendedBytes` the copy
+   * has used up that way, so that it keeps the rest of the allowance.
    */
   readonly #madeUpFor = new WeakMap<LeaderRole, number>();
   #givesWayUntilMs = -Infinity;
   #timer: TimerHandle | undefined;
 
-  /** `release` is called when a copy may read its next piece of the log. */
+  /** `release` is called when the next piece of the log may be read for a follower. */
   constructor(target: BrokerId, deps: PacedCopiesDeps, release: (copy: Copy) => void) {
     this.#target = target;
     this.#deps = deps;
@@ -87,8 +91,8 @@ export class PacedCopies<Copy extends PacedCopy> {
   }
 
   /**
-   * Adds a follower that is behind. It may read at once, unless it is a new replica, which waits
-   * for its turn.
+   * Adds a follower that must catch up from the leader's log. The log may be read for it at once,
+   * unless a reassignment is adding the replica: then it waits until the throttle allows a read.
    */
   add(copy: Copy): void {
     const { clock, turn, limitsOf } = this.#deps;
@@ -120,8 +124,9 @@ export class PacedCopies<Copy extends PacedCopy> {
 
   /**
    * Call this when retention has deleted the records that a new replica needs next, so that its
-   * copy restarts at the log start. It keeps its credit of unthrottled bytes (`earnedBytes`).
-   * Otherwise, under a low throttle, each restart could set it back further than it had advanced.
+   * copy restarts at the log start. The restarted copy keeps the bytes by which it may exceed its
+   * throttle (`earnedBytes`). Without them, a tightly throttled copy could lose more with each
+   * restart than it had gained, and never finish.
    */
   overtaken({ role, earnedBytes }: Copy): void {
     this.#madeUpFor.set(role, role.appendedBytes - earnedBytes);
@@ -179,8 +184,8 @@ export class PacedCopies<Copy extends PacedCopy> {
         this.#let(copy, undefined);
         continue;
       }
-      // The copy is urgent if too few replicas are in sync: a partition that refuses writes needs
-      // this replica more than its clients need the disk.
+      // If too few replicas are in sync, the partition refuses writes until this replica has caught
+      // up. So the copy is marked as urgent, even though its disk reads may slow down clients.
       const grant = this.#pace.grant(limits, !copy.role.replica.hasEnoughInSync, nowMs);
       if (grant === undefined) continue;
       this.#granted = { copy, grant };

@@ -1,6 +1,7 @@
 /**
- * The balancer's duty on the active controller. In each round it plans if that is due, starts the moves
- * that have a free slot, removes the decommissioned brokers that are empty, and fills vacant votes. What it plans:
+ * Runs the replica balancer on the active controller. In each round it plans if that is due, starts
+ * as many moves (reassignments) as the concurrency limits allow, removes the decommissioned brokers
+ * that are empty, and adds voters if the controller quorum lacks some. What it plans in each mode:
  *
  *   replicas of                │ auto                      │ suggest   │ off │ during a rebalance
  *   ───────────────────────────┼───────────────────────────┼───────────┼─────┼────────────────────
@@ -37,8 +38,8 @@ import type { ControllerService } from './controller-service.ts';
 
 const ROUND_GAP_MS = 500;
 /**
- * How soon the balancer runs again after a move has finished. The delay lets one run handle all
- * moves that finish together.
+ * The delay before the balancer runs again after a reassignment has finished. It lets one run
+ * handle all reassignments that finish at about the same time.
  */
 const NEXT_ROUND_MS = 20;
 /**
@@ -69,7 +70,7 @@ export interface BalancerDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'>
 }
 
 export interface BalancerStatus {
-  /** Moves that are planned and not started. */
+  /** The number of reassignments that the balancer has planned but not started. */
   readonly waiting: number;
   readonly waitingBytes: number;
   /**
@@ -174,8 +175,8 @@ export class Balancer {
   }
 
   /**
-   * Returns the rebalance's rate limit if it applies to moves with this reason. Moves that would
-   * also run without a rebalance, such as those of a decommission, have no limit.
+   * Returns the running rebalance's rate limit if it applies to reassignments started for `reason`.
+   * Reassignments that would also run without a rebalance, as for a decommission, have no limit.
    */
   limitFor(reason: MoveReason): MoveLimit | undefined {
     if (reason === 'decommission' || (reason === 'lost-broker' && this.mode === 'auto')) return;
@@ -286,8 +287,8 @@ export class Balancer {
     if (isRebalancing) return this.#rebalance('none');
     if (mode === 'off') return;
 
-    // A broker without replicas gets its share, even if the imbalance is within the usual
-    // tolerance.
+    // If a broker has no replicas at all, use the strict tolerance for replica counts. The empty
+    // broker then gets its share even if the usual tolerance would accept the imbalance.
     const isNew = (id: BrokerId): boolean => this.#presence.replicasOn(id) === 0;
     const tolerances = serving.some(isNew) ? { ...EVEN_ENOUGH, count: EVEN.count } : EVEN_ENOUGH;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
@@ -304,8 +305,8 @@ export class Balancer {
     const taken = this.queue.take(image, load, settings.current['balancer.moves.per.broker']);
     const started = taken.map(async ({ topicId, topic, partition, to, reason }) => {
       const move = image.storedTopics.get(topicId)?.partitions[partition]?.move;
-      // If the balancer redirects a move that a user started, the move keeps its reason and rate
-      // limit.
+      // If the balancer changes the target of a reassignment that a user started, the reassignment
+      // keeps its original reason and rate limit.
       const users = move !== undefined && !isBalancers(move) ? move : undefined;
       await execute({
         kind: 'alterMoves',
@@ -332,7 +333,8 @@ export class Balancer {
       if (emptyMs >= QUIET_MS) await execute({ kind: 'retireBroker', brokerId });
       return;
     }
-    // A dead voter is replaced at once: until then the quorum survives one failure less.
+    // A live broker stays a controller voter until it has no replicas left. A fenced voter is
+    // replaced at once, because the quorum tolerates one failure fewer while it has a dead member.
     if (!isEmpty && brokers.get(brokerId)?.fenced !== true) return;
     if (votes.problemWithHandOver(brokerId, decommissioning) !== undefined) return;
     const isWanted = (): boolean => this.#deps.image().decommissioning.has(brokerId);

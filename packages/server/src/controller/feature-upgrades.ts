@@ -108,7 +108,10 @@ export class FeatureUpgrades {
     if (generation === this.#generation) this.#schedule();
   }
 
-  /** The other nodes that must support a level, with their addresses. */
+  /**
+   * Returns the addresses of the other nodes that must support a feature level before it is
+   * finalized.
+   */
   #nodes(image: ClusterImage): ReadonlyMap<BrokerId, string> {
     const nodes = new Map(this.#deps.otherControllers());
     for (const id of brokersToUpgrade(image)) {

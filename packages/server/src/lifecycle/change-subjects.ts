@@ -1,6 +1,6 @@
 /**
- * The subjects that changes of settings and rights claim, as optimistic locks. See
- * `controller/src/claims.ts`.
+ * Names the keys ("subjects") on which an admin change of settings or rights takes optimistic
+ * locks, so that a delayed change cannot overwrite a later change. See `controller/src/claims.ts`.
  */
 import { aclKey } from '@relevo/base/rights';
 import type { SubjectPath } from '@relevo/controller/claims';
@@ -9,8 +9,8 @@ import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';
 
 /**
- * Returns the subjects that a change of settings claims (locks optimistically). A change that names
- * no setting comes from a reset that found nothing to reset, so it claims all settings of `owner`.
+ * Returns the keys on which a change of settings takes optimistic locks: one for each named
+ * setting. A reset that found nothing to reset names no setting, and locks all settings of `owner`.
  */
 export function settingPaths(
   owner: SubjectPath,
@@ -27,9 +27,10 @@ export function settingPaths(
 export type SearchedPrincipals = readonly (string | null)[];
 
 /**
- * Returns the paths on which a change of users, ACLs or quotas takes an optimistic lock. A removal
- * locks all rights of its principal, so that it also fences grants that are still in flight. If it
- * has found nothing to remove, it locks the rights of the `searched` principals.
+ * Returns the keys on which a change of users, ACLs or quotas takes an optimistic lock. A removal
+ * locks all rights of its principal, so that an earlier grant that was delayed cannot take effect
+ * after the removal. A removal that matched nothing (`records` is empty) locks the rights of the
+ * `searched` principals.
  */
 export const securityPaths = (
   records: readonly SecurityChange[],

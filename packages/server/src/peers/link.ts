@@ -153,7 +153,8 @@ export class Link<Request, Response> {
     this.#lines.delete(broker);
     line.stream.cancel(new RpcError('CANCELLED', reason));
     this.#options.onEnd?.(broker, reason, line.waiting.size);
-    // Iterate over the map itself, because one `done` callback may cancel other requests.
+    // Iterate over the live map and not a copy: a `done` callback may cancel other requests, which
+    // must then be skipped.
     for (const [id, { done, timer }] of line.waiting) {
       line.waiting.delete(id);
       timer?.cancel();

@@ -41,16 +41,20 @@ export interface DeadLetterSource {
 export class DeadLetters {
   readonly #source: DeadLetterSource;
   readonly #deps: ShareDeps;
-  /** The last batch that was written. The next one continues its sequence. */
+  /**
+   * The last batch written to the dead-letter topic. The next batch continues its producer sequence
+   * numbers.
+   */
   #last: DeadLetterBatch | undefined;
   /**
-   * After the topic has refused a record in a batch, the dead letters up to this offset are sent
-   * one at a time.
+   * Dead letters up to this source offset are written one per batch. It is set when the dead-letter
+   * topic refuses a batch because of one record, to isolate that record.
    */
   #singlyTo = -1;
   /**
-   * The offset from which dead letters are written next. It moves past a letter that the topic has
-   * refused, so that later ones are not blocked, and returns to 0 when no later ones are left.
+   * The source offset at which to look for the next records to write to the dead-letter topic. It
+   * skips a record that this topic has refused, so that later records are not blocked. When no
+   * later records are left, it returns to 0 to retry the skipped ones.
    */
   #from = 0;
   #notBeforeMs = 0;
@@ -98,8 +102,9 @@ export class DeadLetters {
       pending ? Infinity : BATCH_LETTER_BYTES_MAX,
     );
     if (offsets.length < (pending?.offsets.length ?? 1)) {
-      // Records of failed jobs were deleted from the log, so the planned batch of dead letters
-      // cannot be built. Give it up, and do not continue its sequence numbers.
+      // Records that were to be copied to the dead-letter topic have been deleted from the source
+      // log, so the planned batch cannot be built. Give that batch up, and do not continue its
+      // producer sequence numbers.
       this.#last = undefined;
       return this.#finish([]);
     }
@@ -109,7 +114,8 @@ export class DeadLetters {
       producerEpoch: producerEpoch(0),
       baseSequence: isMutated('share-dead-letter-sequence-reused') ? 0 : batch.sequence,
     };
-    // Check the right again, because the steps above can take as long as a failover.
+    // Check the permission to write to the dead-letter topic again. Preparing the batch can take as
+    // long as a failover, and the permission may have been revoked meanwhile.
     deadLetterTopics.checkRight(id.group, name);
     await deadLetterTopics.append(batch, builder.build(options, crc32c));
     this.#last = batch;
@@ -169,7 +175,8 @@ export class DeadLetters {
       last?.topicId === target.topicId && last.partition === target.partition
         ? { ...last, sequence: sequenceAfter(last.sequence, last.offsets.length), offsets }
         : { ...target, producerId: (await this.#deps.producerIds.take()).id, sequence: 0, offsets };
-    // Forget the last batch: the sequence number after it must never be used for other letters.
+    // The new batch now owns the next sequence numbers. Forget the previous batch, so that a later
+    // attempt cannot derive the same numbers from it for different dead letters.
     this.#last = undefined;
     const { jobs } = this.#source.core;
     jobs.deadLetters = batch;

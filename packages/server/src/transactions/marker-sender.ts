@@ -1,8 +1,9 @@
 /**
- * Sends the transaction markers that this broker's coordinators order. All partitions of a
- * transaction get their marker at the same time. Each marker is repeated until it is committed, its
- * topic is purged, or this broker has lost the coordinator's partition. The next coordinator then
- * orders the markers again. There is at most one order for each transactional id.
+ * Writes the commit and abort markers that this broker's transaction coordinators ask for. All
+ * partitions of a transaction get their marker at the same time. Each write is retried until the
+ * marker is committed, its topic is permanently deleted, or this broker is no longer the
+ * transaction's coordinator. A new coordinator sends the markers again. At most one request for
+ * markers (`MarkerOrder`) is active for each transactional id.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
@@ -107,8 +108,8 @@ export class MarkerSender {
   async #write({ order, coordinatorEpoch }: Job, name: string, partition: number): Promise<void> {
     const topic = this.#deps.image().topicsByStorageName.get(name);
     const known = topic?.partitions[partition];
-    // A purged topic needs no marker. A new topic with the same storage name does get it, because
-    // the producer may have written to it.
+    // A permanently deleted topic needs no transaction marker. If a new topic is now stored under
+    // the same name, that topic gets the marker, because the producer may have written to it.
     if (topic === undefined || known === undefined) return;
     if (topic.deletion !== undefined && isMutated('hidden-topics-get-no-markers')) return;
     const { leader, leaderEpoch } = known;
@@ -129,8 +130,8 @@ export class MarkerSender {
   }
 
   /**
-   * Repeats `attempt` with backoff until it succeeds. Returns false if the job is given up before
-   * that.
+   * Repeats `attempt` with backoff until it succeeds. Returns false if this broker gives up sending
+   * the transaction's markers before that.
    */
   async #repeat(job: Job, attempt: () => Promise<void>): Promise<boolean> {
     const { timers, random, logger } = this.#deps;

@@ -186,7 +186,8 @@ export class Admin {
     const { access } = this.#deps;
     checkNameLength(name);
     if (!access.holdsOnCluster(caller, 'deleteTopic')) {
-      // As in Kafka, a caller who may see the topic is first told that it is missing.
+      // As in Kafka, if the topic does not exist, a caller who may describe it gets the
+      // unknown-topic error, even without the right to delete it.
       if (access.allows(caller, 'describeTopic', 'topic', name))
         await this.#checkExists(caller, name);
       access.check(caller, 'deleteTopic', 'topic', name);
@@ -409,7 +410,8 @@ export class Admin {
   /** Gives an observer of the quorum a vote. */
   async addVoter(caller: Caller, voter: NamedVoter): Promise<void> {
     this.#checkVoterChange(caller, voter);
-    // After a start, the image may not have the cluster's version yet.
+    // Just after this node has started, its metadata may still show an outdated feature level.
+    // Catch up before refusing the request because of that level.
     if (!hasObservers(this.#deps.image())) await this.#deps.untilCurrent();
     // The feature level is checked here, because an older controller does not know the call.
     checkAddsVoters(this.#deps.image());
@@ -491,8 +493,9 @@ export class Admin {
     const endMs = clock.monotonicMs() + REGISTRATION_WAIT_MS;
     for (;;) {
       const { brokers } = image();
-      // Look for missing brokers before the request as well as after it: the last broker may come
-      // up while the controller's error is on its way, and a retry would then succeed.
+      // Check for unregistered brokers before the request as well as after it. The last broker may
+      // register while the controller's INVALID_REPLICATION_FACTOR is on its way here. The later
+      // check alone would then give up, although a retry would succeed.
       const wereMissing = this.mayYetRegister(wanted);
       try {
         return await ask();
@@ -504,8 +507,8 @@ export class Admin {
         if (leftMs <= 0 || !(wereMissing || this.mayYetRegister(wanted)))
           throw lackOfBrokers(image(), wanted, error);
         const waitMs = Math.min(leftMs, IMAGE_WAIT_MS);
-        // Wait for a change of the brokers, not for any change: each attempt changes the image too,
-        // by writing its claim (an optimistic lock).
+        // Wait until the brokers in the metadata change. Waiting for any metadata change would
+        // retry at once, because each attempt writes its own optimistic lock to the metadata.
         await this.untilImage((changed) => changed.brokers !== brokers, waitMs);
       }
     }

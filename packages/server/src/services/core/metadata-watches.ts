@@ -152,9 +152,9 @@ export class MetadataWatches {
   }
 
   /**
-   * This broker has lost contact to the controllers, or may have, so its metadata may be old. Ends
-   * all watches, so that clients use other brokers. A client that finds no better broker may come
-   * back.
+   * Ends all metadata watches, so that clients switch to other brokers. Call it when this broker
+   * may have lost contact with the controllers, so that its metadata may be stale. A client that
+   * finds no broker with current metadata may come back.
    */
   redirect(): void {
     const message =

@@ -203,8 +203,8 @@ export class Produces {
   }
 
   /**
-   * Counts the bytes of a request that another broker handles for a client of this one. Call the returned function when
-   * it is answered.
+   * Counts a produce request that is forwarded to another broker towards this broker's in-flight
+   * bytes. Call the returned function to release the bytes when the request is answered.
    */
   passOn(bytes: number): () => void {
     this.#inFlight.take(bytes);

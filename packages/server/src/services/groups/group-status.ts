@@ -6,9 +6,11 @@
  * member owns the partition and sends heartbeats, and the committed offset has not moved. It is blocked instead if an open
  * transaction hides that record.
  *
- * The lag is a difference of offsets. Unless the leader knows that each of them is a record, it is only a bound (`maxLag`).
- * Before the first commit, only the member knows where it reads. Then the bound is the whole log, no record is blamed for a
- * stall, and the age is that of the first record that arrived after the member got the partition (`first-arrivals.ts`).
+ * The lag is a difference of offsets. Unless the leader knows that every offset in between holds a
+ * record, the lag is only an upper bound (`maxLag`). Before the first commit, only the member knows
+ * where it reads. Then the bound is the whole log, no record is blamed for a stall, and the time
+ * lag is the age of the first record that arrived after the member got the partition
+ * (`first-arrivals.ts`).
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -31,8 +33,8 @@ import { FirstArrivals } from './first-arrivals.ts';
 import type { LogOffsets } from './log-offsets.ts';
 
 /**
- * Limit for the partitions whose first unread record is looked up in one computation of lag.
- * Getting that record's timestamp costs the read of a batch.
+ * The most partitions whose time lag is looked up in one round. Each look-up reads a batch, to get
+ * the timestamp of the first record that the group has not read.
  */
 const TIMES_MAX = 3_000;
 /**
@@ -41,8 +43,8 @@ const TIMES_MAX = 3_000;
  */
 const KEYS_MAX = 100;
 /**
- * The time that a member is given to find the log end of a newly assigned partition. Records that
- * arrive later are ones that it must read.
+ * The time that a consumer without a committed offset is assumed to need to seek to the end of a
+ * newly assigned partition. Records that arrive after this time count as unread.
  */
 const START_MS = 2_000;
 /**
@@ -106,15 +108,16 @@ interface Behind extends PartitionStatus {
 
 interface Unread extends UnreadRecord {
   /**
-   * The last time at which the group had nothing to read in this partition. A stall is not dated
-   * before it, because the end of a transaction reveals records whose timestamps are already old.
+   * The last time at which the group had nothing to read in this partition. A stall cannot have
+   * begun earlier, even if the first unread record is older: a transaction's records become
+   * readable only when the transaction ends.
    */
   readonly emptyAtMs: number;
 }
 
 /**
- * The offset at which a group continues to read each partition, at the latest. Only partitions that
- * may have unread records have an entry.
+ * For each partition, an upper bound of the offset that the group will read next. Partitions that
+ * are known to have no unread records have no entry.
  */
 type Positions = Map<Behind, ReadPosition>;
 /**
@@ -130,14 +133,14 @@ export class GroupStatuses {
   /** The start and end offsets of logs that were fetched in this round of computing statuses. */
   #ends: Ends = new Map();
   /**
-   * The first unread record at each read position, cached for the current computation of lag.
-   * `#earlierUnread` has those of the previous computation.
+   * Caches the first unread record, by partition and by the offset that a group reads next. Each
+   * round of computing lag starts a new map, and keeps the previous map as `#earlierUnread`.
    */
   #unread = new Map<string, Unread>();
   #earlierUnread: ReadonlyMap<string, Unread> = new Map();
   /**
-   * Counts the look-ups of first unread records that the current computation of lag has asked for.
-   * Those beyond `TIMES_MAX` are skipped.
+   * To compute a partition's time lag, its first unread record must be read. This counts such reads
+   * in the current round, so that those beyond `TIMES_MAX` can be skipped.
    */
   #lookUps = 0;
 
@@ -288,8 +291,8 @@ export class GroupStatuses {
     if (nowMs - open.sinceMs < Math.min(BLOCKED_MS, this.#stallMs)) return undefined;
     if (committed !== undefined) {
       if ((first?.emptyTo ?? committed.offset) < open.firstOffset) return undefined;
-      // A group that keeps moving beyond the start of the transaction reads uncommitted records, so
-      // it is not blocked.
+      // A group whose committed offset is past the start of the open transaction, and still
+      // advances, must be using read_uncommitted. The transaction does not block such a group.
       const waitedMs = Math.min(lagMs, nowMs - committed.movedMs);
       if (committed.offset > open.firstOffset && waitedMs < this.#stallMs) return undefined;
     }
@@ -345,8 +348,9 @@ export class GroupStatuses {
 }
 
 /**
- * Adds the age of the first unread record to a status. If only markers and aborted records can be
- * read, they are taken out of the lag.
+ * Sets a partition's time lag (`lagMs`) to the age of the group's first unread record. If only
+ * transaction markers and aborted records are left to read, up to `emptyTo`, they are subtracted
+ * from the offset lag.
  */
 function refine(at: Behind, { emptyTo, timestampMs = 0 }: Unread, nowMs: number): void {
   if (emptyTo !== undefined && at.lag !== undefined) {
@@ -369,7 +373,9 @@ function compare(
   const offsets =
     log && Math.max(0, log.highWatermark - Math.max(committed?.offset ?? 0, log.logStartOffset));
   const lag = committed && offsets;
-  // The lag is not exact for an offset before the start of the log: the client may skip to the end.
+  // The lag is exact only if the committed offset is at least `exactFrom`. Before that, some
+  // offsets may hold no record. Or the offset is below the log start, and the client may reset to
+  // the end.
   const exactFrom = Math.max(log?.contiguousFrom ?? Infinity, log?.logStartOffset ?? 0);
   const isExact = lag === 0 || (committed?.offset ?? -1) >= exactFrom;
   const lagMs = lag === 0 ? 0 : undefined;

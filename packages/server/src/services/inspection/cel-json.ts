@@ -107,7 +107,11 @@ function calculate({ rounded, exact }: Operator, a: Numeric, b: Numeric): Numeri
   return hasDouble && Number.isSafeInteger(Number(result)) ? Number(result) : result;
 }
 
-/** Changes the tree so that `value.a / value.b` keeps its fraction however large both are, while `offset / 10` drops it. */
+/**
+ * Rewrites a CEL syntax tree so that a division of JSON numbers, such as `value.a / value.b`, keeps
+ * its fraction even for large integers. Other divisions, such as `offset / 10`, stay integer
+ * divisions.
+ */
 export function markJsonDivisions(node: unknown): void {
   if (typeof node !== 'object' || node === null) return;
   for (const child of Object.values(node)) markJsonDivisions(child);

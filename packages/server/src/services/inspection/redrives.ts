@@ -1,7 +1,8 @@
 /**
- * Sends dead letters back to the partitions that they came from. Each step is a transaction with the records and
- * the position in the dead-letter topic, so each is sent once. A redrive fences the one before it.
- * Discarding is a redrive that commits only the position.
+ * A redrive sends dead letters back to the partitions that they came from. Each of its transactions
+ * writes some letters and commits the read position in the dead-letter topic, so every letter is
+ * sent exactly once. A new redrive fences the previous redrive's producer. Discarding letters works
+ * the same way, but commits only the position.
  */
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
@@ -35,7 +36,10 @@ import type { Selection, Step } from './redrive-steps.ts';
 import type { Scanner } from './scanner.ts';
 
 const STEP_RECORDS = 500;
-/** A redrive request begins no further transaction after it has run for this long. */
+/**
+ * Time limit for one request to redrive (resend) dead letters. Once it has passed, the request
+ * begins no further transaction.
+ */
 const REQUEST_MS = 5_000;
 const TRANSACTION_MS = 30_000;
 
@@ -103,8 +107,8 @@ export class Redrives {
   }
 
   /**
-   * Runs this broker's redrives with the same transactional id one after the other, so that
-   * concurrent retries of several jobs do not fence each other.
+   * Runs redrives (resends of dead letters) that use the same transactional id one after the other
+   * on this broker. Run concurrently, they would fence each other.
    */
   async #inTurn(id: string, work: () => Promise<Redriven>): Promise<Redriven> {
     const { clock } = this.#deps;
@@ -143,7 +147,8 @@ export class Redrives {
     };
     const redriven = await this.#steps(topic, request, async (step, { scan, position }) => {
       try {
-        // The position is committed first, so that no job is written if the position is too large.
+        // Add the redrive's progress to the transaction first, as an offset commit. If the
+        // coordinator refuses the commit as too large, no record has been written yet.
         const offsets = [
           { topic: topic.name, partition: scan.partition, leaderEpoch: -1, ...position.toCommit() },
         ];
@@ -166,14 +171,16 @@ export class Redrives {
       }
       await end('commit');
     });
-    // Reading the positions waits for the last commit marker, so that the next summary is right.
+    // Read the redrive's committed offsets, only because that read waits for the last transaction's
+    // commit marker. The next summary of dead letters then reflects this redrive.
     await this.#backlogs(topic, request);
     return redriven;
   }
 
   /**
-   * Runs the steps of a redrive; without `write`, it only counts. It stops at the present ends of
-   * the dead-letter partitions, so jobs that fail again wait for the next redrive.
+   * Reads the dead letters to resend in chunks, and passes each chunk to `write`. Without `write`,
+   * it only counts them. It stops at the present ends of the dead-letter partitions, so records
+   * that fail again wait for the next redrive.
    */
   async #steps(
     topic: LiveTopic,
@@ -192,7 +199,8 @@ export class Redrives {
         const { hasMarks } = backlog.position;
         const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
         const step = await steps.next(scanner, { limit, untilMs });
-        // A scan that has found nothing is not committed: a mistyped group must not get a position.
+        // Commit no progress for a finished scan that has found no dead letters. Otherwise a
+        // request with a mistyped group name would leave a committed offset behind.
         if (step.size > 0 || !steps.isDone || hasMarks) await write?.(step, backlog);
         for (const [name, { length }] of step) {
           counts.set(name, (counts.get(name) ?? 0) + length);

@@ -59,7 +59,7 @@ export interface Device {
   deliver(delivery: Delivery): boolean;
   /** Sends PUBREL. */
   release(packetId: number): void;
-  /** Tells the door to end the connection, because the session has closed itself. */
+  /** Closes the client's network connection. Called when its MQTT session has closed itself. */
   end(cause: 'takenOver' | 'unavailable', reason: string): void;
 }
 
@@ -75,8 +75,8 @@ export interface Farewell {
  * A connected device's session, as the MQTT protocol handler (door) uses it. Requests take effect,
  * and are answered, in the order of the calls; the door limits how many wait. A refusal is final:
  * TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED, MESSAGE_TOO_LARGE, POLICY_VIOLATION for a
- * limit, or what the log says. If another attempt may help, the session ends the connection
- * instead.
+ * limit, or the error of the log append. After a retriable error, the session ends the connection
+ * instead of refusing the request.
  */
 export interface DeviceSession {
   readonly isResumed: boolean;

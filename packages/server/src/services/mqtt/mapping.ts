@@ -45,8 +45,9 @@ export class Mapping {
   }
 
   /**
-   * Returns the topics that a subscription reads. They can be more than `targetsOf`, so that a new
-   * mapping rule hides no older messages.
+   * Returns the topics that a subscription to `filter` must read. `targetsOf` gives only the topics
+   * that new messages go to. This also includes topics in which matching messages may have been
+   * stored before a mapping rule was added.
    */
   topicsOf(filter: string): string[] {
     const rules = this.#rules.filter((rule) => overlap(rule.filter, filter));
@@ -58,10 +59,11 @@ export class Mapping {
   }
 
   /**
-   * Returns a record's MQTT name, or undefined if the record is not for MQTT. The name is the first
-   * of `KEY`, `TOPIC/KEY` and `TOPIC` that a mapping rule of the topic matches. So the right to
-   * write one topic does not reach the subscribers of another. Only the default topic carries every
-   * name, because it may hold messages from before a rule.
+   * Returns the MQTT topic name under which a record is delivered, or undefined if there is none.
+   * It tries the record's key, then `TOPIC/KEY`, then `TOPIC`, and takes the first name that
+   * matches one of `topic`'s own mapping rules. So a producer cannot use a key to reach the
+   * subscribers of a topic that it may not write to. Only the default topic may carry any name,
+   * because it can hold messages from before their rule was added.
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
     const key = keyOf(record) ?? '';

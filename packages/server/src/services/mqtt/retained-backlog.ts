@@ -1,8 +1,8 @@
 /**
- * Tracks the retained messages that a session's new subscriptions are still to get, as pending
- * queries. A newer record must not overtake the retained message of its MQTT topic name, so it
- * waits if a query may still return that message. This blocks the record's partition, so that query
- * is served first.
+ * Tracks the retained messages that an MQTT session's new subscriptions have yet to receive, with a
+ * pending query for each subscription. A live record must not overtake the retained message of its
+ * MQTT topic name, so the record waits while a query may still return that message. A waiting
+ * record blocks its partition, so the queries that records wait for are served first.
  */
 import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { LoggedMessage } from '../../peers/calls/mqtt.ts';
@@ -24,8 +24,8 @@ type Place = Pick<LoggedMessage, 'name' | 'partition' | 'offset'>;
 
 export class RetainedBacklog {
   /**
-   * The pending queries for retained messages, oldest first. So the offsets at which their
-   * subscriptions began (`before`) never decrease.
+   * The subscriptions that still wait for retained messages, oldest first. In this order, the
+   * offsets at which they began (`before`) never decrease.
    */
   readonly #queries = new Set<Query>();
   readonly #tree = new FilterTree<Query>();
@@ -33,9 +33,9 @@ export class RetainedBacklog {
   readonly #held = new Map<string, Place>();
 
   /**
-   * Returns the pending queries for retained messages, to be stored with the session. With
-   * `isCompact`, a query omits its subscription's start offsets (`before`) if it shares them with
-   * the previous query. Older brokers cannot read that form.
+   * Returns the subscriptions that still wait for retained messages, to be stored with the MQTT
+   * session. With `isCompact`, an entry omits `before` (the offsets at which its subscription
+   * began) if the previous entry has the same value. Older brokers cannot read that form.
    */
   stored(isCompact: boolean): Progress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
@@ -73,7 +73,8 @@ export class RetainedBacklog {
   }
 
   /**
-   * Returns true, and remembers the record, if it must wait for the retained message of its name.
+   * Returns true, and remembers the record, if its delivery must wait because a new subscription
+   * has yet to get the retained message of the same MQTT topic name.
    */
   hold(record: Place): boolean {
     if (this.#queries.size === 0 || this.#holders(record).length === 0) return false;
@@ -88,8 +89,9 @@ export class RetainedBacklog {
   }
 
   /**
-   * Chooses the queries for retained messages that are fetched together next. Their subscriptions
-   * began at the same offsets, and only the first query may be partly served already.
+   * Chooses the subscriptions whose retained messages are fetched together next. All of the chosen
+   * subscriptions began at the same log offsets, and only the first may have received some of its
+   * retained messages already.
    */
   nextRound(): Query[] {
     const urgent = new Set([...this.#held.values()].flatMap((held) => this.#holders(held)));

@@ -1,7 +1,9 @@
 /**
- * A shared subscription is a persistent session of its own, with `$share/GROUP/filter` as its client id. So it is
- * stored, fenced and shown like any other. The broker of its first member connects to it, and acts as its device: it
- * hands each message to one member, on whichever broker, and acknowledges the message when that member has.
+ * Runs MQTT shared subscriptions. Each is a persistent session of its own, with
+ * `$share/GROUP/filter` as its client id, and is stored, fenced and listed like any other session.
+ * The broker of the first subscriber connects to that session as its client. That broker forwards
+ * each message to one subscriber, on any broker, and acknowledges the message once the subscriber
+ * has acknowledged it.
  */
 import { messageOf } from '@relevo/base/errors';
 import { parseSubscription } from '@relevo/base/mqtt-names';
@@ -28,7 +30,10 @@ export interface SharesDeps extends SessionDeps {
 
 interface Item {
   readonly tag: number;
-  /** The packet id in the shared subscription's own session, or 0 with QoS 0. */
+  /**
+   * The packet id with which this broker received the message for the shared subscription, which is
+   * an MQTT session of its own. 0 with QoS 0.
+   */
   readonly packetId: number;
   readonly message: LoggedMessage;
 }
@@ -61,7 +66,10 @@ export class Shares {
     return share.add({ ...head, stream, held: new Map(), unsent: [], bytes: 0 });
   }
 
-  /** Removes the members on fenced brokers, because the streams of a frozen broker stay open. */
+  /**
+   * Removes the members of shared subscriptions that are connected through fenced brokers. Waiting
+   * for their streams to close is not enough: a frozen broker's streams stay open.
+   */
   dropFenced(): void {
     const { brokers } = this.#deps.image();
     for (const share of this.#running.values())
@@ -143,8 +151,8 @@ class Share implements Receiver {
       cleanStart: !subscribed.includes(true),
       expirySeconds,
       receiveMaximum: IN_FLIGHT_MAX,
-      // Refuse if another connection has held the session meanwhile: `subscribed` is then out of
-      // date.
+      // Do not take over the shared subscription's MQTT session if another connection has held it
+      // meanwhile. `subscribed`, which decides whether it starts clean, would be out of date.
       mayReplace: (previous) =>
         isSameConnection(previous.connection, before?.client.connection) &&
         brokerOfShare(this.#deps, previous) === nodeId,

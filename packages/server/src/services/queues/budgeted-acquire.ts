@@ -9,8 +9,8 @@ import { giveBack } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
 /**
- * Like `ShareIo.acquire`, but within the memory of `pool`. The jobs are counted in `reservation`,
- * which the caller releases.
+ * Acquires share-group records like `ShareIo.acquire`, but only as many as fit into the memory
+ * `pool`. Their bytes are charged to `reservation`, which the caller must release.
  */
 export function acquireWithin(
   {

@@ -67,8 +67,8 @@ export class QueueSettings {
   /**
    * Changes a group's settings atomically. Resolves when this broker has the change; other brokers
    * may lag behind. Rejects with INVALID_CONFIG for an unknown setting or an invalid value. A
-   * change without an effect writes nothing, unless `operator` (the caller of an admin call) is
-   * given: then it still fences earlier, delayed changes.
+   * change without an effect normally writes nothing. With `operator` (the caller of an admin call)
+   * it still goes to the controller, so that an earlier, delayed change cannot be applied after it.
    */
   async change(wanted: QueueSettingsChange, operator?: Caller): Promise<void> {
     const { image, controller, admin, freshness } = this.#deps;

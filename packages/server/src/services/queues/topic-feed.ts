@@ -1,8 +1,9 @@
 /**
- * Acquires the jobs of one topic on this leader for one worker, while the worker has credit.
+ * Acquires share-group records (jobs) of one topic for one consumer (worker), from the partitions
+ * that this broker leads, up to the number that the consumer has asked for (its credit).
  *
- * It first looks without waiting. If nothing is there, it reports the topic as drained, so that the worker asks elsewhere,
- * and then waits for jobs.
+ * The first attempt does not wait. If it finds nothing, the consumer is told that the topic is
+ * drained here, so that it can ask elsewhere. Later attempts wait for new records.
  */
 import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
@@ -55,7 +56,7 @@ export class TopicFeed {
   #unstarted: readonly PartitionAddress[] = [];
   #isStarting = false;
   #credit = 0;
-  /** The worker has been told that the topic is drained. */
+  /** Whether the consumer has been told that this topic has no more records for its share group. */
   #isDrained = false;
   #isRunning = false;
   #endWait: (() => void) | undefined;
@@ -102,8 +103,9 @@ export class TopicFeed {
   }
 
   /**
-   * Gives the queue its start offsets without waiting for credit, which a busy worker may not give
-   * for hours. Until the queue has start offsets, `latest` and retention would skip jobs.
+   * Initializes the share group's start offset in each partition, without waiting for the consumer
+   * to ask for records: a busy consumer may not ask for hours. Until the start offsets are set, the
+   * group would miss records, through the `latest` reset policy or retention.
    */
   async #start(): Promise<void> {
     const { shares, timers } = this.#deps;
@@ -131,7 +133,8 @@ export class TopicFeed {
       }
       const wasWaiting = this.#isDrained;
       await this.#feed(partitions);
-      // A worker with much credit must not keep the event loop to itself.
+      // Yield between deliveries, so that a consumer that has asked for many records does not
+      // monopolize the event loop.
       if (this.#credit > 0 && wasWaiting === this.#isDrained) {
         await nextTurn(this.#deps.timers);
       }
@@ -162,8 +165,8 @@ export class TopicFeed {
       if (outcome.partitions.length === 0 && !wasWaiting) this.#reportDrained();
       else await this.#deliver(outcome);
     } finally {
-      // Keep the jobs' memory reserved a moment longer, until the stream has the message and counts
-      // that memory itself.
+      // Release the records' memory reservation a moment later. By then they have been written to
+      // the consumer's stream, which accounts for its own buffered bytes.
       if (reservation.bytes > 0) timers.soon(() => reservation.release());
     }
   }
@@ -214,7 +217,8 @@ export class TopicFeed {
   #leaveOut({ at, code, message }: AcquireRefusal): void {
     this.#refused.add(at.partition);
     if (this.#pause !== undefined) return;
-    // DISK_FULL warns at once, because that error only comes after seconds of trying.
+    // Warn the consumer only after many errors, but at once for DISK_FULL: a partition returns that
+    // error only after it has already tried for seconds.
     if (++this.#pauses % PAUSES_PER_WARNING === 0 || code === 'DISK_FULL')
       this.#owner.onWarning(message);
     this.#pause = this.#deps.timers.after(REFUSED_MS, () => {

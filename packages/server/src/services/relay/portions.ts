@@ -17,7 +17,7 @@ export interface Layout {
   readonly batchBytes: number;
 }
 
-/** The records of one call for one batch. */
+/** The share of one send call's records that goes into a single batch of one partition. */
 export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & {
   readonly partition: number;
 };

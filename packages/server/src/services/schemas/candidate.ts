@@ -89,9 +89,10 @@ export class Candidate {
   }
 
   /**
-   * Searches for an equivalent version with a different text, which `registered` then returns.
-   * Java's generated Avro classes, for instance, have their references inlined. With `isLookUp` it
-   * also ignores differences in order that have no meaning, because a lookup registers nothing.
+   * Searches the subject for a version that equals the submitted schema in meaning but not in text;
+   * `registered` then returns that version. For instance, Java's generated Avro classes inline
+   * their references. With `isLookUp`, meaningless differences in order are ignored too, which is
+   * safe because a lookup registers nothing.
    */
   *findEquivalent(
     parsed: ParsedSchemas,
@@ -210,8 +211,9 @@ export class Candidate {
   }
 
   /**
-   * Runs the stricter checks that a new schema must pass, but not an imported or registered one.
-   * `text` is the schema with its lines as the user wrote them; if it is empty, nothing is checked.
+   * Runs the stricter checks that apply only to new schemas, not to imported or already registered
+   * schemas. `text` is the schema as the user wrote it, with its line breaks. If `text` is empty,
+   * nothing is checked.
    */
   checkStrictly(text: string): void {
     if (text !== '') parseWithImports(this.state, { ...this.#offer, text }, { strict: true });

@@ -61,8 +61,9 @@ export class Audit {
     };
     let facts: Facts = { kind, ...factsOf(caller), ...more, ...right };
     const { user } = facts;
-    // Merge `wouldDeny` events by user and right alone: all instances of a service lack the same
-    // right.
+    // Deduplicate `wouldDeny` events (requests that enforced ACLs would have refused) by user and
+    // permission alone. Otherwise each instance of a client application would report the same
+    // missing permission.
     let key = JSON.stringify(kind === 'wouldDeny' ? [user, facts.right] : facts);
     const timeMs = this.#deps.clock.wallMs();
     if (!repeats.has(key)) {
@@ -116,7 +117,10 @@ export class Audit {
     });
   }
 
-  /** Writes the counts of repeated events now, and ends their time windows. */
+  /**
+   * Repeats of an audit event are only counted during a time window. This ends all windows early,
+   * and writes each repeated event with its count.
+   */
   flush(): void {
     for (const [kind, window] of this.#windows) this.#end(kind, window);
   }

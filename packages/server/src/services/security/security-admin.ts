@@ -98,8 +98,8 @@ export class SecurityAdmin {
     // remove still takes one, so that a delayed grant cannot be applied after it.
     const claims =
       records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
-    // With a change id, ask the controller even if nothing is left to do: an earlier attempt may
-    // not have reached all brokers yet.
+    // A request with a `changeId` may be a retry. Ask the controller even if nothing is left to
+    // change, because the earlier attempt's change may not have reached all brokers yet.
     if (!claims && changeId === '') return;
     const id = changeId || base64(random.bytes(16));
     const outcome = (claims ? controller.for(caller) : controller).alterSecurity(

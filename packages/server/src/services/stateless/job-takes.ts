@@ -277,8 +277,9 @@ export class JobTakes {
   }
 
   /**
-   * Waits until all live brokers have the metadata up to `index`. A leader that does not know the
-   * settings of a new queue would skip the jobs that are waiting.
+   * Waits until all live brokers have the metadata up to `index`. A partition leader that lacks a
+   * new share group's settings would use the default start position, and skip the records that are
+   * already in the topic.
    */
   async #spread(index: number): Promise<void> {
     const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);

@@ -30,7 +30,10 @@ export function unavailable(partition: number, error: unknown): Skipped {
   return { partition, reason: 'unavailable', detail: error.message };
 }
 
-/** Keeps one span for each partition and reason, so that the list stays short. */
+/**
+ * Merges the skipped offset ranges that have the same partition and reason into one range that
+ * covers them all, so that the list stays short.
+ */
 export function merged(parts: readonly Skipped[]): Skipped[] {
   const spans = new Map<string, Skipped>();
   for (const part of parts) {

@@ -57,7 +57,7 @@ export interface TransactionalWrite extends ProducerClaim {
  */
 export type Reach = 'any' | 'here';
 
-/** Partitions that go to the coordinator in one call. */
+/** Partitions that are added to a transaction, or verified, in one call to its coordinator. */
 interface Gathered {
   readonly partitions: PartitionAddress[];
   readonly added: Promise<void>;
@@ -72,8 +72,9 @@ export class Transactions {
   readonly defaultTimeoutMs: number;
   readonly #deps: TransactionsDeps;
   /**
-   * The partitions collected for each producer's next call to its coordinator. An entry lives only
-   * until the synchronous code that made it has returned.
+   * The partitions that each producer's next call to its transaction coordinator will add or
+   * verify. An entry collects partitions only until the current synchronous code returns; then the
+   * call is sent.
    */
   readonly #gathered = new Map<string, Gathered>();
 
@@ -166,9 +167,9 @@ export class Transactions {
 
   /**
    * Commits offsets in a transaction (KIP-447), on the coordinator of the group. Returns the
-   * offsets that were refused. The transaction's coordinator must know the group's partition of
-   * `__consumer_offsets` first, and the transaction must not end while that coordinator is asked
-   * (KIP-890). Otherwise no marker would follow.
+   * offsets that were refused. The group's partition of `__consumer_offsets` is first added to the
+   * transaction, or verified to be in it. If the transaction may have ended during that call, the
+   * commit is refused (KIP-890), because no marker would ever commit or abort the offsets.
    */
   async commitOffsets(
     caller: Caller,

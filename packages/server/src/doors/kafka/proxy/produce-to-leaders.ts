@@ -136,7 +136,8 @@ class ProxiedProduce {
       }
     }
     if (answer.kind === 'lost') {
-      // The broker may have written the batches: clients repeat them, with the same sequence numbers.
+      // The leader may have written the batches without answering. Clients retry with the same
+      // sequence numbers, so the leader can detect duplicates.
       const message =
         'the leader of the partition did not answer: the records may have been written';
       this.#results.push(...refused(topics, 'REQUEST_TIMED_OUT', message));

@@ -35,7 +35,10 @@ import { clientOf } from '../group-service.ts';
 import type { GroupService } from '../group-service.ts';
 import { asApiError } from '../../relay/plain-consumer.ts';
 
-/** How long the caller may take to finish what it has before a partition moves: Kafka's `max.poll.interval.ms`. */
+/**
+ * How long a consumer may take to finish the records that it has received, before its partition
+ * goes to another member: Kafka's `max.poll.interval.ms`.
+ */
 const REBALANCE_TIMEOUT_MS = 300_000;
 /** Timeout for an answer of the coordinator. After it, the member opens a new stream. */
 const ANSWER_MS = 5_000;
@@ -90,8 +93,9 @@ export class GroupMember {
       idOf: ({ correlationId }) => correlationId,
       onNotice: () => void this.#beat(),
       onEnd: () => {
-        // Shorten the lease, the time for which the member may go on reading. The coordinator may
-        // only have moved, but it may also have seen the stream end long ago, and soon reassign the
+        // The stream to the coordinator has ended, so shorten the member's lease: the time for
+        // which it may go on reading. The cause may be a harmless change of coordinator. But the
+        // coordinator may also have lost the stream long ago, and be about to reassign the
         // partitions.
         this.#state.lease.cut();
         this.#coordinator = undefined;
@@ -104,7 +108,10 @@ export class GroupMember {
     void this.#beat();
   }
 
-  /** Whether records may be handed out now. */
+  /**
+   * Whether this member may deliver records now: the coordinator has confirmed a heartbeat so
+   * recently that it cannot have reassigned the member's partitions.
+   */
   get hasLease(): boolean {
     return !this.#isOver && this.#state.lease.at(this.#deps.clock.monotonicMs()) === 'held';
   }
@@ -148,7 +155,8 @@ export class GroupMember {
   async leave(): Promise<void> {
     if (this.#isOver) return;
     this.#isOver = true;
-    // If this last heartbeat is lost, the end of the stream has the same effect a little later.
+    // Errors of the heartbeat that leaves the group are ignored: the coordinator also removes the
+    // member shortly after its stream closes.
     if (this.#state.isMember) await this.#heartbeat(this.#state.leave()).catch(() => undefined);
     this.abandon();
   }
@@ -192,8 +200,9 @@ export class GroupMember {
     }
     const sentMs = clock.monotonicMs();
     const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
-    // If the stream has ended right after the answer, the member's lease on its partitions was
-    // shortened, and this answer must not extend it again.
+    // The stream to the coordinator may have closed right after this heartbeat response. That
+    // shortened the member's lease (how long it may keep reading its partitions), and the response
+    // must not extend the lease again.
     if (this.#coordinator === undefined) throw this.#unreachable();
     this.#state.answered(answer, sentMs);
     this.#attempt = 0;
@@ -224,7 +233,8 @@ export class GroupMember {
         defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
     );
     const { access, image } = this.#deps;
-    // An older coordinator assigns all topics that match a pattern, so rights are applied here.
+    // A coordinator of an older version assigns all topics that match a subscription pattern,
+    // without checking ACLs. So drop the topics that the caller may not read here.
     const mayBeOlder = levelOf(image().features, METADATA_VERSION) < OWNERS_LEVEL;
     const topics = answer.assignment?.filter(
       ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
@@ -240,12 +250,16 @@ export class GroupMember {
     return answer;
   }
 
-  /** Connects again after a moment, unless no coordinator would accept this member. */
+  /**
+   * Handles a failed heartbeat: reconnects to the coordinator after a short delay, unless the error
+   * means that no coordinator would accept this member.
+   */
   #failed(error: ApiError): void {
     if (this.#isOver) return;
     this.#disconnect();
     this.#isBeating = false;
-    // On DISK_FULL, a member can wait for space, but a caller who cannot even join must learn why.
+    // Retry retriable errors. DISK_FULL is retried only for a consumer that has already joined: a
+    // consumer that cannot even join must get the error, so that it learns why.
     if (error.retriable && (error.code !== 'DISK_FULL' || this.#state.isMember)) {
       this.#beatLater();
       return;
@@ -265,8 +279,8 @@ export class GroupMember {
   }
 
   /**
-   * Sets the member's only timer, and tells the lease when it is due. The lease learns from a late
-   * timer that this process was frozen.
+   * Schedules `run` on the member's only timer. The due time is also recorded in the member's lease
+   * on its partitions, so that a timer that fires late reveals that this process was frozen.
    */
   #after(waitMs: number, run: () => void): void {
     if (this.#isOver) return;
