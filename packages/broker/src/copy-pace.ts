@@ -2,14 +2,16 @@
  * Adaptive throttling of reassignments. The *pace* is the rate at which a leader copies records to
  * the new replicas on one other broker.
  *
- * The pace applies to the backlog. What producers write to a partition meanwhile is *earned*, and
- * copied on top of it: the replica receives that much anyway once it is in sync. So the backlog
- * shrinks at any pace and under any limit, however high the write rate is.
+ * The pace applies to the backlog. Bytes that producers write to the partition meanwhile are
+ * *earned*, which means that they are copied in addition to the pace: the replica receives that
+ * much anyway once it is in sync. So the backlog shrinks at any pace and under any limit, however
+ * high the write rate is.
  *
- * Once per window the pace follows the *strain* of source and target (`ClientLatency`): it rises
- * below 1 and falls above, down to a minimum. Every ten seconds it drops to that minimum for a
- * moment, on all brokers at the same wall time, so that they see how long clients wait without
- * moves.
+ * Every `WINDOW_MS`, the pace adapts to the *strain* of the source and target brokers: their
+ * clients' latency divided by the tolerated latency (`ClientLatency`). A strain below 1 raises the
+ * pace, and a strain above 1 lowers it, down to a minimum. Every ten seconds the pace drops to that
+ * minimum for a moment, on all brokers at the same wall time, so that they see how long clients
+ * wait without reassignment traffic.
  */
 
 export const WINDOW_MS = 100;

@@ -1,6 +1,8 @@
 /**
  * Whether a replica may lack acknowledged records, and what it may do meanwhile. No I/O: events go
- * in, effects are returned, and time is an argument. The state has two independent parts.
+ * in, effects are returned, and time is an argument. The state has two independent parts, with one
+ * table each. "Peers" are the other members of the ISR and ELR. "The mark" is a note on disk that
+ * the log was truncated.
  *
  *     completeness  event                                      next        effect
  *     unverified    opened: recovery has truncated the log     truncated
@@ -46,15 +48,17 @@ import type { LeaderReplica, PartitionState } from './leader-replica.ts';
  */
 type Completeness =
   /**
-   * Every log begins as unverified, because a disk can lose whole batches at the end of a log, or
-   * be replaced by an older copy, without a trace. The replica may follow, and it may be elected.
+   * The log has not been compared with other replicas yet. Every log begins in this state, because
+   * a disk can lose the last batches of a log, or be replaced by an older copy, without a trace.
+   * The replica may follow, and it may be elected.
    */
   | { readonly kind: 'unverified' }
   /**
-   * The replica leads, and compares its log with that of each peer that subscribes. It tells nobody
-   * where its log ends. While it waits for peers it also does nothing that could make a short log
-   * win: it does not append, admits only peers to the in-sync set, and truncates no follower that
-   * has more. It waits for in-sync peers until they leave the set, and for eligible leaders until
+   * The replica has become leader, and checks that its log is complete by comparing it with those
+   * of its peers (the other members of the ISR and ELR) as they connect. It does not report its log
+   * end offset yet. While it waits for peers, it does nothing that could make a loss of records
+   * permanent: it does not append, admits only peers to the ISR, and truncates no follower with a
+   * longer log. It waits for ISR members until they leave the ISR, and for ELR members until
    * `untilMs`.
    */
   | Verifying
@@ -63,21 +67,23 @@ type Completeness =
    */
   | { readonly kind: 'verified' }
   /**
-   * Recovery has removed a torn tail. A disk that loses sectors looks the same as a power cut, so
-   * the log may lack synced records. It may follow, but is ineligible to lead while a peer may
-   * have more. A mark on disk keeps this state across restarts.
+   * Recovery has removed a partly written end of the log. A disk that loses sectors leaves the same
+   * traces as a power cut, so the log may lack synced records. The replica may follow, but may not
+   * lead while another member of the ISR or ELR may have more records. A mark on disk keeps this
+   * state across restarts.
    */
   | ({ readonly kind: 'truncated' } & Ineligible)
   /**
    * The replica has resigned as leader because the broker `longer` has more records. It may follow
-   * but not lead, as in the state `truncated`. To let `longer` take over, this holds until
-   * `untilMs` even if all other candidates are offline, or if it follows an unverified leader.
+   * but not lead, as in the state `truncated`. To give `longer` time to take over, it stays
+   * ineligible until `untilMs` even if all other candidates are offline, or if it follows a leader
+   * whose log may be incomplete too.
    */
   | ({ readonly kind: 'behind'; readonly longer: BrokerId; readonly untilMs: number } & Ineligible)
   /**
-   * The log was truncated, and has caught up with a verified leader since. It is ineligible like
-   * `truncated` until the truncation mark on disk is cleared, but need not be verified again after
-   * that.
+   * The log was truncated, and has since caught up with a leader that is known to have all
+   * acknowledged records. The replica may not lead until the on-disk note of the truncation is
+   * removed. It then goes straight to the state `verified`.
    */
   | ({ readonly kind: 'restored' } & Ineligible);
 
@@ -106,14 +112,14 @@ type Condition =
    */
   | { readonly kind: 'usable' }
   /**
-   * The log is damaged beyond repair, but no other replica can replace it, so it stays in use.
-   * That loses nothing: damaged records are never served, and the other copies are the same with
-   * or without it. It goes offline as soon as it is not needed any more.
+   * The log is damaged beyond repair, but stays in use because no other replica can take its place.
+   * That is safe: damaged records are never served, and keeping this replica changes nothing in the
+   * other replicas' logs. It goes offline as soon as the partition can do without it.
    */
   | { readonly kind: 'needed' }
   /**
-   * The log has failed or is damaged, so nothing is served or appended (L3, L4), and the controller
-   * is told.
+   * The log has failed or is damaged, and the controller is told. Nothing is served or appended
+   * (invariants L3 and L4: no append follows a failed write, and damage is never truncated away).
    */
   | ({ readonly kind: 'offline' } & Failure);
 
@@ -121,8 +127,8 @@ export interface Failure {
   readonly reason: string;
   /**
    * `damage`: durable bytes are damaged or missing. `disk`: the log could not be opened, read or
-   * written. Both are cured by a new copy. `other`: the log is intact, and may be the last
-   * complete one, so it is never replaced.
+   * written. In both cases, copying the log anew from the leader helps. `other`: the log is intact,
+   * and may be the partition's last complete copy, so it is never replaced.
    */
   readonly cause: 'damage' | 'disk' | 'other';
 }
@@ -157,11 +163,14 @@ export interface FollowerEnd extends StatedPosition {
 }
 
 export type SubscriptionEffect =
-  /** Go on: compare the epochs, and let the follower truncate if they diverge. */
+  /**
+   * Proceed as usual: compare the leader epochs of the follower's and the leader's logs, and let
+   * the follower truncate if they diverge.
+   */
   | { readonly kind: 'compare' }
   /**
-   * Refuse the subscription, so that the follower does not truncate. It cannot be elected, but may
-   * have records that this leader's log has lost.
+   * Refuse to replicate to the follower, so that it does not truncate its log. The follower cannot
+   * be elected, but may have records that this leader's log has lost.
    */
   | { readonly kind: 'refuse' }
   /**
@@ -173,8 +182,9 @@ export type SubscriptionEffect =
 
 /**
  * What a replica reports about itself to the controller. `mayLack` says that it may lack
- * acknowledged records. With both flags set, it stays in the ISR or among the eligible leaders.
- * With only `mayLack`, it is removed from them, unless all other members are offline.
+ * acknowledged records. If `offline` is set too, the replica stays in the ISR or ELR. With
+ * `mayLack` alone, the controller removes it from these sets, unless all their other members are
+ * offline.
  */
 export interface Report {
   readonly offline: boolean;
@@ -196,8 +206,8 @@ export type Need = 'leads' | 'follows' | 'none';
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
 /**
- * How long a new, unverified leader waits for eligible leaders to subscribe. The wait is limited
- * because they may never come back.
+ * How long a new leader waits for the eligible leader replicas to connect, to check that none has a
+ * longer log. The wait is limited because they may never come back.
  */
 const PEER_WAIT_MS = 10_000;
 /**
@@ -210,8 +220,9 @@ const CLEAN_WAIT_MS = 1_000;
  */
 const TAKE_OVER_MS = 10_000;
 /**
- * Network round trips that are added to `TAKE_OVER_MS`. Each other replica with a short log may be
- * elected and resign first, which takes about six round trips.
+ * A leader that has resigned waits for the replica with the longer log to take over, for
+ * `TAKE_OVER_MS` plus this many network round trips. Other replicas with short logs may be elected
+ * and resign first, which takes about six round trips each.
  */
 const TAKE_OVER_ROUND_TRIPS = 21;
 
@@ -221,7 +232,8 @@ const USABLE: Condition = { kind: 'usable' };
 const COMPARE: SubscriptionEffect = { kind: 'compare' };
 
 const STEPS_OF_FOLLOWER: Readonly<Record<FollowerProgress, Step>> = {
-  // Wait for the leader's answer: its log may turn out to be damaged.
+  // Wait until the leader has answered this follower's request to replicate, because the leader's
+  // log may turn out to be damaged.
   unanswered: 'waits',
   lacking: 'leaves',
   // The follower has all committed records, so it stays in the ISR or ELR, in case the leader loses
@@ -258,8 +270,8 @@ export class ReplicaState {
     return this.#condition.kind !== 'offline' && !isIneligible(this.#completeness);
   }
   /**
-   * Whether the log is known to have lost no acknowledged records. Only then may a leader tell
-   * where its log ends, and so verify its followers.
+   * Whether the log is known to have lost no acknowledged records. Only then may a leader report
+   * its log end offset. A follower that reaches that offset knows that its own log is complete too.
    */
   get isVerified(): boolean {
     return this.#completeness.kind === 'verified';
@@ -282,16 +294,18 @@ export class ReplicaState {
   }
 
   /**
-   * Whether this leader may append. It may not while it waits to compare logs with other replicas,
-   * because appends would make this log, and copies of it, look like the newest.
+   * Whether this leader may append. It may not while it waits to compare logs with other replicas:
+   * records of the new epoch would make its log, and its followers' logs, look the most recent even
+   * if they lack acknowledged records.
    */
   mayAppend(nowMs: number): boolean {
     return !this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-appends');
   }
 
   /**
-   * Which followers this leader lets join the in-sync set. While it waits to compare logs, only
-   * `peers` (eligible leaders) may join, because outdated followers would displace them.
+   * Which followers this leader lets join the ISR. While a new leader waits to compare logs with
+   * the eligible leader replicas (`peers`), only those may join. Otherwise outdated followers could
+   * fill the ISR, and the peers would lose their eligibility.
    */
   admits(nowMs: number): 'any' | 'peers' {
     return this.#waitsForPeers(nowMs) && !isMutated('unconfirmed-leader-admits') ? 'peers' : 'any';
@@ -307,15 +321,18 @@ export class ReplicaState {
     if (step === 'waits') return undefined;
     if (step !== 'eligible') return { offline: step === 'ineligible', mayLack: true };
     const { isr, elr, leader, offline: reported } = situation.placement;
-    // A failed replica that was earlier reported as ineligible has kept its place in the ISR or
-    // ELR. It is not copied again until it has lost that place.
+    // A replica that was reported as ineligible to lead stays in the ISR or ELR. If its log fails
+    // later, report it again so that the controller removes it from these sets. Only then can the
+    // log be copied anew from the leader.
     const mustLeave = offline && leader !== NO_BROKER && [...isr, ...elr].includes(this.#localId);
     const isKnown = reported.includes(this.#localId) === offline && !mustLeave;
     return isKnown || isMutated('damage-unreported') ? undefined : { offline, mayLack: false };
   }
 
   /**
-   * Whether the replica must stay in use although its log cannot be repaired.
+   * Returns the role in which the replica must stay in use although its log cannot be repaired, or
+   * `none` if it can go offline. Below, a "peer" is another member of the ISR or ELR, and "enough"
+   * refers to `min.insync.replicas` and `min.insync.racks`.
    *
    *     not in the in-sync set                    none
    *     leads, a live peer has all records        none
@@ -341,9 +358,9 @@ export class ReplicaState {
   // ------------------------------------------------------------------------- events in any role
 
   /**
-   * Call this when the log has been opened. `isTruncated`: the log is marked as truncated, by this
-   * recovery or an earlier one. `hasCleanEnd`: it ends at the offset that the last stop has
-   * recorded.
+   * Call this when the log has been opened. `isTruncated` says that recovery has truncated the log,
+   * at this start or an earlier one, so that it may lack records. `hasCleanEnd` says that the log
+   * ends at the offset that the broker recorded at its last shutdown.
    */
   opened(isTruncated: boolean, hasCleanEnd = false): void {
     assert(this.#completeness === UNVERIFIED, 'a log is opened before it is used');
@@ -353,8 +370,9 @@ export class ReplicaState {
   }
 
   /**
-   * Checks against the cluster image whether an ineligible replica may lead again. If so, returns
-   * true, and the caller must clear the truncation mark on disk.
+   * Checks against the metadata whether a replica that was barred from leading, because it may lack
+   * records, may lead again. If so, returns true, and the caller must clear the mark on disk that
+   * says that the log was truncated.
    */
   reconciled(situation: Situation): boolean {
     const state = this.#completeness;
@@ -391,7 +409,8 @@ export class ReplicaState {
     if (kind === 'verified') return;
     assert(kind === 'unverified', 'only an eligible replica begins to lead', { kind });
     const untilMs = nowMs + PEER_WAIT_MS;
-    // The leader of epoch 0 needs no verification, because no replica had records before it.
+    // The leader of epoch 0 need not compare its log with the other replicas for missing records,
+    // because the partition had no records before that epoch.
     this.#completeness =
       acceptsLoss || leader.leaderEpoch === 0
         ? VERIFIED
@@ -417,8 +436,9 @@ export class ReplicaState {
     const { leader, end } = state;
     if (!leader.peers.includes(follower)) {
       if (!this.#waitsForPeers(nowMs) || isMutated('unconfirmed-leader-truncates')) return COMPARE;
-      // Keep waiting for the eligible leaders as long as this follower with a longer log keeps
-      // subscribing, unless its extra records cannot have been acknowledged.
+      // This follower's longer log suggests that the leader has lost acknowledged records. So each
+      // time it subscribes, wait longer for the eligible leader replicas, which may have them. Do
+      // not extend the wait if both logs were closed cleanly, or unclean elections are allowed.
       if (!uncleanAllowed && !areBothClean) state.untilMs = nowMs + PEER_WAIT_MS;
       return { kind: 'refuse' };
     }
@@ -434,8 +454,9 @@ export class ReplicaState {
   }
 
   /**
-   * Call this when a follower was accepted, or the ISR or ELR has changed. Returns true if that
-   * makes this leader's log verified.
+   * Call this when a follower was accepted, or the ISR or ELR has changed. Returns true if this new
+   * leader has now heard from all other members of both sets, which verifies that its log lacks no
+   * acknowledged records.
    */
   peersChanged(): boolean {
     const state = this.#completeness;
@@ -445,8 +466,9 @@ export class ReplicaState {
   }
 
   /**
-   * Call this when a record of this leader's own epoch is committed. That verifies its log, because
-   * all replicas that could be elected have followed it.
+   * Call this when a record of this leader's own epoch is committed. The leader's log then counts
+   * as complete: all electable replicas have replicated from it, so none has acknowledged records
+   * that it lacks.
    */
   committed(): void {
     const { kind } = this.#completeness;
@@ -454,8 +476,9 @@ export class ReplicaState {
   }
 
   /**
-   * Returns whether this leader's long wait for eligible leaders was extended or is over. Each
-   * change is returned only once, to be logged.
+   * A new leader waits to compare its log with those of the eligible leader replicas. Returns
+   * whether that wait was extended or has timed out. Each change is returned only once, to be
+   * logged.
    */
   takeNews(nowMs: number): WaitNews | undefined {
     const state = this.#completeness;
@@ -498,8 +521,10 @@ export class ReplicaState {
   }
 
   /**
-   * What a truncated replica does next. Peers may have the records that it lacks, and must not
-   * truncate to it. If all brokers lose power, every log may be truncated: the last one back leads.
+   * Decides what a replica does next if its log was truncated and may lack acknowledged records. In
+   * the table, "the sets" are the ISR and ELR, and "peers" are their other members. Peers may have
+   * the missing records, and would lose them by following this replica. If all brokers lose power,
+   * every log may be truncated; then the last broker to return leads.
    *
    *     it is in neither set, or has no peers   eligible: it catches up, or nobody has more
    *     a peer has more, and a third one leads  does not return: short logs would take turns for ever

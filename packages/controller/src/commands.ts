@@ -26,7 +26,10 @@ import type { TopicSettings } from './topic-config.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
 import type { AlterMirror, CommitCheckpoints } from './mirror-changes.ts';
 
-/** Defaults from the configuration of the node that decides. Used only while deciding. */
+/**
+ * The defaults in the active controller's configuration. They are used to turn commands into
+ * metadata records, never to replay those records.
+ */
 export interface ClusterDefaults {
   /** The partition count of new topics (`num.partitions`). */
   readonly partitions: number;
@@ -53,8 +56,8 @@ export interface Decision<Response> {
   /** All records must be in one log entry. */
   readonly atomic: boolean;
   /**
-   * Exceptions to `atomic`: the indexes of `records` at which a new log entry may begin. Default:
-   * none.
+   * The indexes in `records` at which a new entry of the metadata log may begin, even if `atomic`
+   * asks for a single entry. Default: none.
    */
   readonly splits?: readonly number[];
   /**
@@ -102,7 +105,10 @@ export interface RegisterBroker {
   readonly peerAddress: string;
   readonly rack: string;
   readonly listeners: readonly ListenerAddress[];
-  /** The session of the previous incarnation has ended, or that process cannot be alive. */
+  /**
+   * Whether the broker's previous process is known to be gone: its session with the controller has
+   * ended, or it cannot be alive any more.
+   */
   readonly predecessorGone: boolean;
   /** The last run ended cleanly. Otherwise unsynced records (flush.mode=os) may be lost. */
   readonly wasCleanShutdown: boolean;
@@ -122,8 +128,9 @@ export interface OfBroker {
 }
 
 /**
- * Fences brokers in one decision. Those found dead together must be fenced together;
- * `broker-commands.ts` says why.
+ * Fences several brokers in one decision. Brokers that are found dead together must be fenced
+ * together. Otherwise the first would leave an ISR that still satisfies `min.insync.replicas`, and
+ * so would not be remembered as an eligible leader.
  */
 export interface FenceBrokers {
   readonly kind: 'fenceBrokers';
@@ -319,13 +326,13 @@ export interface ReportReplicasAnswer {
   readonly changed: number;
 }
 
-/** Starts, redirects or cancels moves; see `moves.ts`. */
+/** Starts partition reassignments, changes their targets or cancels them; see `moves.ts`. */
 export interface AlterMoves {
   readonly kind: 'alterMoves';
   readonly partitions: readonly MoveTarget[];
   /** A limit on the copy rate, which these moves share. Default: none. */
   readonly limit?: MoveLimit | undefined;
-  /** Refuse targets with another number of replicas. Default: false. */
+  /** Whether to refuse reassignments that would change the replication factor. Default: false. */
   readonly keepReplicationFactor?: boolean;
 }
 
@@ -398,7 +405,7 @@ export interface ElectPreferred {
 export interface ElectionOutcome {
   readonly topic: string;
   readonly partition: number;
-  /** NONE if leadership moved. */
+  /** NONE if the preferred replica has become the leader; otherwise why it has not. */
   readonly error: ErrorCode;
   readonly message: string;
   readonly leader: BrokerId;
@@ -424,7 +431,10 @@ export interface HandBackAnswer {
   readonly moved: number;
 }
 
-/** Elects leaders for the next partitions that never had one; see `first-elections.ts`. */
+/**
+ * Elects leaders for the next portion of the new partitions that have never had one; see
+ * `first-elections.ts`.
+ */
 export interface ElectFirst {
   readonly kind: 'electFirst';
 }
@@ -469,7 +479,10 @@ export interface AlterBrokerSettings {
   readonly set: ReadonlyMap<string, string>;
   readonly unset: readonly string[];
   readonly validateOnly: boolean;
-  /** The nodes that may have settings without being registered brokers. */
+  /**
+   * The node ids of the controllers. These nodes may have settings even if they are not registered
+   * as brokers.
+   */
   readonly controllers: readonly number[];
   /** Throws an ApiError if the settings do not fit together after the change. */
   readonly check: (before: BrokerSettingsState, after: BrokerSettingsState) => void;
@@ -490,8 +503,8 @@ export interface ClaimChange {
   /** A hash of the admin change. Changes with the same digest do not conflict with each other. */
   readonly digest: number;
   /**
-   * The version for the optimistic lock: only claims with a higher sequence number conflict with
-   * this change.
+   * The sequence number at which the admin change's optimistic lock is checked. It conflicts only
+   * with changes of the same resources that have a higher sequence number.
    */
   readonly after: number;
 }
@@ -512,7 +525,8 @@ export interface ClaimChangeAnswer {
 export type ArchiveScope = Pick<ArchiveChange, 'generation' | 'round'>;
 
 /**
- * A leader's request to replace the pointer to its partition's uploaded records; see archive.proto.
+ * A leader's request to update its partition's pointer: the metadata entry that says which records
+ * are in the object store. See archive.proto.
  */
 export interface PointerProposal extends Omit<PointerChange, 'kind'> {
   readonly leaderEpoch: number;

@@ -31,13 +31,16 @@ export type SupportedFeatures = ReadonlyMap<string, LevelRange>;
  * - 5: transactions; share groups; settings of groups; repairs of damaged segments.
  * - 6: batches above 8 MiB. Older brokers cannot replicate them. All of Kafka's values of topic settings.
  * - 7: brokers relay the work of clients over the cluster service `Peers`, with the caller.
- * - 8: replicas move; settings of brokers in the metadata; voters change on request.
+ * - 8: partition reassignments; settings of brokers in the metadata; voters change on request.
  * - 9: users, rights, quotas and the audit log.
  * - 10: the journal takes small appends of all logs. An older broker would not replay it. The HTTP API.
- * - 11: sessions and retained messages of MQTT; rules for MQTT filters.
- * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of dead-letter topics; vacant votes; marks in redrive positions.
+ * - 11: sessions and retained messages of MQTT; ACLs for MQTT filters.
+ * - 12: admin changes and MQTT writes that arrive late are refused; deleted users; owners of
+ *   dead-letter topics; decommissioned voters can be replaced later; single dead letters can be
+ *   marked as retried or discarded.
  * - 13: deleted topics are hidden, and can be restored; tiered storage and restore points.
- * - 14: the schema registry, rules for subjects, and checks of payloads; `min.insync.racks` and `leader.preferred.racks`.
+ * - 14: the schema registry, ACLs for subjects, and checks of payloads; `min.insync.racks` and
+ *   `leader.preferred.racks`.
  * - 15: mirrors.
  */
 export const METADATA_VERSION = 'metadata.version';
@@ -77,13 +80,19 @@ export const PORTABLE_NAMES_LEVEL = 6;
 /** From this level on, brokers call each other through the service `Peers`, and never through services for clients. */
 export const PEERS_LEVEL = 7;
 
-/** From this level on, replicas move, and settings of brokers and the voters change on request. */
+/**
+ * From this feature level on, operators can reassign partitions, change broker settings
+ * dynamically, and change the quorum's voters.
+ */
 export const MOVES_LEVEL = 8;
 
 /** From this level on, the metadata has users, rights and quotas, and nodes write the audit log. */
 export const SECURITY_LEVEL = 9;
 
-/** From this level on, synced records may be missing in the segments until the journal is replayed. */
+/**
+ * From this feature level on, brokers use the journal, a write-ahead file that all their logs
+ * share. Synced records may then be missing from the segments until the journal is replayed.
+ */
 export const JOURNAL_LEVEL = 10;
 
 /** From this level on, brokers coordinate idempotency keys, and know the calls behind the HTTP API. */
@@ -107,7 +116,10 @@ export const VACANT_VOTES_LEVEL = 12;
  */
 export const CLAIMS_LEVEL = 12;
 
-/** From this level on, brokers coordinate MQTT sessions, and rules may name MQTT filters. */
+/**
+ * From this feature level on, brokers coordinate MQTT sessions, and ACLs may name MQTT topic
+ * filters.
+ */
 export const MQTT_LEVEL = 11;
 
 /** From this level on, the metadata has deleted users and the owners of dead-letter topics, and MQTT sessions can be deleted. */
@@ -140,7 +152,10 @@ export const ARCHIVE_LEVEL = 13;
 /** From this level on, the metadata has schemas, and all brokers check payloads. */
 export const SCHEMAS_LEVEL = 14;
 
-/** From this level on, all nodes know the settings for racks. An older leader would acknowledge within one rack. */
+/**
+ * From this feature level on, all nodes know the rack settings. An older leader would ignore
+ * `min.insync.racks`, and acknowledge records that are stored in only one rack.
+ */
 export const ZONES_LEVEL = 14;
 
 /** From this level on, the cluster has mirrors. An older leader would let clients write to their topics. */
@@ -169,7 +184,10 @@ export function commonLevels(all: readonly SupportedFeatures[]): FeatureLevels {
   return levels;
 }
 
-/** What a node with these features cannot work with, as text; undefined: it supports all levels. */
+/**
+ * Returns a message that names a feature level of the cluster that a node does not support, or
+ * undefined if the node supports all `levels`.
+ */
 export function unsupportedLevel(
   levels: FeatureLevels,
   supported: SupportedFeatures,

@@ -1,19 +1,19 @@
-/** How long moves that have not started will take. */
+/** Estimates how long partition reassignments will take, before they have started. */
 import type { BrokerId } from '@relevo/base/ids';
 
 /**
- * The rate at which a broker is assumed to copy beside its clients' load. Moves pace themselves, so
- * the true rate is only known once they run.
+ * The rate at which a broker is assumed to copy replicas while it also serves clients.
+ * Reassignments adapt their rate to client latency, so the true rate is known only once they run.
  */
 const ASSUMED_BYTES_PER_SECOND = 50 * 2 ** 20;
 /**
- * The fixed part of the estimate: even a move without records takes a few entries in the metadata
- * log.
+ * The fixed time in each estimate of a reassignment's duration. Even for an empty partition, a few
+ * entries must be committed to the metadata log.
  */
 const START_MS = 1000;
 
 export interface PlannedCopy {
-  /** The replicas before the move; the first one is taken for the leader. */
+  /** The replicas before the reassignment. The first is assumed to be the leader. */
   readonly from: readonly BrokerId[];
   readonly to: readonly BrokerId[];
   /** The bytes to copy, summed over the new replicas. */

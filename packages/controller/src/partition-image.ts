@@ -11,7 +11,10 @@ export function partitionImage(
   return image.topicsById.get(topicId as Uuid)?.partitions[partition];
 }
 
-/** Like `partitionImage`, but also finds the partitions of hidden topics. */
+/**
+ * Like `partitionImage`, but also finds the partitions of deleted topics that can still be
+ * restored.
+ */
 export const storedPartition = (
   image: ClusterImage,
   topicId: string,

@@ -51,7 +51,10 @@ export function leaderRank(id: BrokerId, { preferred, brokers }: RackPolicy): nu
 export const byLeaderRank = (ids: readonly BrokerId[], policy: RackPolicy): BrokerId[] =>
   ids.toSorted((a, b) => leaderRank(a, policy) - leaderRank(b, policy));
 
-/** Sorts the replicas by `leader.preferred.racks`. Those that a move removes stay last. */
+/**
+ * Sorts the replicas by `leader.preferred.racks`. Replicas that a running reassignment will remove
+ * stay last.
+ */
 export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): Assignment {
   if (policy.preferred.length === 0) return assignment;
   const { move, placedByHand } = assignment;
@@ -60,7 +63,11 @@ export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): As
   return { replicas, move: move && { ...move, to }, placedByHand };
 }
 
-/** The replica that should take over from a working leader: the preferred one, or else one in a better rack. */
+/**
+ * Returns the replica that should take over from a healthy leader, if any. That is the preferred
+ * replica or, if it may not lead, a replica whose rack comes before the leader's in
+ * `leader.preferred.racks`.
+ */
 export function handBackTarget(
   { replicas, leader }: { readonly replicas: readonly BrokerId[]; readonly leader: BrokerId },
   mayLead: (id: BrokerId) => boolean,

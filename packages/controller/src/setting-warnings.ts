@@ -43,7 +43,8 @@ function unmetNeed(
   hasStore: boolean,
 ): string | undefined {
   if (/^(local|remote)\./.test(name) && !hasStore) return 'It needs an `archive.store`.';
-  // A negative value asks for no limit, which holds whatever the other settings are.
+  // A negative value means "no limit". That works without any other setting, so it needs no
+  // warning.
   if (Number(value) < 0) return undefined;
   if (name.startsWith('retention.') && !hasRetention(settings))
     return 'It needs a `cleanup.policy` with `delete`.';

@@ -101,9 +101,10 @@ export class AclCopy {
 
 interface Plan {
   /**
-   * The ACL records to commit, in order. If a prefix or wildcard ACL is removed, promoted topics
-   * keep it as per-topic ACLs, which come first. Changes that take rights away precede those that
-   * grant rights, so a partly applied list never allows more than the whole list.
+   * The ACL records to commit, in order. If a prefix or wildcard ACL is removed, the list starts
+   * with per-topic ACLs that preserve its effect on promoted (no longer mirrored) topics. Changes
+   * that take rights away precede those that grant rights, so a partly applied list never allows
+   * more than the whole list.
    */
   readonly changes: AccessRule[];
   readonly warnings: string[];
@@ -125,8 +126,9 @@ function plan(
       internal || image.mirroredTopics.get(id)?.mirror === link.name ? [] : name,
     ),
   );
-  // The ACLs of these topics no longer follow the source. That includes this cluster's own topics,
-  // for which an earlier mirror of this name may have copied rules.
+  // The topics whose ACLs are not kept in sync with the source cluster: promoted (no longer
+  // mirrored) topics, and this cluster's own. An earlier mirror with the same name may have copied
+  // ACLs for the latter.
   const settled = new Set([...own, ...promoted]);
   const following = new Set(followed.filter((name) => !settled.has(name)));
   const mirrored = new Set([...following, ...promoted]);
@@ -139,8 +141,8 @@ function plan(
   ]);
   const staying = granteesOf(rules.filter((rule) => covers(rule, following)));
   const users = new Set([...moved, ...staying]);
-  // A frozen ACL is no longer kept in sync with the source cluster. A principal's rules for groups
-  // and transactional ids freeze when the last of its topics is promoted.
+  // A frozen ACL is no longer kept in sync with the source cluster. A principal's ACLs for groups
+  // and transactional ids freeze once all its mirrored topics are promoted (made writable here).
   const isFrozen = (rule: Acl): boolean =>
     rule.type === 'topic'
       ? isLeftAlone(rule)
@@ -152,9 +154,9 @@ function plan(
       rule.deny || rule.principal === 'User:*' || users.has('User:*') || users.has(rule.principal)
     );
   };
-  // A prefix or wildcard ACL is too wide to copy as it is if it covers promoted topics, or topics
-  // that are not from this mirror. An ACL that already exists here is exempt: its principal may
-  // have used it to create those topics.
+  // Do not copy a prefix or wildcard ACL unchanged if it also matches topics that this mirror does
+  // not copy, or no longer copies (promoted topics). An ACL that this cluster already has is
+  // exempt, because its principal may have used it to create those topics.
   const isTooWide = (rule: Acl): boolean =>
     (covers(rule, own) || covers(rule, promoted)) && !image.acls.has(aclKey(rule));
   const grants = rules.filter(

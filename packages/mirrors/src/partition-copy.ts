@@ -1,7 +1,8 @@
 /**
  * Copies one mirrored partition during one leader epoch. The fetch position is the end of the local
- * log, and all else that a later leader needs is in a checkpoint in the cluster's metadata. Copying
- * stops if it is not certain that the copy equals the source (invariants X1 and X2).
+ * log, and all else that a later leader needs is in a checkpoint in the cluster's metadata.
+ * Invariants X1 and X2 demand that the copy has only the source's records, at the same offsets, so
+ * copying stops whenever that is in doubt.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -34,8 +35,8 @@ const APPENDS_IN_FLIGHT = 2;
 const TIMEOUT_MS = 10_000;
 const RETRY_MS = 500;
 /**
- * How many of the source's leader epochs a checkpoint keeps for records that are already committed.
- * They are needed after an unclean election.
+ * How many of the source cluster's leader epochs a mirror's checkpoint keeps for records below the
+ * local high watermark. They are needed if an unclean election shortens the log.
  */
 const OLD_EPOCHS_KEPT = 4;
 /**
@@ -123,8 +124,9 @@ export class PartitionCopy {
     const end = this.#log()?.logEndOffset;
     const waits =
       this.#appends >= APPENDS_IN_FLIGHT || this.#deps.clock.monotonicMs() < this.#retryMs;
-    // Also wait while the log end does not yet include an append in flight. That happens when the
-    // first append waits for the log's files.
+    // Do not fetch while an append in flight has not yet advanced the log end offset, or its
+    // records would be fetched again. That happens while a new log's first append waits for the
+    // log's files to be created.
     if (end === undefined || waits || (this.#appends > 0 && end < this.#appendedTo))
       return undefined;
     const { startOffset, epochs } = this.checkpoint;
@@ -178,9 +180,9 @@ export class PartitionCopy {
 
     const run = new MirroredRun(log, this.#deps);
     if (log.logEndOffset < startOffset) {
-      // Fill the gap between the local log end and the source's log start. That start may lie
-      // inside a batch, so the gap's end is known only from that batch, or if the source's log is
-      // empty.
+      // Fill the offsets between this copy's log end and the source's log start with empty batches.
+      // The source's log start may lie inside a batch, so fill only up to the first fetched batch.
+      // If none was fetched, fill only if the source's log is empty.
       if (read.batches.length > 0)
         this.#bridge(run, Math.min(baseOffsetAt(read.batches), startOffset));
       else if (read.highWatermark === startOffset) this.#bridge(run, startOffset);
@@ -226,8 +228,9 @@ export class PartitionCopy {
   }
 
   /**
-   * Starts the work that needs no source: advancing the log start, sealing for a promotion, or
-   * storing the checkpoint. Call it regularly.
+   * Starts the work that needs no contact with the source cluster: advancing the log start, ending
+   * the mirroring so that the topic can become writable, or storing the checkpoint. Call it
+   * regularly.
    */
   maintain(): void {
     const log = this.#log();
@@ -250,8 +253,8 @@ export class PartitionCopy {
     }
     const { caughtUpMs, tombstonesUntilMs, sourceEndOffset } = this.#observed;
     const intervalMs = Math.max((tombstonesUntilMs - caughtUpMs) / 4, SAVE_INTERVAL_MIN_MS);
-    // After a failure, store the source's last known end at once. The source may be gone for good,
-    // and a failover must report the lag.
+    // While mirroring fails, store the source partition's last known end offset at once. The source
+    // cluster may be gone for good, and a failover needs this offset to report the lag.
     const isLastSight = this.problem !== '' && sourceEndOffset !== stored.sourceEndOffset;
     return isLastSight || caughtUpMs > stored.caughtUpMs + intervalMs
       ? () => this.#commit({})
@@ -260,8 +263,9 @@ export class PartitionCopy {
 
   /**
    * Ends the mirroring of this partition: stores its final offset, and aborts open transactions,
-   * which must end before the topic becomes writable (invariant X3). They are listed in the
-   * checkpoint before they are aborted, so that the list survives a crash.
+   * which must end before the topic becomes writable (invariant X3). The transactions are first
+   * listed in the mirror's checkpoint, so that it is still known after a crash which ones were
+   * aborted.
    */
   async #seal(log: LedPartition): Promise<void> {
     const producers = this.#producers();
@@ -278,8 +282,9 @@ export class PartitionCopy {
   }
 
   /**
-   * Fills a gap of offsets that the source has deleted, and aborts open transactions, whose markers
-   * may have been in the gap. Their records are deleted with everything before the gap.
+   * Fills the offsets up to `gapEnd`, which the source cluster has deleted, with empty batches.
+   * First aborts open transactions, because their markers may have been at those offsets. The
+   * aborted records are later deleted along with everything else before the gap.
    */
   #bridge(run: MirroredRun, gapEnd: number): void {
     for (const producer of this.#producers())
@@ -299,8 +304,9 @@ export class PartitionCopy {
   }
 
   /**
-   * Stops the copy if the source may have removed a tombstone that the copy needs. Such a tombstone
-   * was written after the last catch-up, and stays for `delete.retention.ms`.
+   * Stops mirroring the partition if the source may have compacted away a tombstone before it was
+   * copied. That is possible once `delete.retention.ms` has passed since the copy was last caught
+   * up.
    */
   #checkTombstones(): void {
     const { caughtUpMs, tombstonesUntilMs } = this.#observed;

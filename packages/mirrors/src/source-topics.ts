@@ -42,7 +42,10 @@ export function whyUnusable(
   return topic.id === id ? undefined : RECREATED;
 }
 
-/** Returns the offsets of each topic's partitions. */
+/**
+ * Looks up one offset per partition in the source cluster: the log start, last stable offset or
+ * high watermark, as `which` says. Returns them grouped by topic.
+ */
 export async function boundsOf(
   source: Source,
   topics: readonly SourceTopic[],

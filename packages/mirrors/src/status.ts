@@ -82,8 +82,8 @@ export function statusOf(
     ],
     warnings: [
       ...reports.flatMap(({ warnings }) => warnings),
-      // Groups with members at the source are only a warning: a member that has stopped stays in
-      // its group until its session ends.
+      // A group that still has members in the source cluster causes only a warning, because a
+      // stopped consumer remains a member until its session times out.
       ...abridged(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
       ...finding('the lag includes partitions that have no copy here yet, in', [...waiting.keys()]),
     ],

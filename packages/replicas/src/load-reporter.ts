@@ -1,7 +1,7 @@
 /**
  * Tells the active controller the sizes and write rates of the replicas here, the free space, and
- * how far new replicas have come. A new controller gets everything, and then only what has changed.
- * Reports are calls of their own, small and one at a time, so no heartbeat waits for them.
+ * the copy progress of reassignments. A new controller gets everything, and then only what has
+ * changed. Reports are small, separate RPCs, sent one at a time, so that they delay no heartbeat.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
@@ -19,12 +19,17 @@ import type {
 import type { Partition } from './partition.ts';
 
 const INTERVAL_MS = 1000;
-/** Without news about replicas, free space is still reported this often. */
+/**
+ * Free disk space is reported to the controller at this interval even if no replica has changed.
+ */
 const QUIET_MS = 5000;
 const REPLICAS_PER_REQUEST = 2000;
 /** Write rates are averages over about this time. */
 const RATE_WINDOW_MS = 10_000;
-/** A log that keeps growing is reported when its size or its rate has changed by this share. */
+/**
+ * A log that keeps growing is reported to the controller again when its size has changed by this
+ * fraction, or its write rate by `RATE_STEP`.
+ */
 const SIZE_STEP = 0.01;
 const RATE_STEP = 0.25;
 
@@ -178,7 +183,8 @@ export class LoadReporter {
 function measure(known: Measured, bytes: number, elapsedMs: number): boolean {
   const grown = bytes - known.bytes;
   known.bytes = bytes;
-  // When retention or compaction has shrunk the log, its size does not tell what was written.
+  // Update the write rate only if the log has not shrunk. After retention or compaction, the change
+  // in size does not tell how much was written.
   if (grown >= 0) {
     const before = known.writeBytesPerSecond * RATE_WINDOW_MS;
     known.writeBytesPerSecond = Math.floor((before + 1000 * grown) / (RATE_WINDOW_MS + elapsedMs));

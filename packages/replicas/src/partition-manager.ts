@@ -132,7 +132,10 @@ export interface PartitionManagerOptions {
   readonly retentionCheckMs: number;
   /** `producer.id.expiration.ms`. */
   readonly producerIdExpirationMs: number;
-  /** `deleted.topic.directory.retention.ms`. */
+  /**
+   * How long the leftover directory of a deleted topic is kept
+   * (`deleted.topic.directory.retention.ms`).
+   */
   readonly strayDelayMs: number;
   readonly scrub: ScrubberOptions;
   readonly clean: CleanerOptions;
@@ -147,12 +150,17 @@ export interface PartitionsStatus {
   readonly following: number;
   /** Offline replicas by name, with the reason. */
   readonly offline: readonly { readonly partition: string; readonly reason: string }[];
-  /** Damaged replicas that are in use, with what happens to them. */
+  /**
+   * The replicas that are damaged but still in use, each with a description of its repair status.
+   */
   readonly damaged: PartitionsStatus['offline'];
   /** The number of segments repaired since the broker started. */
   readonly repairedSegments: number;
   readonly stray: readonly string[];
-  /** Partitions that changed in the image and are not processed yet. */
+  /**
+   * The number of partitions whose metadata has changed, and whose local replicas are not updated
+   * yet.
+   */
   readonly pending: number;
   /** Progress of opening the logs of the last run; undefined: all are open. */
   readonly recovering: RecoveryProgress | undefined;
@@ -606,15 +614,17 @@ export class PartitionManager implements PartitionIo {
     const topic = image.storedTopics.get(topicId);
     const known = topic?.partitions[number];
     if (topic === undefined || known === undefined) return false;
-    // This runs for each report of a follower, so the usual case comes first.
+    // A reassignment cannot hand over leadership until its new replicas are in sync. Check this
+    // common case first, because this code runs for each progress report of a follower.
     if (addingOf(known).some((id) => !known.isr.includes(id))) return false;
     const rules = rulesOf(image, topic.config, this.#options.topicDefaults);
     return awaitsHandOver({ image: known, conditions: conditionsOf(image), rules });
   }
 
   /**
-   * A broker's epoch and fencing, for deciding who may join an in-sync set. Both come from one
-   * image (P4), except for this broker, which knows its own state best.
+   * Returns a broker's epoch and whether it is fenced. Both come from the current metadata, because
+   * invariant P4 lets a follower join the ISR only if that shows it as unfenced. For the local
+   * broker, its own knowledge of its state is used instead.
    */
   readonly #brokerView = (id: BrokerId): BrokerView | undefined => {
     const broker = this.#deps.image().brokers.get(id);

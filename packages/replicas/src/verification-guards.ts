@@ -11,13 +11,16 @@ import { EPOCH_BUMP_VERSION } from '@relevo/log/segment/markers';
 import type { TransactionMarker, VerificationGuard } from './partition-io.ts';
 
 /**
- * The most verification guards per partition; above this number the oldest becomes void. A limit is
- * needed because the guards of refused batches are never used up.
+ * Limit for the verification guards of a partition; above it, the oldest becomes void. A guard
+ * shows that a transaction has not ended since its coordinator confirmed it (KIP-890). Without a
+ * limit, the guards of refused batches would pile up, because no append removes them.
  */
 const GUARDS_MAX = 10_000;
 
 interface Guard extends VerificationGuard {
-  /** The highest producer epoch that this guard was taken for. */
+  /**
+   * The highest producer epoch among the batches for which this verification guard was requested.
+   */
   epoch: number;
 }
 

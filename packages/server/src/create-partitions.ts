@@ -95,8 +95,8 @@ export const partitionsComponent = (partitions: PartitionManager): Component => 
 });
 
 /**
- * Timeouts for sending load reports and archive pointers to the controller. A report that takes
- * longer is given up, and the next one starts over.
+ * Timeouts for telling the controller this broker's load, and which records are in the object
+ * store. A report that takes longer is given up, and the next report starts over.
  */
 const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
 

@@ -32,7 +32,10 @@ export function startError(error: unknown): StartError {
   return new StartError(kind, message + advice, { cause: error });
 }
 
-/** The path that did not fit on its disk; undefined: the error has another cause. */
+/**
+ * If the error was caused by a full disk, returns the path that could not be written. Otherwise
+ * returns undefined.
+ */
 function fullPath(error: unknown): string | undefined {
   if (error instanceof DiskError) return error.code === 'FULL' ? error.path : undefined;
   return error instanceof Error && error.cause !== undefined ? fullPath(error.cause) : undefined;

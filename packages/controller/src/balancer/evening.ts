@@ -1,8 +1,9 @@
 /**
- * The planner's goals that even out the replica counts and the bytes of the brokers. Both
- * repeatedly move replicas from the fullest broker to the emptiest one that can accept any. For
- * counts this needs the fewest moves. The replicas are chosen so that topics and bytes even out on
- * the way. The remaining difference in bytes is removed by swaps, which keep the counts.
+ * Two steps of rebalance planning, which even out the brokers' replica counts and their disk usage.
+ * Both repeatedly move replicas from the fullest broker to the emptiest one that can accept any.
+ * That evens out the counts with the fewest reassignments. The replicas are chosen so that topics
+ * and bytes even out on the way. The remaining difference in bytes is removed by swapping replicas
+ * between brokers, which leaves the counts unchanged.
  */
 import type { StoredTopic } from '../image.ts';
 import { costOf, lowest } from './layout.ts';
@@ -18,7 +19,10 @@ export interface Tolerance {
 export const isUneven = (more: number, less: number, { share, least }: Tolerance): boolean =>
   more - less > Math.max(least, share * less);
 
-/** How many replicas are compared for one move. A constant keeps the planner's time linear. */
+/**
+ * How many candidate replicas the balancer compares to choose the one to reassign. A fixed number
+ * keeps the planning time linear.
+ */
 const SAMPLE = 32;
 /**
  * The step by which a broker's replicas are sampled. It is a prime, so the steps visit each replica
@@ -28,17 +32,17 @@ const STRIDE = 1_000_000_007;
 /** A swap must improve the balance by more than this share of the bytes that it copies. */
 const GAIN_MIN = 0.05;
 /**
- * If a broker's bytes differ from the mean by more than this fraction, the planner tries replica
- * swaps that add no copying to the plan. Beyond this fraction, two brokers may be more than 10 %
- * apart.
+ * If a broker's disk usage differs from the mean by more than this fraction, the planner tries
+ * replica swaps that need no additional copying. The value keeps any two brokers within about 10 %
+ * of each other.
  */
 const OFF_MEAN = 0.04;
 
 export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
   const mean = { replicas: meanOf(layout, 'replicas'), bytes: meanOf(layout, 'bytes') };
   /**
-   * The size of the replicas to move that would bring both the broker's replica count and its bytes
-   * to the mean.
+   * The ideal size of a replica to move to or from the broker. If all moved replicas had this size,
+   * the broker would reach the mean replica count and the mean disk usage together.
    */
   const sizeFor = ({ replicas, bytes }: Broker): number =>
     (bytes - mean.bytes) / (replicas - mean.replicas || 1);
@@ -63,7 +67,8 @@ export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
 
 export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
   const mean = meanOf(layout, 'bytes');
-  // Choosing other replicas for the moves that are planned anyway costs nothing, so it comes first.
+  // First try to even out disk usage by choosing other replicas for the reassignments that are
+  // already planned, because that needs no additional reassignment.
   const mayChoose = (heavy: Broker, light: Broker): boolean =>
     heavy.arrivals + light.arrivals > 0 &&
     Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
@@ -80,8 +85,9 @@ export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
       give(heavy, light) {
         const before = layout.moves;
         const pair = { heavy, light, mean, isFree, isApart };
-        // If the fuller broker has a replica that alone exceeds the mean bytes per broker, only
-        // such replicas are candidates to move: moving all smaller ones would not be enough.
+        // If a single replica on the fuller broker exceeds the mean disk usage per broker, consider
+        // only such huge replicas for reassignment. Even without all its smaller replicas, the
+        // broker would stay above the mean.
         const isHuge = ({ partition }: Replica): boolean => partition.bytes > mean;
         const offer = offerOf(layout, heavy, light, isFree);
         const large = heavy.movable.some(isHuge) ? offer.filter(isHuge) : offer;
@@ -163,7 +169,10 @@ interface Pair {
   readonly isApart: Measure['isUneven'];
 }
 
-/** Swaps replicas of the heavy broker, the largest first, for replicas of the light one, the smallest first. */
+/**
+ * Evens out the disk usage of two brokers. Swaps replicas of the fuller broker, the largest first,
+ * for replicas of the emptier broker, the smallest first.
+ */
 function swap(
   layout: Layout,
   pair: Pair,
@@ -176,8 +185,9 @@ function swap(
   // close the gap between the brokers, and would never end, because partition sizes keep changing.
   const gainLeast = isFree ? 0 : (heavy.bytes - light.bytes) / (4 * heavy.replicas);
   /**
-   * Whether swapping `out` for `back` improves the balance enough. Without `back` the move is
-   * one-way, which is allowed only if the heavy broker has more replicas than the light one.
+   * Whether the balance improves enough if replica `out` goes from the fuller broker to the emptier
+   * one, and replica `back` the other way. `back` may be missing only if the fuller broker also has
+   * more replicas.
    */
   const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
     if (back === undefined && heavy.replicas <= light.replicas) return false;
@@ -196,8 +206,8 @@ function swap(
   const toMean = Math.min(heavy.bytes - mean, mean - light.bytes);
   const wanted = Math.max(toMean, (heavy.bytes - light.bytes) / 4);
 
-  // While the brokers are far apart, swap the largest replicas for the smallest, as long as that
-  // shifts no more than `wanted` bytes.
+  // While the two brokers' disk usage differs widely, swap the fuller broker's largest replicas for
+  // the emptier broker's smallest. Stop before more than `wanted` bytes are shifted.
   let shifted = 0;
   for (const [at, out] of large.entries()) {
     const back = small[at];
@@ -209,8 +219,9 @@ function swap(
   }
   if (shifted > 0) return;
 
-  // The brokers are close, so make the one swap that comes nearest to shifting `wanted` bytes. Both
-  // lists are sorted, so one pass finds it.
+  // The two brokers' disk usage is now similar, so make only the one swap of replicas that comes
+  // nearest to shifting `wanted` bytes. Both replica lists are sorted by size, so one pass finds
+  // it.
   const swaps: [Replica, Replica | undefined][] = [];
   let at = small.length - 1;
   for (const out of large) {

@@ -1,6 +1,7 @@
 /**
- * The planner's goals that move replicas away from where they must not be: brokers that leave,
- * shared racks, filling disks.
+ * The steps of rebalance planning that move replicas away from where they must not be: from brokers
+ * that are leaving, from racks with several replicas of one partition, and from disks that are
+ * filling up.
  */
 import type { MoveReason } from '../parts/assignment.ts';
 import { DISK_USE, costOf, leavesPreferredRack, lowest, roomOf } from './layout.ts';

@@ -207,7 +207,7 @@ function brokerRecords(broker: BrokerImage): BrokerRecord[] {
     brokerEpoch,
     ...rest,
   };
-  // A registration record alone means that the broker is fenced.
+  // A registration record leaves the broker fenced, so that state needs no `brokerState` record.
   if (fenced && !shuttingDown) return [registration];
   return [registration, { kind: 'brokerState', brokerId, brokerEpoch, fenced, shuttingDown }];
 }

@@ -57,7 +57,7 @@ type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean
 
 /**
  * A record that adds or removes an ACL. If `mirror` is set, that mirror has copied the ACL, and may
- * remove it. A client that adds the same ACL takes it over.
+ * remove it. Once a client adds the same ACL, it no longer belongs to the mirror.
  */
 export type AccessRule = Put<'accessRule', Acl> & { readonly mirror?: string | undefined };
 

@@ -95,8 +95,8 @@ export const schemaOf = (state: SchemasState, { id }: Pick<SchemaVersion, 'id'>)
   defined(valueIn(state.schemas, id), 'the schema of a version');
 
 /**
- * The schemas whose id, GUID or digest is `name`, including erased ones. All results are the same
- * schema.
+ * Returns the registry entries whose id, GUID or digest is `name`, including permanently deleted
+ * ones, which have no text. Several results mean that one schema has several ids.
  */
 export function schemasNamed(state: SchemasState, name: number | string): SchemaEntry[] {
   const ids =
@@ -113,7 +113,10 @@ export const usesOf = (state: SchemasState, name: number | string): SchemaVersio
     sortedByKey(valueIn(state.schemaUses, id) ?? []).map(([, version]) => version),
   );
 
-/** The versions whose schemas refer to one of these versions, also soft-deleted ones. */
+/**
+ * Returns the schema versions, including soft-deleted ones, that reference any of the given
+ * `versions` of `subject`.
+ */
 export function referrersOf(
   state: SchemasState,
   subject: string,

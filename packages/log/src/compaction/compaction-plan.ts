@@ -68,8 +68,9 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
   const isOverdue = oldestMs !== undefined && nowMs - oldestMs >= config.maxCompactionLagMs;
   const isDue = dirtyBytes > 0 && (isOverdue || dirtyShare >= config.minCleanableDirtyRatio);
   const areTombstonesDue = cleanBytes > 0 && upTo <= end && horizonMs <= nowMs;
-  // A pass that only removes tombstones leaves out the uncompacted records until they are due.
-  // Otherwise their tombstones would cause one pass after another.
+  // If compaction is due only to remove expired tombstones, leave out the dirty (not yet compacted)
+  // part of the log. Otherwise the tombstones in that part would trigger another pass when they
+  // expire, and so on without end.
   if (areTombstonesDue && !isDue) upTo = from;
   return {
     from,

@@ -33,7 +33,7 @@ export interface SegmentBatchesOptions extends BatchCheck {
 }
 
 interface Opening {
-  /** The index of the batch among those that `next` has last returned. */
+  /** The index of this batch in the latest result of `SegmentBatches.next`. */
   readonly at: number;
   readonly batch: Promise<OpenedBatch>;
   readonly hold: Hold;
@@ -100,9 +100,9 @@ export class SegmentBatches {
   }
 
   /**
-   * Decompresses the batch with this index in the last result of `next`. It is valid until the next
-   * call. The following batch is decompressed in the meantime: only one, because a small batch may
-   * become large.
+   * Decompresses the batch at index `at` in the last result of `next`. The result is valid until
+   * the next call. Meanwhile the following batch is decompressed in the background. This looks only
+   * one batch ahead, because a small batch may decompress to a large size.
    */
   open(at: number): OpenedBatch | Promise<OpenedBatch> {
     const batch = defined(this.#piece[at], 'a batch of the piece');

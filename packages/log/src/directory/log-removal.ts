@@ -23,7 +23,10 @@ import { runNow } from '../files/steps.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
-/** How many logs that nobody has opened are replayed from the journal in each call of `leftovers`. */
+/**
+ * Each listing of unused partition directories (`leftovers`) first writes the journal entries of
+ * unopened logs to their segment files, for at most this many logs.
+ */
 const REPLAYED_PER_LISTING = 20;
 
 export class LogRemoval {
@@ -69,8 +72,9 @@ export class LogRemoval {
 
   setAside(name: string, topicId: Uuid, nowMs: number): { from: string; to: string } | undefined {
     const { disk, durableLogs, journal, pathOf, root } = this.#parts;
-    // Leave another topic's directory alone. But if `durable-logs` lists the log with this topic
-    // id, the directory is the log's own, and a different id in it is damage.
+    // Leave the directory alone if it has another topic's id. The exception is a log that the file
+    // `durable-logs` lists with `topicId`: then the directory does belong to this topic, and the id
+    // stored in it is corrupt.
     if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
     if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
@@ -105,7 +109,7 @@ export class LogRemoval {
     const { disk, root, logs, unclean, durableLogs, journal } = this.#parts;
     const path = `${root}/${directory}`;
     if ((name !== undefined && logs.has(name)) || !disk.exists(path)) return false;
-    // A log of another topic may have got the directory since it was listed.
+    // Since the directory was listed, a new topic with the same name may have taken it over.
     if (name !== undefined && readTopicId(disk, path) !== topicId) return false;
     const deleted =
       name === undefined
@@ -144,9 +148,9 @@ export class LogRemoval {
     unclean.delete(name);
     if (log !== undefined) {
       logs.delete(name);
-      // Remove the log from `durable-logs` only when no running sync could add it again. Until then
-      // the directory must remain, renamed for deletion, so that a restart does not take the log
-      // for lost.
+      // The file `durable-logs` lists the logs that must exist after a restart. Remove this log
+      // from it only when no running sync could add it again. Until then the directory must remain,
+      // renamed for deletion, or a restart would consider the log lost.
       try {
         await log.delete(forget);
       } finally {
@@ -178,7 +182,10 @@ export class LogRemoval {
     return found === undefined || found === topicId;
   }
 
-  /** Frees the name of a directory that is durably gone, unless a new log uses it. */
+  /**
+   * Makes a directory name available again once the directory's deletion is durable. Does nothing
+   * if a new log already uses the name.
+   */
   #release(name: string, directory: string): void {
     const { logs, opening, disk, root, names } = this.#parts;
     const isUsed = logs.has(name) || opening.has(name);

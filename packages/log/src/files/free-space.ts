@@ -29,13 +29,17 @@ export const HOW_TO_FREE_SPACE: string =
 /** The share of the disk's reserve that coordinators' logs and transaction markers may use. */
 const USABLE_SHARE = 0.5;
 /**
- * The share of the disk's reserve that the compaction of a coordinator's log may borrow. It is
- * higher than `USABLE_SHARE`, because compaction gives space back.
+ * The fraction of the reserved disk space that may be used temporarily to compact a coordinator's
+ * log. It is higher than the fraction for appends (`USABLE_SHARE`), because compaction frees space
+ * in the end.
  */
 const BORROWED_SHARE = 0.875;
 
 export interface Fullness {
-  /** Even small appends are refused, unless they may use the reserve. */
+  /**
+   * Whether the disk is so full that even small appends are refused. Coordinators' logs and
+   * transaction markers may still use the reserved space.
+   */
   readonly isDiskFull: boolean;
   /** Even appends that may use the disk's reserve (coordinators' logs, markers) are refused. */
   readonly isReserveUsed: boolean;

@@ -34,7 +34,9 @@ const LONG_NAME = new RegExp(`^(${TOPIC_NAME_PATTERN}~([0-9a-f]{64}))-(0|[1-9]\\
 const SEPARATOR = '~';
 const DEVICE = /^(con|prn|aux|nul|com\d|lpt\d)\./i;
 
-/** Whether the usual directory name contains the whole topic name. */
+/**
+ * Whether the topic's name is short enough to appear in full in its partitions' directory names.
+ */
 export const isOrdinaryTopic = (topic: string): boolean =>
   topic.length <= ORDINARY_TOPIC_MAX || isMutated('long-names-as-they-are');
 
@@ -70,7 +72,10 @@ export const deletedDirectory = (directory: string, topicId: Uuid | undefined): 
 export const setAsideDirectory = (directory: string, topicId: Uuid, nowMs: number): string =>
   `${directory}${SEPARATOR}${topicId}${SEPARATOR}${Math.trunc(nowMs)}${SET_ASIDE_SUFFIX}`;
 
-/** The topic id of a log that was set aside. Undefined if unknown. */
+/**
+ * Returns the topic id of a `.set-aside` directory, which holds a log that is kept for an operator
+ * to inspect. Returns undefined if the id is unknown.
+ */
 export function setAsideTopicId(disk: Disk, root: string, directory: string): Uuid | undefined {
   const named = /~([A-Za-z0-9_-]{22})~\d+\.set-aside$/.exec(directory)?.[1];
   return named === undefined ? readMetadata(disk, `${root}/${directory}`).topicId : uuid(named);
@@ -92,13 +97,15 @@ export interface PartitionDirectory {
   readonly topicId: Uuid | undefined;
 }
 
-/** A directory without an open log. */
+/** A partition directory on disk for which the broker has no open log. */
 export interface Leftover {
   /** The name of the directory, not its path. */
   readonly directory: string;
   /** The log's topic id; undefined if unknown. */
   readonly topicId: Uuid | undefined;
-  /** The partition name. Undefined if the directory was set aside. */
+  /**
+   * The partition name. Undefined for a `.set-aside` directory, kept for an operator to inspect.
+   */
   readonly name: string | undefined;
   /**
    * A crash interrupted the directory's creation: nothing in it was ever synced, not even the

@@ -131,7 +131,10 @@ export class EntryWriter {
 /** A byte range of a journal file without a valid entry: torn by a power cut, or damaged. */
 export interface BadPlace {
   readonly isTorn: boolean;
-  /** `crc32c` of the key of the log whose entry was here. Undefined if it may be any log. */
+  /**
+   * Identifies the log whose journal entry was in this invalid byte range: the `crc32c` of its key
+   * (topic id, topic and partition). Undefined if it may be any log.
+   */
   readonly key: number | undefined;
   /** The entry that seems to begin in the invalid range. Any part of it may be wrong. */
   readonly remains?: { readonly log: LogKey; readonly entry: Entry } | undefined;

@@ -37,7 +37,10 @@ export interface FoundLog extends LogKey {
   entries: Entry[];
   /** Whether the log has no directory, so that its journal entries are its whole content. */
   isJournalBacked: boolean;
-  /** Entries are missing, not because of a power cut, and the log's own files lack their records too. */
+  /**
+   * Whether the log has lost records to damage in the journal: entries are missing for another
+   * reason than a power cut, and the log's segment files do not have those records either.
+   */
   isDamaged: boolean;
   /**
    * The places where the log may lack records because journal entries are damaged. Each is given by
@@ -78,8 +81,8 @@ export function readJournal(root: string, deps: ReaderDeps): JournalReader {
   }
   for (const log of reader.logs.values()) {
     const directory = (): string => `${root}/${names.of(log)}`;
-    // If the directory exists, the entries are obsolete: it only gets its name once it has all
-    // records of the journal-backed log.
+    // A new log exists only in the journal until it gets a directory. That directory gets its final
+    // name only once it has all records, so if it exists, the log's journal entries are obsolete.
     if (log.isJournalBacked && disk.exists(directory())) release(log);
     log.isDamaged ||= log.gaps.some((gap) => endsBefore(disk, directory(), log, gap));
   }
@@ -111,8 +114,8 @@ function endsBefore(
 export class JournalReader {
   readonly files: StoredFile[] = [];
   /**
-   * The logs that appear in the journal, by partition name, including those whose entries are all
-   * released.
+   * The logs that appear in the journal, by partition name. This includes logs with nothing to
+   * replay, because a `release` entry has cancelled all their entries.
    */
   readonly logs: Map<string, FoundLog> = new Map();
   readonly #crc32c: Crc32c;
@@ -120,7 +123,8 @@ export class JournalReader {
   /** A power cut has removed unsynced entries. */
   #isTorn = false;
   /**
-   * The key CRCs of the logs with damaged entries. Undefined stands for any log; see `BadPlace`.
+   * The logs that have damaged journal entries, each identified by the CRC of its key. The value
+   * undefined stands for damage that could belong to any log; see `BadPlace`.
    */
   readonly #damaged: Set<number | undefined> = new Set();
 
@@ -145,7 +149,10 @@ export class JournalReader {
     });
   }
 
-  /** Whether synced records of the log may be missing in the journal. A damaged entry may have been its only one. */
+  /**
+   * Whether the journal may have lost synced records of the log. That is possible even if no entry
+   * of the log was found, because its only entry may be the damaged one.
+   */
   mayLack(key: LogKey): boolean {
     const log = this.logs.get(key.name);
     if (log?.topicId === key.topicId && log.isJournalBacked) return log.mayLack;
@@ -173,9 +180,10 @@ export class JournalReader {
     const isJournalBacked = kind === 'journalBacked';
     const isWholeLog = isJournalBacked && position === 0;
     if (log?.topicId !== key.topicId || log.isJournalBacked !== isJournalBacked || isWholeLog) {
-      // A journal-backed log whose first entry is missing counts as damaged if the journal has
-      // damage that cannot be attributed to one log. If it can be attributed, `durable-logs`
-      // reveals the loss instead.
+      // A new log without files of its own (journal-backed) exists only as journal entries. If its
+      // first entry is missing, and the journal has damage that could belong to any log, count this
+      // log as damaged. If the damage identifies its log, the list of expected logs in
+      // `durable-logs` reveals the loss instead.
       const isDamaged = isJournalBacked && !isWholeLog && this.#damaged.has(undefined);
       const numbers = {
         neededFrom: Math.min(file, log?.neededFrom ?? file),
@@ -205,8 +213,8 @@ export class JournalReader {
     )
       log.gaps.push({ segment, end: position });
     if (isJournalBacked && position > endOf(last)) {
-      // Earlier entries of this log are missing. That is damage unless a power cut caused it, in
-      // which case this entry was never synced either.
+      // Earlier journal entries of this log are missing. If a power cut has removed them, neither
+      // they nor this entry were synced. Otherwise the log is damaged.
       log.mayLack = true;
       log.isDamaged ||= !this.#isTorn;
     } else replaceFrom(log.entries, entry);
@@ -264,7 +272,10 @@ function release(log: FoundLog): void {
   log.isJournalBacked = log.isDamaged = log.mayLack = false;
 }
 
-/** Adds `entry` to a log's entries, and removes what they had from its segment and position on. */
+/**
+ * Appends `entry` to a log's journal entries. Any data that earlier entries have at or after its
+ * segment and byte position is removed first.
+ */
 function replaceFrom(entries: Entry[], entry: Entry): void {
   const { segment = 0, position } = entry;
   for (let last = entries.at(-1); last !== undefined; last = entries.at(-1)) {

@@ -16,8 +16,9 @@ export class ContiguousRecords {
   }
 
   /**
-   * The offset from which every offset is known to be a non-transactional record, in a log that
-   * ends at `endOffset`. A truncation may have moved that end.
+   * Returns the start of the range at the end of the log in which every offset is known to hold a
+   * non-transactional record. The caller passes the log's current `endOffset`, because a truncation
+   * may have changed it.
    */
   startFor(endOffset: number): number {
     return endOffset > this.#to ? endOffset : Math.min(this.#from, endOffset);

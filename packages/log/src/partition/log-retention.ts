@@ -89,7 +89,8 @@ export class LogRetention {
   #dropOldest(count: number): void {
     const log = this.#log;
     try {
-      // A snapshot must preserve the producer state of the deleted batches.
+      // Before deleting segments, make sure that a producer snapshot covers their batches: their
+      // producer state cannot be rebuilt afterwards.
       const start = defined(log.segments.all[count], 'a remaining segment').baseOffset;
       if ((log.snapshots.latest ?? ZERO) < start) this.#checkpoints.writeSnapshot();
       this.#advanceStart(start);
@@ -111,8 +112,9 @@ export class LogRetention {
 
   async #removeWhenKnown(start: Offset, beginsAt: (start: Offset) => Promise<void>): Promise<void> {
     const { directory, deps, health, generation } = this.#log;
-    // Delete nothing from the currently active segment on. A segment that is started during the
-    // waits below may not be durable, so a power cut could otherwise leave no segment at all.
+    // Delete only segments before the one that is active now. A segment that is rolled during the
+    // awaits below may not be durable yet. If all older segments were deleted, a power cut could
+    // then leave the log with none.
     const durable = this.#log.segments.active.baseOffset;
     this.#isWaiting = true;
     try {

@@ -4,7 +4,8 @@
  *
  *     version int16 (0), producerId int64, firstOffset int64, lastOffset int64, lastStableOffset int64
  *
- * No later entry begins below the `lastStableOffset` of an entry, so a search can end there.
+ * The transactions of all later entries begin at or above an entry's `lastStableOffset`. So a
+ * search can stop at the first entry whose `lastStableOffset` is beyond the wanted offsets.
  */
 import type { Offset } from '@relevo/base/ids';
 import { NONE_ABORTED } from '@relevo/record/batch-filter';
@@ -29,7 +30,10 @@ export class AbortedPart {
   #bytes: Uint8Array;
   #count: number;
 
-  /** An incomplete entry at the end of `bytes` is ignored. */
+  /**
+   * Creates a segment's index of aborted transactions from the content of its `.txnindex` file. An
+   * incomplete entry at the end of `bytes` is ignored.
+   */
   constructor(baseOffset: Offset, bytes: Uint8Array = new Uint8Array(0)) {
     this.baseOffset = baseOffset;
     this.#count = Math.floor(bytes.length / ABORTED_ENTRY_BYTES);

@@ -23,7 +23,7 @@ export interface EndedTransaction {
   readonly markerOffset: Offset;
 }
 
-/** What the state needs to know about a marker in the log. */
+/** A transaction marker in the log, with the details that `TransactionState` needs. */
 export interface StoredMarker extends Marker {
   /** The base offset of the segment with the marker. */
   readonly segment: Offset;
@@ -44,8 +44,9 @@ export class TransactionState {
    */
   #open: Map<ProducerId, OpenTransaction> | undefined;
   /**
-   * Ended transactions that are not stable yet. Their first offsets and marker offsets both ascend,
-   * because a transaction that lies within another one is left out.
+   * Ended transactions whose markers are not yet known to be below the high watermark. A
+   * transaction whose offset range lies within another's is left out, so the list is sorted both by
+   * first offset and by marker offset.
    */
   #ended: EndedTransaction[] = [];
 
@@ -83,7 +84,10 @@ export class TransactionState {
     }
   }
 
-  /** Forgets the ended transactions that are stable. Call it when the high watermark moves. */
+  /**
+   * Forgets the ended transactions whose markers are now below the high watermark. Call it when the
+   * high watermark moves.
+   */
   noteHighWatermark(highWatermark: Offset): void {
     let count = 0;
     while ((this.#ended[count]?.markerOffset ?? Infinity) < highWatermark) count++;

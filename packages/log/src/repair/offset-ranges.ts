@@ -6,7 +6,10 @@ export interface OffsetRange {
   readonly to: Offset;
 }
 
-/** Beyond this many ranges, the last one grows and includes the offsets in between. */
+/**
+ * Limit for the length of a list of offset ranges. Further ranges are merged into the last one,
+ * which then also covers the gaps between them.
+ */
 const RANGES_MAX = 100;
 
 /** Adds a range that does not start before the last one. Neighbours are merged. */

@@ -67,7 +67,7 @@ export class CompactedFile {
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
-  /** The latest timestamp of the first batch. */
+  /** The maximum record timestamp in the file's first batch. */
   get firstTimestamp(): number | undefined {
     return this.#firstTimestamp;
   }

@@ -87,7 +87,10 @@ interface Place {
   expected: Offset | undefined;
   /** Minimum size of the next read: the size of the batch at `position`. */
   atLeast: number;
-  /** `position` came from an index and is not confirmed by a batch yet. */
+  /**
+   * Whether `position` came from the segment's offset index, and no valid batch has been read there
+   * yet.
+   */
   byIndex: boolean;
 }
 
@@ -105,7 +108,10 @@ export class LogScrub {
   #segment: Segment | undefined;
   #isDone = false;
 
-  /** `startAt`: selects the first segment, from 0 (the oldest) to below 1. */
+  /**
+   * Begins a pass that checks all segments of a log for damage. `startAt` picks the segment to
+   * check first, as a fraction of the segment count: from 0 (the oldest) to below 1.
+   */
   constructor(host: ScrubHost, startAt: number) {
     this.#host = host;
     this.#check = { crc32c: host.deps.crc32c, epochAt: (offset) => host.epochAt(offset) };

@@ -1,8 +1,8 @@
 /**
  * A sparse map from timestamps to offsets in one segment, in Kafka's `.timeindex` format. An entry
- * has a timestamp (int64) and a relative offset (int32); both increase. The timestamp is the latest
- * one up to this point in the segment, and the offset is the last one of the first batch that has
- * it.
+ * has a timestamp (int64) and a relative offset (int32); both increase. The timestamp is the
+ * segment's maximum so far. The offset is the last offset of the batch in which that maximum first
+ * appeared.
  */
 import { int32At, int64At, setInt32, setInt64 } from '@relevo/record/ints';
 import type { Offset } from '@relevo/base/ids';
@@ -75,7 +75,10 @@ export class TimeIndex {
     this.#entries++;
   }
 
-  /** The last entry up to `timestamp`. No earlier batch has a later timestamp than this entry. */
+  /**
+   * Returns the last index entry whose timestamp is at most `timestamp`. No batch before that
+   * entry's offset has a later timestamp than the entry.
+   */
   floor(timestamp: number): TimeIndexEntry | undefined {
     let low = 0;
     let high = this.#entries;

@@ -1,12 +1,13 @@
 /**
  * A broker's part in creating a restore point. It briefly holds (freezes) its high watermarks to
- * get a consistent cut, and then uploads the tails: the newest records, which are not in the object
- * store yet.
+ * get a snapshot that is consistent across partitions, and then uploads the tails: the newest
+ * records, which are not in the object store yet.
  *
  *     prepared ──hold──> high watermarks stand still ──upload──> tails are being uploaded ──> done
  *
- * The controller asks for the upload when all brokers hold. If each still holds then, the offsets
- * that they have noted were all current at one moment (B2). Appends and replication go on
+ * The controller asks for the upload once all brokers have frozen their high watermarks. If these
+ * are still frozen when that request arrives, they were all current at the same time (invariant B2:
+ * a restore point has the committed records of one moment). Appends and replication go on
  * meanwhile; only acknowledgements wait.
  */
 import { tailsFolder, uniqueKey } from '@relevo/archive/keys';
@@ -64,7 +65,10 @@ interface Mark {
 interface Attempt {
   readonly id: string;
   readonly all: readonly Mark[];
-  /** The partitions that this restore point has not read yet. */
+  /**
+   * The partitions whose records this restore point has yet to read, each with its offsets at the
+   * moment of the restore point.
+   */
   readonly marks: Map<Partition, Mark>;
   readonly tails: TailWriter;
 }
@@ -72,8 +76,8 @@ interface Attempt {
 interface EarlierTail extends PartitionBackup {
   readonly pointId: string;
   /**
-   * The version that the partition's archive pointer had when the earlier restore point uploaded
-   * the partition's newest records.
+   * The version of the partition's pointer at the time of this earlier upload. The pointer is the
+   * metadata entry that says which records are in the object store.
    */
   readonly version: number;
   readonly removedBelow: number;
@@ -83,9 +87,9 @@ export class PointUploads {
   readonly #parts: ArchiveParts;
   readonly #uploaderOf: (partition: Partition) => Uploader;
   /**
-   * What earlier restore points have uploaded of each led partition's newest records, so that the
-   * next point can reuse it. It covers the last attempt, and the last successful attempt before
-   * that.
+   * For each partition that this broker leads, the uploads of earlier restore points, which the
+   * next restore point may reuse. Up to two are kept: that of the latest attempt, and that of the
+   * last successful attempt before it.
    */
   readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
   #prepared = '';
@@ -178,7 +182,8 @@ export class PointUploads {
   }
 
   /**
-   * Ends the work on a restore point, by default the running one, and releases the high watermarks.
+   * Ends the work on a restore point, by default the running one. The high watermarks that were
+   * frozen for it may advance again.
    */
   cancel(pointId: string | undefined = this.#attempt?.id): void {
     if (pointId === this.#prepared) this.#prepared = '';
@@ -197,8 +202,9 @@ export class PointUploads {
   }
 
   /**
-   * Notes the current offsets of all partitions that this broker leads according to the image.
-   * Throws if one does not know yet what is committed.
+   * Returns the leader epoch, high watermark and last stable offset of each partition that this
+   * broker leads according to the metadata. Throws if the broker does not know yet which records of
+   * such a partition are committed.
    */
   #marks(): Map<Partition, Mark> {
     const { image, table, localId } = this.#parts;
@@ -234,8 +240,8 @@ export class PointUploads {
     const { uploaded, removedBelow } = uploader;
     const { version } = partition.pointer;
     const { manifest, startOffset, endOffset: manifestEnd } = uploaded;
-    // Reuse uploaded records only from a restore point that is in the cluster metadata. Those of
-    // other attempts may be garbage collected.
+    // Reuse earlier uploads only if their restore point is recorded in the cluster metadata. The
+    // objects of a failed attempt may be garbage collected.
     const { points } = this.#parts.image();
     const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const isContinued =

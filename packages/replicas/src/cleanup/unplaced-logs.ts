@@ -10,8 +10,9 @@
  *       its topic is unknown                       kept as stray
  *     either, after --force-new-cluster            kept as stray: the metadata may lack the move that brought it here
  *
- * A crash may interrupt a deletion. What is left is an old copy of the log, or a log that counts as lost. If the
- * partition comes back, the first is like any follower that was away, and the second is forgotten.
+ * A crash may interrupt a deletion. What is left is an old copy of the log, or a log that counts as
+ * lost. If the partition is assigned to this broker again, an old copy catches up like any follower
+ * that was away, and a lost log is forgotten.
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
@@ -43,7 +44,10 @@ export interface UnplacedLogsDeps {
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
   readonly localId: BrokerId;
   readonly strays: StrayDirectories;
-  /** Asks the reconciler to look at the partition. */
+  /**
+   * Asks the broker to compare its replica of the partition with the metadata again, so that a
+   * failed deletion of the log is retried.
+   */
   readonly review: (topicId: Uuid, partition: number) => void;
 }
 
@@ -137,7 +141,10 @@ export class UnplacedLogs {
     return name;
   }
 
-  /** The image no longer has this replica. Closes its log, and deletes it if the image can be trusted. */
+  /**
+   * Closes and deletes the log of a replica that the metadata no longer assigns to this broker. The
+   * log is kept if the metadata may have lost changes through `--force-new-cluster`.
+   */
   end(partition: Partition): void {
     const { image, directory } = this.#deps;
     const { name, topicId, number, leader, follower } = partition;

@@ -75,7 +75,10 @@ export class Repairs {
     return this.#repaired;
   }
 
-  /** Begins a repair, unless one is running. False: the log cannot be repaired. */
+  /**
+   * Begins to repair a damaged log from other replicas, unless its repair is already running.
+   * Returns false if the log cannot be repaired.
+   */
   take(partition: Partition, damage: LogError): boolean {
     if (this.#open.has(partition)) return true;
     const { image, clock, logger } = this.#deps;
@@ -111,7 +114,7 @@ export class Repairs {
     return repair?.reported === '' && nowMs - repair.sinceMs > HAND_OVER_MS;
   }
 
-  /** For operators: what happens to a damaged replica that is in use. */
+  /** Describes, for operators, the repair status of a damaged replica that is still in use. */
   describe(partition: Partition): string {
     const { repair, damage } = partition.log;
     if (repair.missing.length > 0) {
@@ -193,8 +196,8 @@ export class Repairs {
     const inSync = this.#peers.filter(({ isInSync }) => isInSync);
     if (last === undefined || inSync.length === 0) return undefined;
     if (inSync.some(({ state }) => state === 'tooOld')) return 'other brokers run an older version';
-    // Give up if a leader's missing records are not replicated yet: its followers could never get
-    // past them.
+    // Give up the repair if this replica leads, and the damaged records are at or above the high
+    // watermark. The followers cannot copy those records, so replication would be stuck there.
     const blocks = partition.leader !== undefined && last.from >= partition.highWatermark;
     return blocks ? 'the damaged records were not replicated yet' : undefined;
   }

@@ -131,7 +131,8 @@ export class PartitionQueries {
       const some = queries.slice(found.length, found.length + QUERIES_PER_TURN);
       found.push(...(await Promise.all(some.map((query) => this.#find(query, find)))));
     }
-    // Check again before responding: the lookup may have taken long, or the process was paused.
+    // Check again that this broker may answer as the leader: the lookup may have taken long, or the
+    // process may have been paused.
     return found.map((outcome, at) => this.#stillTrue(queries[at], outcome));
   }
 
@@ -166,8 +167,8 @@ export class PartitionQueries {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, outcome.leaderEpoch, partition);
     if (refusal !== undefined) return refused(refusal);
-    // Check the image too: replicas take their new roles some event-loop turns after it has
-    // changed.
+    // Also check the leader epoch in the metadata: after a leader change there, the local replica
+    // takes a few event-loop turns to stop leading.
     const topic = partition && this.#deps.image().topicsById.get(partition.topicId);
     const isCurrent = topic?.partitions[at.partition]?.leaderEpoch === outcome.leaderEpoch;
     if (this.#deps.readChecks.isCertain && isCurrent) return outcome;

@@ -18,8 +18,9 @@ export const mayLackMarkers = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.markersRemovedBelow && log.transactions.open.size > 0;
 
 /**
- * Whether the leader may have removed the tombstone of a key that this log has. Compaction waits for replicas that are
- * out of sync, but it has not waited for a broker that gets a partition back and still has its old log.
+ * Whether this follower's log may have a key whose tombstone the leader has already compacted away.
+ * Compaction waits for out-of-sync replicas, but not for former ones. So this can happen if a
+ * partition is reassigned back to a broker that still has its old log.
  */
 export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean =>
   log.logEndOffset < part.gapsBelow && log.logEndOffset > log.localLogStartOffset;
@@ -36,8 +37,8 @@ export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[])
 }
 
 /**
- * Appends what a leader sent. Its log may start within a batch, which it sends whole: an empty log here then begins with
- * that batch too.
+ * Appends batches from the leader to a follower's log. If the leader's log start offset lies inside
+ * a batch, the leader sends that batch whole, and an empty follower log then begins with it too.
  */
 export function appendFromLeader(
   log: PartitionLog,

@@ -1,12 +1,12 @@
 /**
- * The leader's end of one follower's stream, for all partitions that this broker leads and the
- * other one follows.
+ * The leader's end of one follower's stream, for all partitions that the follower replicates from
+ * this broker.
  *
  * The session tracks up to which offset each partition was *sent*. If a new batch starts exactly
- * there, it is sent from memory when the turn ends. Otherwise the partition is *behind*: it waits
- * in a queue and is read from the log piece by piece, taking turns with others. The follower's
- * credit and the transport's back-pressure limit what is sent. The new replicas of moves first wait
- * in `PacedCopies`.
+ * there, it is sent from memory at the end of the event-loop turn. Otherwise the partition is
+ * *behind*: it waits in a queue and is read from the log piece by piece, taking turns with others.
+ * The follower's flow-control credit and the transport's back-pressure limit what is sent. Replicas
+ * that a reassignment adds are also throttled, by `PacedCopies`.
  *
  * High watermarks and log starts are sent with batches. Without batches they are sent alone: at once
  * to a follower that serves clients, and otherwise a little later, because after a failover the new
@@ -41,8 +41,9 @@ const READS_AT_ONCE = 2;
 /** The most log reads that one follower's stream starts in one event-loop turn. */
 const READS_PER_TURN = 4;
 /**
- * The shortest time that a new high watermark waits for a batch to be sent with, before it is sent
- * alone. The wait grows with the number of recent high watermark changes.
+ * A new high watermark is normally sent to the follower along with the next batch. If no batch
+ * comes, it is sent alone after at least this delay. The delay grows with the number of recent high
+ * watermark changes.
  */
 const WATERMARK_DELAY_MS = 5;
 const WATERMARK_DELAY_MS_EACH = 10;
@@ -62,7 +63,7 @@ export interface SessionDeps extends PacedCopiesDeps {
   readonly stream: MessageStream<LeaderMessage>;
 }
 
-/** One partition on the stream. */
+/** A follower's subscription to one partition, on its replication stream from this leader. */
 export class Subscription implements Subscriber, PacedCopy {
   readonly session: ReplicationSession;
   readonly handle: number;
@@ -140,8 +141,8 @@ export class ReplicationSession {
   #parts: LeaderPart[] = [];
   #partBytes = 0;
   /**
-   * The rate at which the next message's data for a new replica is sent, in bytes per second; 0 if
-   * it has none. See `LeaderMessage`.
+   * The throttled rate of reassignment traffic, in bytes per second, which the next message reports
+   * to the follower. It is 0 if that message has no such traffic. See `LeaderMessage`.
    */
   #pace = 0;
   readonly #behind: Subscription[] = [];
@@ -182,7 +183,10 @@ export class ReplicationSession {
     return isHeard ? this.#byPartition.get(partition)?.readableFrom : undefined;
   }
 
-  /** The follower's log is a prefix of this one: sends everything from its end on. */
+  /**
+   * Subscribes the follower to a partition, and starts sending it the records from offset `from`.
+   * The follower's log must end there, and be a prefix of the leader's log.
+   */
   add(handle: number, partition: Partition, role: LeaderRole, from: Offset): Subscription {
     this.drop(handle);
     this.unsubscribe(partition);
@@ -196,7 +200,8 @@ export class ReplicationSession {
   }
 
   /**
-   * The follower no longer follows the partition here. Returns the leader role of the subscription.
+   * Stops replicating the partition to this follower. Returns the partition's leader state under
+   * which the follower had subscribed, or undefined if it had no subscription.
    */
   unsubscribe(partition: Partition): LeaderRole | undefined {
     const subscription = this.#byPartition.get(partition);
@@ -227,7 +232,10 @@ export class ReplicationSession {
     this.#put(leaderPart({ handle, leaderEpoch, error, hasLess: true }), 0);
   }
 
-  /** The follower needs records that retention has deleted: its log must start where ours does. */
+  /**
+   * Tells the follower to start its log anew at the leader's local log start offset, because
+   * retention has deleted the records that it needs next.
+   */
   restartFollower(handle: number, leaderEpoch: number, { log }: Partition): void {
     const overtaken = this.#subscriptions.get(handle);
     if (overtaken !== undefined) this.copies.overtaken(overtaken);

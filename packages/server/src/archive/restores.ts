@@ -153,8 +153,9 @@ export async function restoreTopic(
 }
 
 /**
- * A restore that is being prepared. It collects the seeds of the new partitions (what their first
- * leaders fill their logs with) in one object for the object store.
+ * A restore from a restore point, while it is being prepared. For each new partition it collects a
+ * seed, which says what the partition's first leader must load into its log. All seeds are uploaded
+ * to the object store as one object.
  */
 class Restore {
   readonly #deps: ArchiveDeps;

@@ -1,4 +1,6 @@
-/** The calls about moves that brokers forward to the active controller. */
+/**
+ * The admin calls about partition reassignments, which brokers forward to the active controller.
+ */
 import { ERRORS } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';

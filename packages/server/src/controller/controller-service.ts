@@ -1,13 +1,13 @@
 /**
  * The controller of a node: called by the quorum, serves requests of brokers, and makes decisions
- * of its own. Every controller feeds the publisher and serves the metadata log; the one that leads
- * the quorum is active:
+ * of its own. Every controller applies the committed metadata log and streams it to brokers; the
+ * one that leads the quorum is active:
  *
  *   standby ──leads──▶ activating ──an entry of its term is applied──▶ active ──leads no more──▶ standby
  *
- * While activating it proposes an empty entry, unless one of its term is already applied: after
- * that the committed image contains all earlier decisions (invariant K3). Calls that arrive
- * meanwhile wait.
+ * While activating it proposes an empty entry, unless an entry of its term is already applied.
+ * Invariant K3 forbids answering before that, because only then does its metadata contain all
+ * earlier decisions. Calls that arrive meanwhile wait.
  */
 import { ERRORS, ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
@@ -133,8 +133,8 @@ export interface Duty {
 }
 
 /**
- * How long a leader waits before it activates again after a lost proposal; usually it has lost
- * leadership.
+ * The delay before the controller activates itself again after a write to the metadata log has
+ * ended with an unknown outcome. Usually the cause is that it no longer leads the quorum.
  */
 const RESTART_DELAY_MS = 100;
 
@@ -522,8 +522,8 @@ export class ControllerService {
         this.#handingBack = false;
         this.#scheduleHandBack();
       },
-      // This only fails if leadership is lost; then the next controller elects the preferred
-      // leaders.
+      // The election of preferred leaders fails only if this node is no longer the active
+      // controller. Its successor then elects them.
       (error: unknown) => {
         this.#deps.logger.debug('returning leadership to preferred replicas was interrupted', {
           error: messageOf(error),

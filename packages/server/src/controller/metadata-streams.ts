@@ -205,8 +205,8 @@ export class MetadataStreams {
 
 /**
  * Splits a metadata snapshot into messages of limited size. Only schema registry records count
- * towards the limit, so a snapshot without them stays one message. Older nodes need that: they know
- * neither the registry nor split snapshots.
+ * towards the limit, so a snapshot without them stays one message. Older nodes cannot read a split
+ * snapshot, but a cluster that still has such nodes has no registry records either.
  */
 function piecesOf(snapshot: NonNullable<MetadataLogPart['snapshot']>): Content[] {
   const pieces: Content[] = [];

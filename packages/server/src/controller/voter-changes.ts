@@ -58,8 +58,8 @@ export class VoterChanges {
   }
 
   /**
-   * Whether the node is a voter. That is also true while its disk is replaced, and until the
-   * hand-over of its vote is complete.
+   * Whether the node is a quorum voter. It still counts as one while its disk is being replaced,
+   * and while another node is taking over its seat.
    */
   hasVote(id: BrokerId): boolean {
     const { configuration } = this.#deps.quorum.status();
@@ -68,8 +68,8 @@ export class VoterChanges {
   }
 
   /**
-   * Gives an observer a vote. Unless `directoryId` is empty, the node must have that directory id.
-   * Rejects with DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
+   * Promotes an observer to a voter of the quorum. Unless `directoryId` is empty, the node must
+   * have that directory id. Rejects with DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
    */
   async add(id: BrokerId, directoryId = ''): Promise<void> {
     checkAddsVoters(this.#deps.image());
@@ -84,8 +84,9 @@ export class VoterChanges {
         );
       }
       const other = otherDirectory(found.member, directoryId);
-      // The broker's registered directory id is accepted too. A node that has lost its metadata log
-      // has a new id in the quorum, which is not in its meta.properties.
+      // Also accept the directory id under which the node is registered as a broker. After losing
+      // its metadata log, a node has a new directory id in the quorum, but the operator still finds
+      // the old id in its meta.properties.
       const isRegistered = this.#deps.image().brokers.get(id)?.directoryId === directoryId;
       if (other !== undefined && !isRegistered) throw invalid(other);
       if (!answers(status, id)) return `node ${id} at ${found.member.address} does not answer`;
@@ -95,9 +96,10 @@ export class VoterChanges {
   }
 
   /**
-   * Takes the vote away from a node, which goes on as an observer if it runs. Also removes a
-   * learner that is down, and gives up a vacant vote. Rejects with VOTER_NOT_FOUND or
-   * INVALID_REQUEST. The leader passes on leadership first, and rejects with NOT_CONTROLLER.
+   * Removes a voter from the quorum. If the node is running, it continues as an observer. `id` may
+   * also name a Raft learner that is down, or a decommissioned voter, which then gets no
+   * replacement. Rejects with VOTER_NOT_FOUND or INVALID_REQUEST. If `id` is the Raft leader, it
+   * hands over its leadership and rejects with NOT_CONTROLLER.
    */
   async remove(id: BrokerId, directoryId = ''): Promise<void> {
     await this.#change((status) => {
@@ -139,8 +141,9 @@ export class VoterChanges {
   }
 
   /**
-   * What to tell the operator if the quorum would get smaller when the node gives up its vote.
-   * `leaving` includes the node.
+   * Returns a warning for the operator if the quorum would shrink when voter `id` leaves, because
+   * too few other nodes can become voters. `leaving` has all nodes that are leaving, including
+   * `id`.
    */
   warningOfHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
     const status = this.#deps.quorum.status();
@@ -161,8 +164,8 @@ export class VoterChanges {
   }
 
   /**
-   * Promotes an observer to voter, if a decommission has left a vote vacant and an observer can
-   * have it.
+   * Promotes an observer to voter, if a decommissioned voter has not been replaced yet and a
+   * suitable observer is available.
    */
   async fillVacancy(): Promise<void> {
     await this.#change((status) => {
@@ -174,8 +177,9 @@ export class VoterChanges {
   }
 
   /**
-   * Gives the vote of a node to an observer that is not `leaving`. Resolves when that is
-   * recorded; `hasVote` says when it is complete. Safe to repeat. Rejects with INVALID_REQUEST.
+   * Replaces the quorum voter `id` with an observer that is not in `leaving`. Resolves when the
+   * decision is recorded; the replacement is complete once `hasVote(id)` is false. Safe to repeat.
+   * Rejects with INVALID_REQUEST.
    */
   async handOver(
     id: BrokerId,
@@ -191,8 +195,9 @@ export class VoterChanges {
   }
 
   /**
-   * The next membership change in handing over the node's vote. Returns a text with the reason if
-   * that cannot work, and undefined if there is nothing to do.
+   * Returns the next membership change that is needed to replace the voter `id` with another node.
+   * Returns the reason as text if the voter cannot be replaced, and undefined if nothing is left to
+   * do.
    */
   #handOverStep(
     status: QuorumStatus,
@@ -227,13 +232,15 @@ export class VoterChanges {
     return problemWithout(status, id) ?? { kind: 'update', members: [], intents: left };
   }
 
-  /** The observers that could take a vote now, those on a rack without a voter first. */
+  /**
+   * Returns the observers that could become voters now. Those in a rack without a voter come first.
+   */
   #heirs(status: QuorumStatus, leaving: ReadonlySet<BrokerId>): BrokerId[] {
     const image = this.#deps.image();
     const { voters, learners } = status.configuration;
     const { removed, returning, vacant = [] } = intentsOf(status.configuration);
-    // A removed voter is no candidate, unless its seat is still vacant and it is a live broker
-    // again: its decommission was cancelled, or it has rejoined.
+    // A node that was removed as a voter is not promoted again. The exception is a live broker that
+    // no other voter has replaced yet: its decommission was cancelled, or it has rejoined.
     const isFit = (id: BrokerId): boolean =>
       image.brokers.has(id)
         ? isEligible(image, id) && (!removed.includes(id) || vacant.includes(id))

@@ -120,14 +120,15 @@ export class MinOffsetSender {
   }
 
   /**
-   * Brings the next report forward if a commit is below the reported minimum. So a new group, or
-   * one that was reset, is protected from retention at once, not only after the next interval.
+   * Sends the next report of minimum committed offsets early if a group commits an offset below the
+   * minimum last reported. So the unread records of a new or reset group are protected from
+   * retention at once, not only after the next interval.
    */
   committed(offsets: readonly GroupOffset[]): void {
     if (this.#isHurried || !this.#areNews(offsets)) return;
     this.#isHurried = true;
-    // No timer is set while a report of minimum offsets is being sent. That report may miss this
-    // commit, so the next one follows early.
+    // Without a timer, a report of the minimum committed offsets is being sent right now. It may
+    // miss this commit, but `#isHurried` makes the next report follow early.
     if (this.#timer === undefined) return;
     this.#timer.cancel();
     this.start();

@@ -4,8 +4,9 @@
  * be the reason why a later one is refused ("the topic does not exist"): such a refusal is reported
  * as an unknown outcome.
  *
- * A client's change claims the things that it changes (its subjects), as an optimistic lock. It is
- * dropped if a later change of one of them has overtaken it (K9).
+ * A client's change takes an optimistic lock (a claim) on the resources that it changes (its
+ * subjects). So a delayed change is dropped if a later request has already changed one of these
+ * resources, as invariant K9 demands.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, errorCodeOf } from '@relevo/base/errors';
@@ -130,8 +131,8 @@ export class ControllerAdminClient {
   }
 
   /**
-   * Returns an admin client for the changes of one client request. Its changes fail if a later
-   * change of the same thing has overtaken them.
+   * Returns an admin client for the changes of one client request. If such a change is delayed, and
+   * a later request changes the same resource first, the delayed change fails.
    */
   for({ arrival }: { readonly arrival?: (() => Arrival) | undefined }): ControllerAdminClient {
     return new ControllerAdminClient(this.#client, this.#deps, arrival);
@@ -255,8 +256,9 @@ export class ControllerAdminClient {
   }
 
   /**
-   * Proposes checkpoints of mirrored partitions. Returns an index of the metadata log at which the
-   * image shows which proposals were accepted.
+   * Asks the controller to store checkpoints of mirrored partitions. Returns an index of the
+   * metadata log. To see which checkpoints were accepted, read the metadata once it has reached
+   * that index.
    */
   async commitCheckpoints(proposals: readonly CheckpointProposal[]): Promise<number> {
     return (await this.#send(methods.commitCheckpoints, { proposals }, NO_CLAIM)).index;
@@ -340,8 +342,9 @@ export class ControllerAdminClient {
   }
 
   /**
-   * Sends a call to the controller, under its claim (optimistic lock) if it needs one. Refusals are
-   * passed on unchanged, so use `#call` if an earlier attempt of the call could cause one.
+   * Sends a call to the controller, with an optimistic lock on the resources in `about`, if any.
+   * Errors are passed on unchanged. Use `#call` instead if a retry could fail just because an
+   * earlier attempt has succeeded.
    */
   async #send<Request, Response>(
     method: Method<Request, Response, 'unary'>,
@@ -358,9 +361,10 @@ export class ControllerAdminClient {
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
     const change = { path, request: bytes, subjects: subjectsOf(about), digest };
-    // The controller reports a conflict if another change of the same thing has a sequence number
-    // above `after`. Starting at 0 reports even old ones. That round trip gives this broker time to
-    // read a cancellation that the client sent right after its request.
+    // The controller reports a conflict if another change of the same resource has a sequence
+    // number above `after`. The first attempt uses 0, so that even an old change forces a second
+    // attempt. The extra round trip gives this broker time to notice if the client has cancelled
+    // its request right after sending it.
     for (let after = 0; ;) {
       const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
       if (answer.conflict === 0) {
@@ -401,8 +405,9 @@ export class ControllerAdminClient {
 const claimOfNode = (id: number): Claim => ({ about: [['nodes', id]] });
 
 /**
- * The error for an admin change that a later one has overtaken. Its code makes clients retry if
- * they still wait, and says that an earlier attempt may have been carried out.
+ * The error for a delayed admin change whose resource a later request has changed first.
+ * REQUEST_TIMED_OUT makes a client retry if it is still waiting, and tells it that an earlier
+ * attempt may have been carried out.
  */
 const overtaken = (): ApiError =>
   new ApiError(

@@ -23,7 +23,10 @@ import type { NodeConfig, Voter } from '../config/node-config.ts';
 const FILE = 'controllers';
 const HISTORY = 'history ';
 const LINE = /^(voter|other) (\d+) (\S+)$/;
-/** How many nodes are remembered besides the voters. */
+/**
+ * Limit for the non-voters (observers and former quorum members) that this node remembers, to ask
+ * them where the controllers are.
+ */
 const OTHERS_MAX = 100;
 const SEARCH_EVERY_MS = 1000;
 const ANSWER_MS = 1000;
@@ -169,8 +172,8 @@ export class KnownVoters {
     if (this.#closed) return;
     this.#reported = distinct(answers.flat()).map((voter) => this.#located(voter));
     for (const listener of this.#listeners) listener();
-    // Warn only if no voter is known. Otherwise the components that wait for the voters report the
-    // problem.
+    // Warn only if no voter is known at all. Voters that are known but unreachable are reported by
+    // the components that wait for them.
     if (this.candidates().length > 0 || ++this.#unanswered % WARN_EVERY !== 0) return;
     this.#deps.logger.warn('cannot find the cluster: no bootstrap server knows its controllers', {
       troubles,
@@ -188,9 +191,9 @@ export class KnownVoters {
         request,
         options,
       );
-      // Ignore a quorum that was bootstrapped separately from ours, as its `history` id shows.
-      // Original voters that have left and were wiped may have founded another cluster with our
-      // cluster id.
+      // Ignore a quorum with another `history` id, which means that it was bootstrapped separately.
+      // The cluster id is not enough: our initial voters may have left, been wiped, and
+      // bootstrapped a new cluster with the same id.
       if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {

@@ -14,8 +14,8 @@ import type { Connections } from './connections.ts';
 import { mapEvents, mapStream } from './mapped-stream.ts';
 
 /**
- * Opens a group member's stream while `metadata.version` is below 7. It reaches the coordinator
- * through its service for clients, anonymously.
+ * Opens a group member's stream to its coordinator while `metadata.version` is below 7. The stream
+ * uses the coordinator's public gRPC service, and does not carry the caller's identity.
  */
 export const oldMemberStream =
   (connections: Connections): BrokerStream<unknown, MemberCall, MemberAnswer> =>

@@ -1,7 +1,8 @@
 /**
- * The secret that the nodes of a cluster share. A file holds one or two: a node proves itself with
- * the first, and accepts all of them from others. To roll out a new secret, restart all nodes three
- * times: with the new one second, then first, then alone.
+ * The secret that the nodes of a cluster share. The file holds one or two secrets: a node
+ * authenticates itself with the first, and accepts either from other nodes. To roll out a new
+ * secret, restart all nodes three times: with the secrets (old, new) in the file, then (new, old),
+ * then only the new one.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { markedEncoding, savedText, unmarkedUtf16 } from '@relevo/base/saved-text';

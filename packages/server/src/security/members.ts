@@ -1,11 +1,11 @@
 /**
  * Membership of a node in its cluster: it authenticates when it calls cluster services on other
- * nodes, and only lets authenticated nodes call its own (invariant N2).
+ * nodes, and only lets authenticated nodes call its own cluster services (invariant N2).
  *
  * A cluster without a secret gets one in a single rolling restart with `cluster.auth.required:
  * auto`: nodes authenticate if the other side supports it, and still accept callers that do not.
- * Meanwhile each node polls all others; once all of them authenticate, it requires it of every
- * caller.
+ * Meanwhile each node polls all others; once all of them authenticate, the node refuses
+ * unauthenticated callers.
  */
 import { overDistance, type DistanceDeps } from '@relevo/base/distance';
 import { brokerId } from '@relevo/base/ids';

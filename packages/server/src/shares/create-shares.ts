@@ -27,11 +27,14 @@ import type { ShareDeps } from './share-deps.ts';
 import type { ShareIo } from './share-io.ts';
 import { ShareMetrics } from './share-metrics.ts';
 
-/** The estimated memory of one range, page or event in a write to the share coordinator. */
+/**
+ * The estimated memory overhead of each item, such as an offset range, in a request that writes
+ * state to the share coordinator.
+ */
 const ITEM_BYTES = 64;
 /**
- * How long `__share_group_state` keeps tombstones. Each job result leaves one, and with those of a
- * whole day, a coordinator would need minutes to load.
+ * How long `__share_group_state` keeps tombstones. The stored result of each queue job leaves a
+ * tombstone. If they were kept for a whole day, a coordinator would need minutes to load.
  */
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 

@@ -1,7 +1,8 @@
 /**
- * Reads the log for one share partition. Of each batch that it reads, it caches the records that
- * are in the window of unfinished jobs or are due soon. Delayed jobs can be spread over the whole
- * log, so they are read ahead: each batch once for all its jobs of the next seconds.
+ * Reads the log for one share partition. From each batch, it caches the records (jobs) that are in
+ * the share partition's in-flight window, or whose delivery time is near. Delayed jobs can be
+ * spread over the whole log, so they are read ahead. One read of a batch then serves all its jobs
+ * that are due in the next seconds.
  */
 import { ApiError } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
@@ -41,7 +42,7 @@ export interface Collected {
   readonly batches: readonly Uint8Array[];
   /** The size of the collected batches without compression. */
   readonly plainBytes: number;
-  /** The offset from which on the records did not fit; Infinity if all did. */
+  /** The offset of the first record that was left out for lack of room; Infinity if none was. */
   readonly endOffset: number;
 }
 
@@ -50,7 +51,7 @@ export class JobReader {
   readonly #core: SharePartition;
   readonly #deps: ShareDeps;
   readonly #cached: CachedBatches = [];
-  /** Delayed jobs up to this time were read ahead. */
+  /** The last read-ahead covered the delayed jobs (queue records) that are due up to this time. */
   #readAheadToMs = 0;
   #isReadingAhead = false;
   #isClosed = false;
@@ -174,8 +175,8 @@ export class JobReader {
   }
 
   /**
-   * The due time up to which delayed jobs are read ahead. It counts from now or, if the members are
-   * behind, from the earliest delayed job.
+   * Delayed jobs that are due up to this time are read ahead. It is `SOON_MS` from now or, if some
+   * jobs are overdue, `SOON_MS` after the earliest due time.
    */
   get #soonMs(): number {
     return Math.min(this.#deps.clock.wallMs(), this.#core.jobs.delayed.nextDueMs) + SOON_MS;
@@ -230,8 +231,8 @@ export class JobReader {
 
   /**
    * Reads batches of the log from `offset` on. Calls `visit` at least once, unless the reader is
-   * closed. The bytes of a batch are valid only during that call. `hasTurn`: the caller runs within
-   * `ReadTurns.run`.
+   * closed. The bytes of a batch are valid only during that call. `hasTurn` says that the caller
+   * already holds one of the limited slots for concurrent reads (`ReadTurns.run`).
    */
   async #read(
     offset: number,

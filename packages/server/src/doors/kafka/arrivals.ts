@@ -96,8 +96,9 @@ export class Arrivals {
       taken.seenBytes = arrivedBytes;
       taken.seenMs = nowMs;
     }
-    // Wake connections that wait for memory. The oldest request may exceed the memory limit, and if
-    // its producer was paused meanwhile, that privilege has passed to the next request.
+    // Wake the connections that wait for memory, even if none was freed. The oldest unpaused
+    // request may exceed the memory limit, and that may be another request now if back-pressure has
+    // paused a producer.
     this.#wake();
   }
 
@@ -113,7 +114,7 @@ export class Arrivals {
     const first = this.#first();
     if (first !== undefined && this.#waiting.has(first)) first.onRoom();
     for (const next of [...this.#waiting]) {
-      // Skip a paused producer: it asks for memory again when it is resumed.
+      // Skip a producer that back-pressure has paused: it asks for memory again when it is resumed.
       if (next.isHeld) continue;
       next.onRoom();
       if (this.#waiting.has(next)) return;

@@ -12,8 +12,8 @@
  *     or there is no memory for its next request          `Arrivals`
  *     or producers have too many unanswered bytes here    `hold` … `release`
  *
- * What a client has sent before it closes the connection still runs, because it need not wait for a response (acks=0).
- * Only requests that wait for something to tell it, such as Fetch, are stopped.
+ * Requests that arrived before the client disconnected still run, because a producer with acks=0
+ * does not wait for responses. Only long-polling requests, such as Fetch, are stopped.
  */
 import { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -463,7 +463,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const { clock, metrics } = this.#deps;
     metrics.answered(api.key, clock.monotonicMs() - arrivedMs, response);
     const { memory } = pending;
-    // Free the buffer only after this event loop turn, at whose end its batches go to followers.
+    // Free the request's buffer only after this event-loop turn. Produced batches still point into
+    // the buffer, and are sent to the followers at the end of the turn.
     if (memory !== undefined) this.#deps.timers.soon(() => this.#deps.memory.give(memory));
     if (this.#hasEnded || pending.isAnswered) {
       onSent?.();

@@ -88,7 +88,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   REQUEST_TIMED_OUT: 'COORDINATOR_NOT_AVAILABLE',
   SHUTTING_DOWN: 'NOT_COORDINATOR',
   THROTTLED: 'COORDINATOR_NOT_AVAILABLE',
-  // Kafka clients do not retry after UNKNOWN_SERVER_ERROR.
+  // A retry cannot help here, so send an error after which Kafka clients give up.
   MESSAGE_TOO_LARGE: 'UNKNOWN_SERVER_ERROR',
 };
 

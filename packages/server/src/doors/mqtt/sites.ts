@@ -1,8 +1,9 @@
 /**
- * Checks which web pages may open a WebSocket. Any page that a user opens can try, with that user's
- * network and client certificate. Some libraries send the broker's own address as `Origin`. So does
- * a page whose name now resolves to the broker (DNS rebinding), but it gains nothing if the
- * listener has TLS or requires a login.
+ * Checks which web pages may open an MQTT WebSocket. Any page that a user visits can try to
+ * connect, from that user's network and with that user's client certificate. Some libraries send
+ * the broker's own address as `Origin`. A hostile page looks the same if its host name now resolves
+ * to the broker (DNS rebinding). That attack gains nothing if the listener has TLS or requires a
+ * login.
  */
 import type { WebSocketOptions } from '@relevo/base/ports';
 import type { ListenerSecurity } from '../../config/listener-security.ts';

@@ -46,8 +46,8 @@ export type HangingTransaction = NamedPartition &
 export interface OrderedMarker extends PartitionAddress {
   readonly leaderEpoch: number;
   /**
-   * Lets the leader recognise a late copy of a marker. It rises with each transaction, within one
-   * coordinator epoch.
+   * A sequence number by which the partition leader recognises a delayed duplicate of a marker
+   * request. It rises with each transaction, within one coordinator epoch.
    */
   readonly orderId: number;
   readonly marker: TransactionMarker;

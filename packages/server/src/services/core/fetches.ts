@@ -6,14 +6,16 @@
  *                    ↑                  └─> wait in the purgatory
  *                    └── woken by newly committed records, a leader change, or the deadline
  *
- * Each pass asks `Access`, so a request that has waited gets no records without the right.
+ * Each read attempt is authorized anew, so a client that loses its right while it waits gets no
+ * records.
  *
  * `StoreWaits` changes the deadline of a request whose records are in the object store.
  *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
- * Back-pressure: nothing is read for a client that does not accept its responses. A request that finds no
- * room in the `FetchBudget` waits for it, also beyond its deadline, and gets no records if that takes too long.
+ * Back-pressure: nothing is read for a client that does not accept its responses. A request that
+ * cannot reserve memory in the `FetchBudget` waits for memory, even beyond its deadline, and gets
+ * no records if that takes too long.
  */
 import { assert } from '@relevo/base/assert';
 import type { Clock, Counter, Memory, Metrics, TimerHandle, Timers } from '@relevo/base/ports';
@@ -363,8 +365,8 @@ export class Fetches {
   }
 
   /**
-   * Answers the fetch, or lets it wait for more records. Returns true if it was answered: the code
-   * for the client's protocol then releases the memory.
+   * Answers the fetch, or lets it wait for more records. Returns true if it was answered. The
+   * protocol handler is then responsible for releasing the memory reserved for the records.
    */
   #replyOrWait(fetch: Fetch, found: Gathered, release: () => void): boolean {
     if (fetch.cancelled || this.#closed) return false;
@@ -476,9 +478,9 @@ export class Fetches {
     const maxBytes = Math.max(0, Math.min(left, target.maxBytes || PARTITION_BYTES_DEFAULT));
     const { offset, leaderEpoch, lastEpoch } = target;
     const allocate = (length: number): Uint8Array | undefined => {
-      // A first batch that is too large for its buffer is read again into a larger one. The size of
-      // the discarded buffer varies, so until the response has records, only the latest buffer
-      // counts towards the memory reservation.
+      // While the response has no records yet, reserve memory only for the buffer requested now. If
+      // the first batch did not fit into an earlier buffer, that buffer was discarded, and its
+      // size, which varies between attempts, must not count.
       const needed = bytes === 0 ? length : found.memoryBytes + length;
       if (fetch.cancelled || (needed > reservation.bytes && !reservation.trySet(needed))) {
         found.lackedBytes = needed;

@@ -21,7 +21,10 @@ export interface Routed {
   readonly operation: Operation;
   /** The request's transactional id. Missing or empty if it is not part of a transaction. */
   readonly transactionalId?: string | null | undefined;
-  /** The topics of a group request that fails as a whole if the caller lacks the right on one. */
+  /**
+   * The topics that a group request names, if the whole request must fail when the caller is not
+   * authorized for one of them.
+   */
   readonly topics?: readonly string[] | null | undefined;
 }
 

@@ -27,7 +27,10 @@ import type { LagHistory } from './lag-history.ts';
 /** Limit for the partitions that get metric series of their own, over all groups. */
 const PARTITIONS_MAX = 2_000;
 const STALLS_MAX = 100;
-/** Partitions of groups whose status is computed in one event-loop turn; a single group may have more. */
+/**
+ * The monitor yields to the event loop after computing the status of this many group partitions. A
+ * single group with more partitions is not split.
+ */
 const PARTITIONS_PER_TURN = 1_000;
 /**
  * The pause between two computations of the metrics is at least this many times as long as the
@@ -35,9 +38,9 @@ const PARTITIONS_PER_TURN = 1_000;
  */
 const PAUSE_FACTOR = 30;
 /**
- * The pause between two computations of the group metrics grows with the time that the last one
- * took, but at most this much time counts per partition. Any more was spent waiting for other
- * brokers, not working.
+ * Upper bound for the work time per partition in one computation of the group metrics. The pause
+ * before the next computation is proportional to the work time. Time above this bound is assumed to
+ * be waiting for other brokers, and does not lengthen the pause.
  */
 const WORK_PER_PARTITION_MS_MAX = 5;
 /** A record key that is used as a metric label is cut to this many characters. */

@@ -45,7 +45,7 @@ export interface MemberStreamDeps {
   readonly groupService: GroupService;
 }
 
-/** Who the stream belongs to, from the first heartbeat on. */
+/** The group member that a stream belongs to. It is known from the first heartbeat on. */
 export interface StreamMember {
   readonly group: string;
   readonly memberId: string;
@@ -62,8 +62,8 @@ export interface MemberRegistry {
    */
   ended(stream: MemberStream, member: StreamMember, isAway: boolean): void;
   /**
-   * Whether the member that ended this stream is still disconnected. False if it has come back, or
-   * if this broker has not coordinated its group all the time.
+   * Whether the member that ended this stream is still disconnected. False if the member has
+   * reconnected, or if this broker has stopped being the group's coordinator at any time since.
    */
   isAway(stream: MemberStream, member: StreamMember): boolean;
   /**
@@ -130,8 +130,9 @@ export class MemberStream implements StreamEvents<MemberCall> {
   }
 
   /**
-   * Counts a session renewal as a sign of life. Returns false if the renewal came over another
-   * connection, and so says nothing about this stream.
+   * Notes that the group member has renewed its session, as a sign that this stream is alive.
+   * Returns false if the renewal came over another connection, and so says nothing about this
+   * stream.
    */
   hear({ address }: Caller, nowMs: number): boolean {
     if (address !== this.#caller.address) return false;
@@ -182,8 +183,8 @@ export class MemberStream implements StreamEvents<MemberCall> {
     this.#deps.groups.callHere('memberDisconnected', request).then(
       (isStillThere) => this.#tellAgain(member, isStillThere),
       (error: unknown) => {
-        // Retry unless the coordinator has moved. A new coordinator waits for the session timeout,
-        // and so does the member.
+        // Report the disconnect again, unless another broker coordinates the group now. That broker
+        // waits for the full session timeout, as the member does.
         const isLoading = error instanceof ApiError && error.code !== 'NOT_COORDINATOR';
         this.#tellAgain(member, isLoading);
       },

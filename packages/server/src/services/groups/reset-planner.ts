@@ -146,7 +146,10 @@ export function checkPlans(plans: readonly ResetPartition[]): void {
   );
 }
 
-/** The offsets that the target names, by `partitionName`. */
+/**
+ * Returns the offsets that an offset reset lists explicitly, keyed by `partitionName`. The map is
+ * empty for other kinds of reset, such as to a time.
+ */
 export const exactOffsets = (to: ResetTarget): ReadonlyMap<string, ExactOffset> =>
   byName(to.kind === 'exact' ? to.offsets : []);
 

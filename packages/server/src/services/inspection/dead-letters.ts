@@ -23,8 +23,9 @@ import type { Scan, Scanner } from './scanner.ts';
 const SCAN_MS = 1_500;
 const ERRORS_MAX = 500;
 /**
- * Limit for the distinct errors that a summary counts. More errors are counted than listed, so that
- * a frequent one is found behind many rare ones.
+ * Limit for the distinct error texts that a summary of dead letters counts. It is higher than the
+ * number that the summary shows, so that a frequent error is found even if many rare ones precede
+ * it.
  */
 const COUNTED_ERRORS_MAX = 10_000;
 const EXAMPLES_MAX = 5;
@@ -97,7 +98,7 @@ export class DeadLetters {
     this.#deps = deps;
   }
 
-  /** Groups the waiting letters by their exact error, the most frequent first. */
+  /** Groups the unhandled dead letters by their exact error, the most frequent error first. */
   async summarize(caller: Caller, request: SummaryRequest): Promise<Summary> {
     const topic = await this.#deps.pages.open(caller, request.topic);
     const written = await this.#deps.pages.ranges(topic, 'latest', undefined, 'committed');
@@ -149,7 +150,7 @@ export class DeadLetters {
     };
   }
 
-  /** Reads a page of the waiting letters of a group. */
+  /** Reads a page of a group's unhandled dead letters. */
   async read(caller: Caller, request: LettersRequest): Promise<LetterPage> {
     const { from, limit, reservation } = request;
     const topic = await this.#deps.pages.open(caller, request.topic, from?.topicId);

@@ -77,8 +77,9 @@ export class Timeline {
   }
 
   /**
-   * Adds another broker's events from before this timeline began. A margin avoids duplicates,
-   * because brokers see one event at slightly different times.
+   * Adds the events that another broker saw before this broker's timeline began. Events just before
+   * that beginning are skipped as possible duplicates, because brokers see the same event at
+   * slightly different times.
    */
   adopt(events: readonly ClusterEvent[]): void {
     const earlier = events.filter(({ kind, timeMs }) => kind in WORDS && timeMs < this.#sinceMs);

@@ -1,6 +1,7 @@
 /**
- * The sessions whose devices are connected to this broker. Every second, it tells each coordinator which connections
- * it has, and learns which of them have lost their session. So no single lost message leaves the two in disagreement.
+ * The MQTT sessions whose devices are connected to this broker. Every second, the broker sends each
+ * session coordinator a full list of its connections, and learns which of them have lost their
+ * session. So a lost message cannot leave broker and coordinator in disagreement for long.
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -132,8 +133,8 @@ export class Connections {
     const lastSerial = this.#lastSerial;
     const mayBeNewer = ({ host, serial }: ConnectionId): boolean =>
       waitedMs() > PROMPT_MS && (host !== this.#host || serial > lastSerial);
-    // A delayed CONNECT must not replace a newer connection, which the device may have made after
-    // giving up on this one. A device that is refused without need tries again.
+    // A delayed CONNECT must not replace a newer connection, which the device may have opened after
+    // giving up on this CONNECT. Refusing by mistake is harmless, because the device then retries.
     const session = await this.open(caller, {
       ...request,
       clientId,
@@ -220,8 +221,8 @@ export class Connections {
         await Promise.all(others.map((other) => this.#predecessors.settle(other)));
       }
       const confirmedMs = clock.monotonicMs();
-      // The connection's epoch is at least the wall time, so that it grows even when the
-      // coordinator has forgotten the client.
+      // A new connection needs a higher fencing epoch than the client's earlier connections, even
+      // if the coordinator has forgotten them. So the epoch is at least the wall-clock time.
       const epoch =
         hasEpochs(this.#deps) || previous?.epoch !== undefined
           ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
@@ -230,21 +231,21 @@ export class Connections {
         client: epoch > 0 ? { ...client, epoch } : client,
         replaces: previous?.connection,
         cleanStart,
-        // The will has the next epoch, so that writing it fences later records of its own
-        // connection.
+        // The MQTT will message gets a higher epoch than its connection. Once the will is written,
+        // the leader therefore refuses records of that connection that arrive late.
         will: will && epoch > 0 ? { ...will, epoch: epoch + 1 } : will,
       };
       const state = await callCoordinator(this.#deps, 'connect', wanted, clientId);
-      // If the coordinator refuses a CONNECT that has a will message, do not retry: an earlier
-      // attempt whose answer was lost may have held the session meanwhile, and then the will is
-      // already sent.
+      // Do not retry a refused CONNECT that has a will message. An earlier attempt may have
+      // succeeded although its answer was lost. If another connection has taken over the session
+      // since, the will is already published, and a retry could publish it twice.
       if (state === null && will && !isMutated('mqtt-session-taken-twice')) break;
       if (state === null) continue;
       // First have the coordinator write the client's pending messages (its outbox), so that the
       // previous connection's will is written before the messages of this connection.
       if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
-      // Catch up on metadata if a stored position names an unknown partition, which would otherwise
-      // count as deleted.
+      // If the session has a stored offset for a partition that this broker does not know, wait for
+      // current metadata. Otherwise a new partition would be mistaken for a deleted one.
       if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
         await withRetries(this.#deps, () => freshness.untilCurrent());
       return { ...state, confirmedMs, epoch };
@@ -315,8 +316,8 @@ export class Connections {
    */
   async #beat(slots: ReadonlyMap<number, Slot>, nowMs: number): Promise<void> {
     const [{ clientId } = { clientId: '' }] = slots.values();
-    // List the sessions before the heartbeat is sent: its answer says nothing about clients that
-    // are still connecting.
+    // List the MQTT sessions before the heartbeat is sent. The coordinator's answer is valid only
+    // for those, not for a client that finishes connecting in the meantime.
     const sessions = [...slots.values()].flatMap(({ session }) => session ?? []);
     const request = { host: this.#host, serials: [...slots.keys()], lastSerial: this.#lastSerial };
     const lost = new Set(await this.#deps.coordinators.call(clientId, 'heartbeat', request));

@@ -1,9 +1,10 @@
 /**
  * A session's subscriptions, its position in each partition, and the messages that it has read there.
  *
- * A subscription starts at the ends of the logs. It gets the retained messages as of those offsets.
- * Each is delivered after all earlier records, and before all later records with its MQTT topic
- * name. So no old value follows a new one.
+ * A new MQTT subscription starts at each partition's end offset, and gets the messages that were
+ * retained as of that offset. A retained message is delivered after all earlier records, and before
+ * all later records with its MQTT topic name. So a device never gets an old value after a newer
+ * one.
  */
 import { partitionName } from '@relevo/base/ids';
 import { covers } from '@relevo/base/mqtt-names';
@@ -33,8 +34,8 @@ import { hasEpochs } from './session-store.ts';
 import type { Subscriber, Subscription } from './subscription.ts';
 
 /**
- * A session that is behind reads again when its queue is filled below this fraction. Less room is
- * not worth a read.
+ * An MQTT session that lags behind reads from the log again once its delivery queue is filled to
+ * less than this fraction. A fuller queue has too little room to be worth a read.
  */
 const WANTS_BELOW_LOAD = 0.25;
 const POLL_MAX_MS = 200;
@@ -113,11 +114,11 @@ export class Inbox implements Subscriber {
     this.#missedRecords = progress?.missedRecords ?? 0;
     for (const options of subscriptions) this.#add(options);
     this.#retained.restore(progress?.retained ?? []);
-    // After an unclean election, stored offsets may be beyond the end.
+    // After an unclean leader election, the session's stored offsets may be beyond the log end.
     for (const [key, end] of Object.entries(ends)) this.truncated(key, end);
     this.follow(ends, ({ partition }) => {
-      // A topic that a new mapping rule adds starts where MQTT first used it, not with its whole
-      // history.
+      // The session has no stored offset for a topic that a new MQTT mapping rule has added. Read
+      // such a topic from where MQTT first used it, so that its older records are not delivered.
       const stored =
         progress?.positions[partition.key] ??
         (progress?.topics.includes(partition.topic) ? 0 : this.#deps.logs.origin(partition));
@@ -198,8 +199,8 @@ export class Inbox implements Subscriber {
     const { from, noLocal, qos } = subscription.options;
     if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId))
       return true;
-    // Skip QoS 0 from before the resume: it is sent at most once, and an earlier connection may
-    // have got the message.
+    // Skip QoS 0 messages that were written before this connection resumed the session. QoS 0 means
+    // at most once, and an earlier connection may already have received them.
     if ((qos === 0 || message.qos === 0) && offset < (this.#resumedAt[partition] ?? 0)) return true;
     const last = this.#queue.items.at(-1);
     if (last?.message === message) last.subscriptions.push(subscription);
@@ -310,9 +311,9 @@ export class Inbox implements Subscriber {
     if (pages.some(({ messages }) => messages.length > 0)) {
       const hasReached = (): boolean =>
         [...this.#feeds].every(([key, feed]) => feed.positionOf(this) >= (first.before[key] ?? 0));
-      // Hold back the retained messages until the session has read all records from before the
-      // subscription. Stop waiting if such a record is blocked by the retained messages of another
-      // subscription, which must then be sent first.
+      // Send a new subscription's retained messages only after the session has read all records
+      // written before the SUBSCRIBE. Stop waiting if one of those records is itself waiting for
+      // another subscription's retained messages, which must then be sent first.
       await this.#until(() => hasReached() || backlog.nextRound()[0] !== first);
       if (!hasReached() || this.#owner.isDetached) return;
       for (const { query, messages } of answered) {
@@ -331,8 +332,8 @@ export class Inbox implements Subscriber {
   }
 
   /**
-   * Waits until the condition holds or the connection ends. It polls, because the live reader does
-   * not tell a session that its position has moved.
+   * Waits until the condition holds or the connection ends. It polls, because the partition reader
+   * that MQTT sessions share does not notify a session when its read position advances.
    */
   async #until(condition: () => boolean): Promise<void> {
     for (

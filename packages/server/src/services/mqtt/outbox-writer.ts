@@ -28,8 +28,9 @@ interface Writer {
   isBusy: boolean;
   hasMore: boolean;
   /**
-   * The producer id and epoch that this writer last offered to the coordinator. No other writer
-   * uses the id, so only this writer's next batch can fence it.
+   * The producer id and epoch that this writer last proposed to the session coordinator for writing
+   * its pending MQTT messages. No other writer uses this id, so the epoch can be fenced only by
+   * this writer's own next batch.
    */
   producer?: BatchProducer;
 }
@@ -43,8 +44,9 @@ export class OutboxWriter {
   }
 
   /**
-   * Starts writing the wills and QoS 2 messages that a coordinator holds for one partition. The
-   * coordinator repeats the call while entries wait, so a writer that fails just ends.
+   * Starts writing the MQTT wills and QoS 2 messages that a session coordinator holds for one
+   * partition. A failed write is not retried here, because the coordinator repeats this call as
+   * long as messages are waiting.
    */
   wake({ topic, partition }: Lane, shard: number): void {
     const name = partitionName(topic, partition);

@@ -68,8 +68,8 @@ export class SessionStore {
   /** The QoS 2 messages that the next `save` adds to the coordinator's outbox. */
   readonly outbox: OutboxEntry[] = [];
   /**
-   * Whether saves include the subscriptions. Set it while they change: positions that are stored
-   * without their subscriptions would skip messages.
+   * Whether `save` also stores the session's subscriptions. Set it while they are changing: a
+   * session that resumed with new read offsets but outdated subscriptions would skip messages.
    */
   isSavingSubscriptions = false;
   readonly #session: Stateful;
@@ -84,8 +84,8 @@ export class SessionStore {
   }
 
   /**
-   * Stores the session's state at its coordinator. After a failure, all later calls fail too: they
-   * could store a packet id without its message.
+   * Stores the MQTT session's state at its coordinator. Once a save has failed, all later saves
+   * fail too. Otherwise they could store a packet id whose message was lost with the failed save.
    */
   save(): Promise<void> {
     if (!this.#isLastWaiting) this.#last = this.#last.then(() => this.#write());

@@ -44,9 +44,9 @@ const EPOCH_MAX = 2 ** 31 - 1;
 /** Limit for the partitions in all share sessions of this broker together. */
 const PARTITIONS_MAX = 500_000;
 /**
- * The longest wait of a fetch with a strict record limit whose topics also have partitions
- * elsewhere. Kafka's consumer then asks one broker at a time, so a long wait here would hold up the
- * jobs on the other brokers.
+ * Limit for the wait of a ShareFetch that has a strict record limit, if its topics also have
+ * partitions on other brokers. With such a record limit, Kafka's consumer asks one broker at a
+ * time, so a long wait here would delay the records on the other brokers.
  */
 const TURN_WAIT_MS = 50;
 
@@ -165,7 +165,8 @@ export class ShareSessions {
     // Keep the records' memory reserved a moment longer, until the connection has the response and
     // counts that memory itself.
     if (reservation.bytes > 0) this.#deps.timers.soon(() => reservation.release());
-    // A session that has ended meanwhile has released the records.
+    // Return no records if the share session has ended meanwhile: ending it has released the
+    // records that this fetch acquired.
     return { ...outcome, partitions: this.#isOpen(session) ? parts : [] };
   }
 
@@ -262,8 +263,9 @@ export class ShareSessions {
       const message = `this broker already has ${this.#sessions.size} share sessions: close a consumer, or raise group.share.max.share.sessions`;
       throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
     }
-    // Each relayed session gets its own holder name. The end of an old session can reach a leader
-    // late, and must not release the new session's records.
+    // A share session that this broker proxies to other leaders locks its records under a unique
+    // name. Otherwise the end of the member's old session could reach a leader late, and release
+    // the new session's records.
     const suffix = isRelayed ? `@${caller.address}/${++this.#opened}` : '';
     const holder = { caller, group, member: member + suffix };
     const source = isRelayed ? this.#deps.sharesOfLeaders : this.#deps.shares;

@@ -43,9 +43,10 @@ export function createRelay(deps: CreateRelayDeps): {
 }
 
 /**
- * Defines the calls that relays make to partition leaders. The requests come from this process or
- * another broker, and are already authorized. Appends may be held back and fetches have large
- * responses, so each has its own stream.
+ * Defines the calls with which a broker produces and fetches at partition leaders on behalf of its
+ * clients. The requests come from this process or another broker, and are already authorized.
+ * Appends and fetches each use a separate stream, because appends may be paused by back-pressure
+ * and fetches have large responses.
  */
 function defineLeaders(deps: CreateRelayDeps): Leaders {
   const { brokerCalls, produces, fetches, offsets } = deps;
@@ -54,8 +55,8 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
-      // A fetch with the short long-poll time must not wait for the object store, because the idle
-      // consumers of a whole broker wait for it to return.
+      // A fetch with `SHORT_WAIT_MS` must not wait for a slow read from the object store. The
+      // calling broker's idle consumers all wait for this fetch to return.
       const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
       fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
         // Fail if a lack of memory has left the response empty: a caller that does not wait would

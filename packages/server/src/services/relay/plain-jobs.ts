@@ -35,7 +35,10 @@ export interface JobRecord {
 export interface Call {
   readonly acks: number;
   readonly endMs: number;
-  /** Whether the receipts need tokens. Default: false. */
+  /**
+   * Whether to add a token to each record's acknowledgement, with which `Admin.VerifyReceipts` can
+   * find the record later. Default: false.
+   */
   readonly receiptTokens?: boolean;
   /**
    * The epochs of the records' writers (such as MQTT connections), by which the leader fences
@@ -43,8 +46,9 @@ export interface Call {
    */
   readonly fence?: Fence | undefined;
   /**
-   * Why the records are invalid. The leader then accepts them only as the repeat of a stored batch.
-   * Only for a call whose client has set the sequence numbers.
+   * If set, the records have failed validation for this reason. The leader then accepts them only
+   * as a retry of a batch that it has already stored. Set it only if the client has chosen the
+   * sequence numbers.
    */
   readonly invalid?: string | undefined;
 }
@@ -55,7 +59,7 @@ export interface Written extends Appended {
   readonly tokens: readonly string[] | undefined;
 }
 
-/** Records of one call for one partition that go into one batch. */
+/** The records of one send request that go to one partition, in a single batch. */
 export interface Job {
   readonly call: Call;
   readonly records: readonly JobRecord[];
@@ -64,11 +68,11 @@ export interface Job {
   /** `max.message.bytes` of the topic. */
   readonly batchBytesMax: number;
   /**
-   * The job's state in its queue. `withdrawn` means that its call was answered while the job
-   * waited.
+   * The state of this queued write. `withdrawn` means that its send request was already answered
+   * while the write was still waiting in the queue.
    */
   state: 'queued' | 'underWay' | 'withdrawn';
-  /** Reports that the job is written. `baseOffset` is the offset of this job's first record. */
+  /** Reports that `records` are written. `baseOffset` is the offset of the first of them. */
   readonly resolve: (response: Written) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -93,8 +97,8 @@ export function jobRecord(
     const message = `timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
     throw new ApiError('INVALID_TIMESTAMP', message);
   }
-  // Check the delivery time here: for a bad one, the leader would refuse the whole batch, with the
-  // records of other calls.
+  // Validate the record's header for delayed delivery before batching. If it were invalid, the
+  // leader would refuse the whole batch, including the records of other requests.
   for (const header of record.headers ?? []) {
     if (header.key !== DELIVER_AT_HEADER) continue;
     const why = whyBadDeliverAt(header.value ?? null, wallMs);

@@ -81,8 +81,8 @@ export class ParsedSchemas {
   #size = 0;
 
   /**
-   * Returns the parsed schema, from the cache if possible. It may have to parse, so make it a step
-   * of its own in `TimeSlices`.
+   * Returns the parsed schema, from the cache if possible. Parsing may be slow, so run this call as
+   * a separate step of `TimeSlices`, which limits the schema work per event-loop turn.
    */
   get(state: SchemasState, stored: StoredSchema): Schema {
     const parsed = this.#cache.get(stored.digest) ?? parseWithImports(state, stored);

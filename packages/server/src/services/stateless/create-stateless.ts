@@ -68,8 +68,8 @@ export function createStateless(
 
 function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinators<KeyCalls> {
   const replicationSetting = 'transaction.state.log.replication.factor';
-  // Idempotency keys must not outlive producer ids: an unfinished request relies on the logs to
-  // remember its producer.
+  // Idempotency keys must not outlive producer ids. The retry of an unfinished request is
+  // deduplicated only while the partitions still remember its producer id.
   const retentionMs = Math.min(
     config['http.idempotency.retention.ms'],
     config['producer.id.expiration.ms'],
@@ -81,7 +81,8 @@ function keyCoordinators(config: NodeConfig, deps: CoordinatorsDeps): Coordinato
     partitions: 3,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['transaction.state.log.segment.bytes'],
-    // Tombstones can go early: an idempotency key whose tombstone is missed only expires again.
+    // Keep tombstones only briefly. If a missed tombstone brings an expired idempotency key back,
+    // the key just expires again.
     topicConfig: { 'delete.retention.ms': '600000' },
     names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
     newShard: () => new KeyShard({ retentionMs, bytesMax: config['http.idempotency.max.bytes'] }),

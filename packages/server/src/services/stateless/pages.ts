@@ -20,15 +20,18 @@ import type { Relay } from '../relay/relay.ts';
 import type { DecodedRecord, RecordCodec } from './record-codec.ts';
 import { skip, unavailable } from './skipped.ts';
 
-/** An answer ends with the record that reaches this size, or earlier if memory is short. */
+/**
+ * Soft limit for the bytes in one page of records: the record that reaches it is still included. A
+ * page may end earlier if memory is short.
+ */
 export const PAGE_BYTES: number = 4 * 1024 * 1024;
 
 export type Start =
   | 'earliest'
   | 'latest'
   /**
-   * A negative offset counts back from the log's end. An offset outside the log means its nearer
-   * end.
+   * Start reading at this offset. A negative offset counts back from the log's end. An offset
+   * outside the log is clamped to the log's start or end.
    */
   | { readonly offset: number }
   | { readonly timestampMs: number };
@@ -76,8 +79,9 @@ export class Pages {
   }
 
   /**
-   * Returns the topic if the caller may read it. `id` and `partitions` come from the caller's last
-   * position; it throws if the topic now has a different id.
+   * Looks up a topic for paged reading, and checks that the caller may read it. `id` and
+   * `partitions` come from the position that the previous page returned. Throws if the topic now
+   * has a different id.
    */
   async open(
     caller: Caller,
@@ -181,8 +185,8 @@ export class Pages {
     );
     const backlogs = (at: Positions): (readonly [number, number])[] =>
       ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
-    // Read only as many partitions as fill the page. A position beyond the end is included, so that
-    // the leader decides whether it is valid.
+    // Read only as many partitions as are needed to fill the page. Also read a partition whose
+    // requested offset is beyond its end, so that its leader decides whether the offset is valid.
     const chosen: number[] = [];
     let expected = 0;
     for (const [partition, backlog] of backlogs(positions)) {
@@ -205,8 +209,8 @@ export class Pages {
   }
 
   /**
-   * Decodes a page's records by their schemas. That may shorten the page, so the partitions are
-   * decoded in the order of the request's positions.
+   * Decodes a page's records by their schemas. Decoding may drop the last records from the page, so
+   * the partitions that come first in `request.positions` are decoded first.
    */
   async #decode(caller: Caller, request: PageRequest, page: Page): Promise<Page> {
     const turns = new Map([...request.positions.keys()].map((partition, at) => [partition, at]));
@@ -286,7 +290,10 @@ export class Pages {
   }
 }
 
-/** Returns the offsets that `start` asks for but that are deleted, if reading begins at `from`. */
+/**
+ * Returns the range of offsets that a reader has asked for, but that are already deleted: from the
+ * offset in `start` up to `from`, where reading really begins.
+ */
 export const deletedBefore = (start: Start, partition: number, from: number): Skipped[] =>
   typeof start === 'object' && 'offset' in start && start.offset >= 0
     ? skip('deleted', partition, start.offset, from)

@@ -5,9 +5,10 @@ import type { Groups } from '../../coordinators/groups.ts';
 import { NO_MEMBER } from '../groups/group-service.ts';
 
 /**
- * Refuses the offset commit of a redrive by an older client, if the stored position marks single
- * dead letters as handled. Such a client cannot read the marks, and would repeat those jobs.
- * Returns the commit to store. `redrive-position.ts` has the format.
+ * Checks the offset commit of a redrive (sending dead letters back to their queue), and returns the
+ * commit to store. The stored offset's metadata may list dead letters that were already retried or
+ * discarded. An older client cannot read that list and would send them again, so its commit is
+ * refused. `redrive-position.ts` has the format.
  */
 export async function guardRedrive(
   groups: Pick<Groups, 'callHere'>,

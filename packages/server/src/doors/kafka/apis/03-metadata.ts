@@ -95,9 +95,9 @@ export function controllerAmong(
 }
 
 /**
- * The topics that a request asks for. As in Kafka, names are ignored if any topic has an id: Java
- * sends "" with it. Duplicates are removed, or a small request that repeats a large topic could
- * cause a response of any size.
+ * The topics that a request asks for. As in Kafka, all names are ignored if any topic is given by
+ * id; the Java client sends an empty name with each id. Duplicates are removed, or a small request
+ * that repeats a large topic could cause a response of any size.
  */
 function wantedIn(topics: readonly MetadataRequestTopic[]): readonly WantedTopic[] {
   checkCount('topics', topics.length);
