@@ -423,8 +423,9 @@ export class LeaderLink {
       (error: unknown) => {
         if (!isCurrent()) return;
         this.#dropHeld(followed);
-        if (error instanceof LogError) this.#refused(followed, error, 'cannot prepare the log');
-        else throw error;
+        if (!(error instanceof LogError)) throw error;
+        this.#refused(followed, error, 'cannot prepare the log');
+        this.#retryAt(followed.role.replica.deadlineMs);
       },
     );
     return true;

@@ -435,3 +435,21 @@ describe('what is known of producers', () => {
     });
   });
 });
+
+test('a follower subscribes again after a full disk kept it from preparing its log', async () => {
+  const world = new PartitionWorld();
+  await world.run(async () => {
+    await world.boot(1, 2);
+    const client = await world.client();
+    world.createTopic('orders', [[1, 2]], { 'min.insync.replicas': '1' });
+    await leads(world, 1, 'orders');
+    const { disk } = world.process(2);
+    // The first batch must arrive after the subscription's own retry timer has run out.
+    await world.world.sleep(8_000);
+    disk.fail({ operation: 'write', path: /orders-0/, code: 'FULL' });
+    await client.produce(1, 'orders', ['first']);
+    expect(world.lines.map(({ event }) => event)).toContain('cannot prepare the log');
+    const hasCopied = () => world.partition(2, 'orders').logEndOffset === 1;
+    await world.world.until('broker 2 has caught up', hasCopied, 60_000);
+  });
+});
