@@ -73,6 +73,20 @@ describe('a numbered call', () => {
       );
     }));
 
+  test('waits for an earlier call even if one between them has timed out', () =>
+    withOrders([1], async (world, client) => {
+      const numbered = await numbering(client);
+      const sender = await gateway(world, 'a');
+      const send = (sequence: number, timeoutMs: number): Promise<string> =>
+        sender.outcome('orders', ['x'], { ...numbered(sequence), timeoutMs });
+      world.process(1).pause();
+      const first = send(0, 10_000);
+      expect(await send(1, 300)).toContain('earlier calls of the same producer');
+      expect(await send(1, 300)).toContain('earlier calls of the same producer');
+      world.process(1).resume();
+      expect(await Promise.all([first, send(1, 5000)])).toEqual(['acknowledged', 'acknowledged']);
+    }));
+
   test('gets the timestamps of the first response again, whoever set them', () =>
     withOrders([1], async (world, client) => {
       const numbered = await numbering(client);

@@ -128,7 +128,10 @@ export class NumberedSends {
       });
     } finally {
       done();
-      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+      // If this call has timed out in the queue, the next one must still wait for the earlier ones.
+      void turn.then(() => {
+        if (this.#turns.get(key) === turn) this.#turns.delete(key);
+      });
     }
   }
 
