@@ -94,7 +94,7 @@ export function mechanismsOf(config: SecurityConfig): readonly Mechanism[] {
  * Returns the listener's security protocol, such as SASL_SSL. Undefined if the listener needs an
  * entry in `listener.security.protocol.map`, and has none.
  */
-function protocolOf(config: SecurityConfig, listener: string): string | undefined {
+export function protocolOf(config: SecurityConfig, listener: string): string | undefined {
   const map = config['listener.security.protocol.map'].map((entry) =>
     entry.toUpperCase().split(/ *: */),
   );

@@ -1,8 +1,11 @@
 import { SILENT_LOGGER } from '@relevo/base/ports';
+import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { aclModeOf, securityOf } from '#compiled/config/listener-security';
 import { resolveConfig } from '#compiled/config/node-config';
 import { settingsAt } from '#compiled/config/node-settings';
 import { checkTogether } from '#compiled/config/setting-checks';
+import { describeSettings } from '#compiled/config/setting-descriptions';
+import { brokerEntries } from '#compiled/doors/kafka/broker-settings';
 import { logOpenListeners } from '#compiled/security/listener-audience';
 import { expect, test } from 'vitest';
 
@@ -82,4 +85,18 @@ test.each([
     warn: (event) => warnings.push(event),
   });
   expect(warnings).toHaveLength(count);
+});
+
+test.each([
+  [{}, 'PLAINTEXT:PLAINTEXT'],
+  [SECURE, 'PLAINTEXT:SASL_SSL,default:SASL_SSL'],
+  [{ ...SECURE, 'listener.kafka': 'SSL://127.0.0.1:9092' }, 'SSL:SSL,default:SASL_SSL'],
+  [
+    { ...SECURE, 'listener.kafka': 'FAR://127.0.0.1:9092', [MAP]: 'default:SASL_SSL,far:SSL' },
+    'FAR:SSL,default:SASL_SSL',
+  ],
+])('Kafka clients see one map, with the protocols in effect (%#)', (settings, expected) => {
+  const config = configWith({ 'listener.kafka': '127.0.0.1:9092', ...settings });
+  const entries = brokerEntries(describeSettings(config, EMPTY_IMAGE, config['node.id']), config);
+  expect(entries.filter(({ name }) => name === MAP).map(({ value }) => value)).toEqual([expected]);
 });

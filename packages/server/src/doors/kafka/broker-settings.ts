@@ -6,6 +6,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { registeredKafkaAddresses } from '../../config/kafka-config.ts';
 import { DEFAULT_LISTENER } from '../../config/listener-addresses.ts';
+import { protocolOf } from '../../config/listener-security.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import { SECRET_SETTINGS } from '../../config/security-config.ts';
 import { textOf } from '../../config/setting-descriptions.ts';
@@ -23,6 +24,8 @@ const ALWAYS: readonly (readonly [name: string, value: string | boolean, why: st
   ['log.cleaner.enable', true, 'Topics with `cleanup.policy=compact` are compacted.'],
   ['log.cleanup.policy', 'delete', 'The `cleanup.policy` of topics that do not set it.'],
 ];
+
+const PROTOCOL_MAP = 'listener.security.protocol.map';
 
 /** The name of Relevo's only logger. Its level is the setting `log.level`. */
 const ROOT = 'root';
@@ -57,14 +60,13 @@ export function brokerEntries(
     ['remote.log.storage.system.enable', config['archive.store'] !== '', 'archive.store'],
     ['listeners', listeners.map(urlOf), 'listener.kafka'],
     ['advertised.listeners', advertisedBy(config), 'advertised.kafka'],
-    [
-      'listener.security.protocol.map',
-      listeners.map((one) => `${kafkaNameOf(one)}:PLAINTEXT`),
-      'listener.kafka',
-    ],
   ] as const;
   return [
-    ...settings.map(entryOf),
+    ...settings.map((one) =>
+      one.name === PROTOCOL_MAP
+        ? fixedEntry(one.name, { source: 'file', value: protocolMapOf(config) }, one.meaning)
+        : entryOf(one),
+    ),
     ...underKafkasNames.map(([name, value, key]) =>
       fixedEntry(name, { source: 'file', value: textOf(value) }, `See ${key}.`),
     ),
@@ -135,6 +137,24 @@ const advertisedBy = (config: NodeConfig): readonly string[] =>
   registeredKafkaAddresses(config).map(({ address }, index) =>
     urlOf({ listener: config['listener.kafka'][index]?.listener ?? DEFAULT_LISTENER, address }),
   );
+
+/**
+ * The value of `listener.security.protocol.map` for Kafka clients: the protocol in effect for each
+ * name in `listeners`, followed by the configured entries for other names.
+ */
+function protocolMapOf(config: NodeConfig): string {
+  const inEffect = config['listener.kafka'].map(
+    (one) => `${kafkaNameOf(one)}:${protocolOf(config, one.listener) ?? 'PLAINTEXT'}`,
+  );
+  const names = new Set(inEffect.map(mappedName));
+  return textOf([
+    ...inEffect,
+    ...config[PROTOCOL_MAP].filter((one) => !names.has(mappedName(one))),
+  ]);
+}
+
+/** The listener's name in a `NAME:PROTOCOL` entry, in upper case. */
+const mappedName = (entry: string): string => entry.replace(/ *:.*/, '').toUpperCase();
 
 /** A listener's name as shown to Kafka clients. The unnamed default listener is PLAINTEXT. */
 const kafkaNameOf = ({ listener }: ListenerAddress): string =>
