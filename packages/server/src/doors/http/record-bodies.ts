@@ -94,8 +94,8 @@ export async function recordsIn(
 }
 
 function listed(text: string): Item[] {
-  // Ignore `cursor` and `atEnd`, so that the response to a read can be posted back unchanged.
-  const { records, cursor: _, atEnd: __, ...others } = jsonObject(text, ADVICE);
+  // Ignore the other fields of a page, so that the response to a read can be posted back unchanged.
+  const { records, cursor: _, atEnd: __, skipped: ___, ...others } = jsonObject(text, ADVICE);
   if (!Array.isArray(records) || Object.keys(others).length > 0)
     throw invalid(`the body must have only a list "records": ${ADVICE}`);
   checkCount(records.length);
