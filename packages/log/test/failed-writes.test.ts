@@ -395,3 +395,42 @@ test('a log that is emptied for a new copy goes offline if its producers cannot 
   expect(() => log.truncateFullyAndStartAt(at(1), leader.producersBelow(at(1)))).toThrow(LogError);
   expect(log.state).toBe('offline');
 });
+
+test('accept-loss keeps all bytes before an unreadable sector', async () => {
+  const disk = newDisk();
+  const broker = start(disk);
+  const log = broker.directory.openLog({
+    topic: 'orders',
+    partition: 0,
+    topicId: TOPIC_ID,
+    config: config(),
+    nowMs: NOW_MS,
+  });
+  appendValues(
+    log,
+    ['a', 'b', 'c', 'd'].map((letter) => letter.repeat(1_000)),
+  );
+  await log.sync();
+  await broker.directory.close(new Map([['orders-0', at(4)]]));
+  broker.kill();
+  const second = start(disk);
+  second.directory.noteOffline('orders-0', TOPIC_ID);
+  await second.directory.checkpoint(new Map());
+  second.kill();
+  const segment = `/data/orders-0/${'0'.repeat(20)}.log`;
+  const [badFrom, badTo] = [5 * 512, 6 * 512];
+  const port = disk.port();
+  port.open = (path, mode) => {
+    const file = disk.port().open(path, mode);
+    const readSync = file.readSync.bind(file);
+    file.readSync = (into, position) => {
+      if (path === segment && position < badTo && position + into.length > badFrom)
+        disk.fail({ operation: 'read' });
+      return readSync(into, position);
+    };
+    return file;
+  };
+  acceptLoss(port, '/data', ['orders-0']);
+  expect(disk.contents(segment)).toHaveLength(badFrom);
+  expect(outcome(() => start(disk).open())).toBe('ends at 2');
+});

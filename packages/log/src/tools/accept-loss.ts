@@ -35,6 +35,7 @@ import type { JournalView } from './journal-view.ts';
 import { knownExtentOf, verifyLog } from './verify-log.ts';
 
 const COPY_BYTES = 2 ** 20;
+const SECTOR_BYTES = 512;
 
 export interface AcceptedLoss {
   readonly name: string;
@@ -137,10 +138,15 @@ function copy(disk: Disk, path: string): number {
   try {
     to.truncate(0);
     const size = from.size();
-    const piece = new Uint8Array(Math.min(size, COPY_BYTES));
+    let piece = new Uint8Array(Math.min(size, COPY_BYTES));
     for (let at = 0; at < size;) {
       const length = readable(from, piece.subarray(0, Math.min(piece.length, size - at)), at);
-      if (length === 0) break;
+      if (length === 0) {
+        if (piece.length <= SECTOR_BYTES) break;
+        // One bad sector fails a whole read, so go on by single sectors to keep all before it.
+        piece = piece.subarray(0, SECTOR_BYTES);
+        continue;
+      }
       to.write(piece.subarray(0, length), at);
       at += length;
     }
@@ -153,7 +159,7 @@ function copy(disk: Disk, path: string): number {
   }
 }
 
-/** Like `readSync`, but a sector that cannot be read is the end of the file. */
+/** Like `readSync`, but returns 0 if any sector of the range cannot be read. */
 function readable(file: DiskFile, into: Uint8Array, at: number): number {
   try {
     return file.readSync(into, at);
