@@ -408,3 +408,32 @@ test('a verification names the offsets that cannot be read', async () => {
     { from: 10, to: 20 },
   ]);
 });
+
+describe('a segment without timestamps', () => {
+  const settings = config({ retentionMs: 1_000, segmentBytes: 100 });
+  async function unstamped(): Promise<Replica> {
+    const disk = newDisk();
+    const watched = new WatchedDisk(disk.port());
+    const log = openLog(watched, { config: settings }, STAYS);
+    log.appendAsLeader(batch({ values: ['old'], timestampMs: -1 }), epoch(0), NOW_MS);
+    log.appendAsLeader(batch({ values: ['new'], timestampMs: -1 }), epoch(0), NOW_MS + 2_000);
+    await settle(log);
+    return { disk, watched, log };
+  }
+
+  test('keeps its age through a repair', async () => {
+    const [{ disk, log }, peer] = [await unstamped(), await unstamped()];
+    disk.flipBit(fileOf(0), 65, 0);
+    expect(await repair(log, peerOf(peer))).toMatchObject([{ kind: 'repaired' }]);
+    const deleted = [peer.log, log].map((each) => each.applyRetention(NOW_MS + 2_000, at(2)));
+    expect(deleted).toEqual([1, 1]);
+  });
+
+  test('is repaired if its age is lost with its file', async () => {
+    const [{ disk, log }, peer] = [await unstamped(), await unstamped()];
+    await log.close();
+    const again = openLog(disk, { config: settings, recoveryPoint: at(2) }, STAYS);
+    disk.port().remove(fileOf(0));
+    expect(await repair(again, peerOf(peer))).toMatchObject([{ kind: 'repaired' }]);
+  });
+});

@@ -239,6 +239,9 @@ export class LogRepair {
       const { stop, missing: ranges, range } = copy;
       this.#damaged?.set(segment, stop && { generation, stop, ranges });
       if (end !== 'done') return FAILURES[end];
+      // Without record timestamps, retention counts from the last write, which a repair must keep.
+      const writtenMs = file.indexes.latest === undefined ? segment.writtenMsIfKnown() : undefined;
+      if (writtenMs !== undefined) file.backdate(writtenMs);
       await file.sync();
       if (range !== undefined && isCurrent()) await this.#makeReadyFor(range);
       // If a compaction has ended meanwhile, the peers' batches would count as compacted although

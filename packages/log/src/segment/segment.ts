@@ -154,6 +154,19 @@ export class Segment {
     return (this.#lastWriteMs ??= this.file().modifiedMs?.() ?? nowMs);
   }
 
+  /**
+   * The time of the last write, for a segment that may be damaged. Undefined if the time is not in
+   * memory and the file cannot tell it, for example because the file is lost.
+   */
+  writtenMsIfKnown(): number | undefined {
+    try {
+      return this.#lastWriteMs ?? this.file().modifiedMs?.();
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      return undefined;
+    }
+  }
+
   path(suffix: string): string {
     return `${this.#directory}/${offsetFileName(this.baseOffset, suffix)}`;
   }
