@@ -36,7 +36,7 @@ async function call<Request, Response>(
     await world.sleep(2000);
     return responses.splice(0);
   };
-  return { process, stream, say, ends };
+  return { process, stream, say, responses, ends };
 }
 
 // From level 7 on only the caller's broker authorizes. Below it, other leaders get the work as a client's.
@@ -203,5 +203,22 @@ test(
     const [answer] = await say(leaderWorkRequest({ acknowledgements: [other] }));
     expect(errorCodeOf(answer?.outcomes[0]?.error ?? 0)).toBe('TOPIC_AUTHORIZATION_FAILED');
     await job.accept();
+  }),
+);
+
+test(
+  'the answer to a join is repeated again after back-pressure',
+  queueScenario(async (scene) => {
+    const { world } = scene;
+    const { say, stream, responses, ends } = await call(scene, QueuesService.join);
+    expect(await say({ subscription: subscribe, memberId: 'worker' })).not.toEqual([]);
+    stream.pause();
+    await world.sleep(2000);
+    // Without a window and a buffer, the next answer makes `send` return false.
+    Object.assign(world.network, { windowBytes: 1, bufferBytesMax: 0 });
+    await world.sleep(2000);
+    stream.resume();
+    await world.until('the answers go on', () => responses.length >= 10, 20_000);
+    expect(ends).toEqual([]);
   }),
 );

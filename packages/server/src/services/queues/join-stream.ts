@@ -26,6 +26,8 @@ export class JoinStream implements QueueStream<JoinRequest> {
   readonly #deps: WorkerDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
+  /** The metadata index to send again once the stream has room; undefined if no answer waits. */
+  #waitingIndex: number | undefined;
 
   constructor(call: QueueCall<Joined>, deps: WorkerDeps) {
     this.#call = call;
@@ -40,7 +42,12 @@ export class JoinStream implements QueueStream<JoinRequest> {
     this.#member.join().then((version) => this.#answer(version), this.#call.fail);
   }
 
+  onDrain(): void {
+    this.#answer(this.#waitingIndex);
+  }
+
   async finish(): Promise<void> {
+    this.#waitingIndex = undefined;
     this.#timer?.cancel();
     await this.#member?.leave();
   }
@@ -50,7 +57,10 @@ export class JoinStream implements QueueStream<JoinRequest> {
   }
 
   #answer(metadataIndex: number | undefined): void {
-    if (metadataIndex === undefined || !this.#call.stream.send({ metadataIndex })) return;
+    if (metadataIndex === undefined) return;
+    const hasRoom = this.#call.stream.send({ metadataIndex });
+    this.#waitingIndex = hasRoom ? undefined : metadataIndex;
+    if (!hasRoom) return;
     this.#timer = this.#deps.timers.after(REPEAT_MS, () => this.#answer(metadataIndex));
   }
 }
