@@ -3,12 +3,16 @@
  * confirmed it (invariant P7: a leader answers only while it holds a lease). Time counts in session
  * timeouts, from when the last acknowledged heartbeat was sent:
  *
- *     up to 1/3 session   no controller can have fenced this broker: it knows where its logs end
- *     up to 1 session     it serves records that it knows to be committed
- *     up to 8 sessions    only if it stalls repeatedly: committed records, and writes with acks=all
- *     later               another broker may lead already: it serves nothing
+ *     up to 1/3 session   everything, including where its logs end: it cannot be fenced yet
+ *     up to 1 session     reads of committed records, and writes
+ *     up to 8 sessions    reads of committed records, and writes with acks=all (see below)
+ *     later               nothing, because another broker may lead already
  *
- * A controller fences a silent broker a third of a session after its stream broke, at the earliest.
+ * The third row applies only while this process often gets no CPU, so that its heartbeats are late.
+ * Those two operations are safe even if another broker leads.
+ *
+ * A controller fences a silent broker at the earliest a third of a session after the stream of its
+ * heartbeats broke.
  * Until then this broker is in the in-sync set of every partition that it leads, and nothing is
  * committed without it. The end of a reassignment is the exception: see `knowsLatest` in
  * `LeaderReplica`.

@@ -185,9 +185,9 @@ export class BrokerArchive {
   }
 
   /**
-   * Prepares the archive for a leader's deletion of records below `offset`, for instance by
-   * advancing a tiered log's start in the cluster metadata. Await the result and call this again,
-   * until it returns undefined.
+   * Before a leader deletes the records below `offset`, no restore point may still need to upload
+   * from its log, and a tiered log's new start must be in the cluster metadata. Each call starts
+   * one of these steps: await it and call again, until the result is undefined.
    */
   beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
     if (offset <= partition.logStartOffset) return undefined;

@@ -10,7 +10,7 @@ import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { limitedLogger } from '@relevo/base/limited-logger';
 import { isMutated } from '@relevo/base/mutations';
-import { StoreError } from '@relevo/base/object-store';
+import type { StoreError } from '@relevo/base/object-store';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import { judgePosition } from '@relevo/broker/divergence';
 import type { EpochEnd } from '@relevo/broker/divergence';

@@ -361,10 +361,10 @@ export class ControllerAdminClient {
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
     const change = { path, request: bytes, subjects: subjectsOf(about), digest };
-    // The controller reports a conflict if another change of the same resource has a sequence
-    // number above `after`. The first attempt uses 0, so that even an old change forces a second
-    // attempt. The extra round trip gives this broker time to notice if the client has cancelled
-    // its request right after sending it.
+    // The controller numbers all admin changes, and refuses this one if a change of the same
+    // resource has a number above `after`. The first attempt sends 0, and the next one the number
+    // from the refusal. So even an old change costs a round trip, on purpose: meanwhile, this broker
+    // notices if the client has cancelled its request right after sending it.
     for (let after = 0; ;) {
       const answer = await this.#client.call(methods.changeInOrder, { ...change, after }, options);
       if (answer.conflict === 0) {

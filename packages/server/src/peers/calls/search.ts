@@ -1,4 +1,4 @@
-/** A search of records, at the leader of their partitions. */
+/** Declares the call with which a broker asks the leader of partitions to search their records. */
 import { CALLER } from './common.ts';
 import type { Caller } from './common.ts';
 import type { ConsumedRecord } from './records.ts';

@@ -38,8 +38,8 @@ export class OpenTakes<Take extends OpenTake> {
   readonly #entries = new Map<string, Entry<Take>>();
 
   /**
-   * `giveBack` releases the leases or locks on the records that one request has received. It must
-   * be harmless if they have ended.
+   * A `Take` is the set of records that one request has received, under leases or locks.
+   * `giveBack` releases those leases or locks, and must be harmless for any that have ended.
    */
   constructor(deps: OpenTakesDeps, giveBack: (take: Take) => void) {
     this.#deps = deps;
