@@ -19,6 +19,7 @@ MOVED = {
     "STALE_MEMBER_EPOCH",
     "UNKNOWN_MEMBER_ID",
     "FENCED_MEMBER_EPOCH",
+    "_ASSIGNMENT_LOST",
     "_NO_OFFSET",
 }
 # librdkafka tries a commit only a few times, and a failover can take longer.
