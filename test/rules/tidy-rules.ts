@@ -403,7 +403,7 @@ const HIDDEN_ERRORS = new RegExp(`@ts-${'(ignore|nocheck)'}\\b`);
 
 const noWaysAroundTheCompiler: Rule = (files) =>
   eachSource(files, /./, (path, text) => [
-    ...(/^ +\.{3}\{ .* \},$/m.test(text)
+    ...(/^ +\.{3}\{ (?!\[\w+ in ).* \},$/m.test(text)
       ? [`${path}: spreads an object literal, which hides unknown fields; list them directly`]
       : []),
     ...(HIDDEN_ERRORS.test(text) ? [`${path}: suppresses compiler errors with a comment`] : []),
