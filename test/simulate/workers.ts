@@ -1,6 +1,7 @@
 /** Runs jobs in other processes. If one crashes or hangs, its seed has failed, and the next job gets a new process. */
 import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
+import { getPriority } from 'node:os';
 import { setFlagsFromString } from 'node:v8';
 import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
 import type { Job, Outcome, RunJob } from '@relevo/simulation/tools/job';
@@ -8,8 +9,11 @@ import { readRecorded, recordingsIn } from '../upgrade/recorded-cluster.ts';
 import type { RecordedCluster } from '../upgrade/recorded-cluster.ts';
 
 export const WORKER_ARGUMENT = '--worker';
-/** A seed takes seconds. One that takes this long is in an endless loop. */
-const JOB_MINUTES_MAX = 10;
+/**
+ * A seed takes seconds. One that takes this long is in an endless loop. With a low priority, as
+ * beside other jobs of `.ci/run`, it may get only a twentieth of a core.
+ */
+const JOB_MINUTES_MAX = getPriority() > 0 ? 60 : 10;
 
 /** The program of a worker. */
 export function serveJobs(): void {
