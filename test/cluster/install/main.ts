@@ -426,10 +426,11 @@ function testWithClusters(project: string): void {
     writeFileSync(join(project, as), transformSync(source, { loader: 'ts', format }).code);
   };
   write('jest.test.js', 'cluster-jest.test.cjs', 'cjs');
-  // The package from git is being built meanwhile, so jest's 5 s may not be enough to load a broker.
+  // The package from git is being built meanwhile, so the default timeouts of jest and vitest may not
+  // be enough to load a broker.
   run(project, 'npx jest cluster-jest --testTimeout 60000');
   write('vitest.test.ts', 'cluster-vitest.test.mjs', 'esm');
-  run(project, 'npx vitest run cluster-vitest');
+  run(project, 'npx vitest run cluster-vitest --hookTimeout 60000 --testTimeout 60000');
   write('node.test.ts', 'cluster-node.test.mjs', 'esm');
   run(project, [process.execPath, '--test', 'cluster-node.test.mjs']);
   cpSync(join(examples, 'node.test.ts'), join(project, 'cluster.mts'));
