@@ -218,7 +218,7 @@ const FULL: readonly Job[] = [
   program('disks', [345, 0.4], 'python3 -B test/faults/disks/fuse/test_disk.py && npm run disks -- --only ignored-syncs,power-cuts,failing,full --cuts 4 --faults 1', 'test/faults/disks', { needs: ['python', 'fuse'], whyLong: 'Most of the time it waits for brokers to notice a disk and to recover, which holds up no other job.' }),
   program('disks-tiered', [810, 0.6], 'npm run disks -- --only tiered', 'test/faults/disks', { needs: ['python', 'fuse', 'java', 'kcat'], whyLong: 'The topic must outgrow the disks tenfold: 5 GiB, which three clients read.' }),
   program('stress-idle', [25, 'all'], 'npm run stress -- --quick --only idle,followers', 'test/faults/stress'),
-  program('stress-fuzz', [120, 0.8], 'npm run stress -- --quick --only idle-kafka,fuzz,fuzz-open', 'test/faults/stress'),
+  program('stress-fuzz', [120, 'all'], 'npm run stress -- --quick --only idle-kafka,fuzz,fuzz-open', 'test/faults/stress'),
   program('slow-readers', [445, 1], 'npm run stress -- --slow-readers --quick --shapes ordinary --routes leader', 'test/faults/stress', { whyLong: 'Each of ten kinds of reader gets a new cluster, so that peaks of memory are its own.' }),
   job('history-checker', [5, 'spare'], 'python3 -B test/faults/history/test_check.py', { needs: ['python'], covers: ['test/faults/history'] }),
 
