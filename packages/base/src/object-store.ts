@@ -10,10 +10,17 @@ export type StoreErrorCode = 'NOT_FOUND' | 'REFUSED' | 'UNAVAILABLE' | 'DAMAGED'
 export class StoreError extends Error {
   override readonly name = 'StoreError';
   readonly code: StoreErrorCode;
+  /** With `REFUSED`: a lock of the bucket keeps the object from being replaced or deleted. */
+  readonly isLocked: boolean;
 
-  constructor(code: StoreErrorCode, message: string, options?: ErrorOptions) {
+  constructor(
+    code: StoreErrorCode,
+    message: string,
+    options?: ErrorOptions & { readonly isLocked?: boolean },
+  ) {
     super(message, options);
     this.code = code;
+    this.isLocked = options?.isLocked ?? false;
   }
 }
 
@@ -25,6 +32,11 @@ export interface ByteRange {
   readonly into?: Uint8Array | undefined;
 }
 
+export interface StoredObject {
+  readonly key: string;
+  readonly bytes: number;
+}
+
 /**
  * Keys are folders and a name, joined by `/`, of `a-z`, `0-9` and `-`. No key is the folder of another. Reads and listings
  * see all finished writes and deletions. Each call ends within a bounded time, and rejects only with a StoreError.
@@ -32,17 +44,23 @@ export interface ByteRange {
 export interface ObjectStore {
   /** For messages: `s3://bucket/prefix`, or a path. */
   readonly location: string;
-  /** Stores the parts as one object, atomically and durably. It replaces an object with that key. */
+  /**
+   * Stores the parts as one object, atomically and durably. An object with that key is replaced,
+   * unless the bucket is locked: then the call may be REFUSED.
+   */
   put(key: string, parts: readonly Uint8Array[]): Promise<void>;
   /** Exactly these bytes; default: all. The caller owns the result. */
   get(key: string, range?: ByteRange): Promise<Uint8Array>;
-  /** The keys in a folder (`a/b/`) and in all folders below it, in pages and in any order. */
-  list(folder: string): AsyncIterable<readonly string[]>;
+  /** The objects in a folder (`a/b/`) and in all folders below it, in pages and in any order. */
+  list(folder: string): AsyncIterable<readonly StoredObject[]>;
   /** No error if there is no such object. */
   delete(key: string): Promise<void>;
 }
 
-/** Authenticated encryption under the secrets of `archive.secret.file`. */
+/**
+ * Authenticated encryption under the secrets that `archive.secret.file` has at each call. A call
+ * throws an ApiError INVALID_CONFIG if the file cannot be used.
+ */
 export interface Cipher {
   encrypt(bytes: Uint8Array): Uint8Array;
   /** Undefined: none of the secrets fits. */

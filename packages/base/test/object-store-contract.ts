@@ -7,7 +7,7 @@ const bytes = (...values: number[]) => Uint8Array.from(values);
 
 export async function keysIn(store: ObjectStore, folder: string): Promise<string[]> {
   const keys: string[] = [];
-  for await (const page of store.list(folder)) keys.push(...page);
+  for await (const page of store.list(folder)) keys.push(...page.map(({ key }) => key));
   return keys.toSorted();
 }
 
@@ -63,14 +63,23 @@ export function objectStoreContract(
     expect(await keysIn(store, 't/a/')).toEqual(['t/a/b/c']);
   });
 
+  holds('a listing has the size of each object', async (store) => {
+    const sizes = { 't/a': 3, 't/b': 0, 't/c/d': 70_000 };
+    for (const [key, size] of Object.entries(sizes)) await store.put(key, [new Uint8Array(size)]);
+    const listed: Record<string, number> = {};
+    for await (const page of store.list('t/'))
+      for (const object of page) listed[object.key] = object.bytes;
+    expect(listed).toEqual(sizes);
+  });
+
   holds('a listing of several pages misses nothing while its keys are deleted', async (store) => {
     const keys = Array.from({ length: 1050 }, (_, at) => `many/${at % 3}/${at}`);
     for (let at = 0; at < keys.length; at += 50)
       await Promise.all(keys.slice(at, at + 50).map((key) => store.put(key, [bytes(1)])));
     const listed: string[] = [];
     for await (const page of store.list('many/')) {
-      listed.push(...page);
-      await Promise.all(page.map((key) => store.delete(key)));
+      listed.push(...page.map(({ key }) => key));
+      await Promise.all(page.map(({ key }) => store.delete(key)));
     }
     expect(listed.toSorted()).toEqual(keys.toSorted());
     expect(await keysIn(store, 'many/')).toEqual([]);

@@ -70,8 +70,20 @@ test.each([
   ['logs', 'eu-west-1', '', 'https://logs.s3.eu-west-1.amazonaws.com/'],
   ['my.logs', 'cn-north-1', '', 'https://s3.cn-north-1.amazonaws.com.cn/my.logs/'],
   ['logs', 'auto', 'http://127.0.0.1:9000/s3/', 'http://127.0.0.1:9000/s3/logs/'],
+  ['logs', 'a', 'https://oss-cn-a.aliyuncs.com', 'https://logs.oss-cn-a.aliyuncs.com/'],
+  ['logs', 'b', 'https://cos.ap-b.myqcloud.com/', 'https://logs.cos.ap-b.myqcloud.com/'],
+  ['logs', 'c', 'https://x.cos.ap-c.myqcloud.com', 'https://x.cos.ap-c.myqcloud.com/logs/'],
 ])('the URL of the bucket %s in %s', (bucket, region, endpoint, url) => {
   expect(bucketUrl(bucket, { region, endpoint })).toBe(url);
+});
+
+test.each([
+  ['path', '', 'https://s3.r.amazonaws.com/logs/'],
+  ['virtual', 'http://s3.test:9000/s3', 'http://logs.s3.test:9000/s3/'],
+  ['virtual', 'http://[::1]:9000', 'http://[::1]:9000/logs/'],
+  ['virtual', 'http://127.0.0.1', 'http://127.0.0.1/logs/'],
+] as const)('the URL in the style %s at "%s"', (addressingStyle, endpoint, url) => {
+  expect(bucketUrl('logs', { region: 'r', endpoint, addressingStyle })).toBe(url);
 });
 
 test('a message is decrypted only if it is intact and one of the secrets fits', () => {

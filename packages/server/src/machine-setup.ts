@@ -6,9 +6,10 @@ import { createHash } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
-import { messageOf } from '@relevo/base/errors';
+import { defined } from '@relevo/base/assert';
+import { ApiError, messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
-import { StoreError, type ObjectStore } from '@relevo/base/object-store';
+import { StoreError, type Cipher, type ObjectStore } from '@relevo/base/object-store';
 import { savedText } from '@relevo/base/saved-text';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { startHttpServer, type HttpServer } from '@relevo/runtime/http-server';
@@ -44,24 +45,46 @@ export function readSecrets(
   return {
     clusterSecrets: secrets ? secretsIn(secrets, config['cluster.secret.file'], warn) : [],
     adminPassword: readPassword(config, 'sasl.admin.password.file'),
-    archiveCipher: readCipher(config),
+    archiveCipher: openCipher(config),
   };
 }
 
 /**
- * Creates the cipher for restore points from `archive.secret.file`, if that is set. The file's
- * encoding and line ends do not matter, because a restore may have only a copy from a password
- * manager.
+ * Creates the cipher for restore points, if `archive.secret.file` is set. It reads the file at each
+ * use, so a point only verifies if a node that starts now could restore it.
  */
-function readCipher(config: NodeConfig): NodeDeps['archiveCipher'] {
+function openCipher(config: NodeConfig): Cipher | undefined {
   const file = config['archive.secret.file'];
-  const bytes = readSecret(config, 'archive.secret.file');
-  if (bytes === undefined) return undefined;
+  if (file === '') return undefined;
+  const atStart = readCipher(config);
+  // A pipe can be read only once.
+  if (statSync(file, { throwIfNoEntry: false })?.isFile() !== true) return atStart;
+  const current = (): Cipher => {
+    try {
+      return readCipher(config);
+    } catch (error) {
+      const advice = `put back archive.secret.file on node ${config['node.id']}, with the secrets of the restore points`;
+      throw new ApiError('INVALID_CONFIG', `${advice} (${messageOf(error)})`);
+    }
+  };
+  return {
+    encrypt: (bytes) => current().encrypt(bytes),
+    decrypt: (bytes) => current().decrypt(bytes),
+  };
+}
+
+/**
+ * The file's encoding and line ends do not matter, because a restore may have only a copy from a
+ * password manager.
+ */
+function readCipher(config: NodeConfig): Cipher {
+  const file = config['archive.secret.file'];
+  const bytes = defined(readSecret(config, 'archive.secret.file'), 'the secret file is set');
   const text = savedText(bytes, { lenient: true }).normalize().replaceAll('\r', '\n');
   if (/\uFFFD|[^\P{Cc}\s]/u.test(text.replaceAll(/^\s*#.*/gm, '')))
     throw new SecretError(`${file} is not UTF-8 text; save it as that, with one secret per line`);
   const [current, ...earlier] = secretsOf(text, file, { hasHistory: true });
-  return current && createCipher(current, earlier);
+  return createCipher(defined(current, 'a valid file has a secret'), earlier);
 }
 
 type PasswordFile = 'sasl.admin.password.file' | 'ssl.key.password.file';
@@ -108,7 +131,13 @@ export function openStore(config: NodeConfig, signal?: AbortSignal): ObjectStore
   if (location === '') return undefined;
   if (!isBucket(location)) return new DirectoryStore(archiveDirectory(config), { signal });
   const { 'archive.s3.endpoint': endpoint, 'archive.s3.region': region } = s3Settings(config);
-  return new S3Store(location, { endpoint, region: region || 'us-east-1', signal });
+  return new S3Store(location, {
+    endpoint,
+    region: region || 'us-east-1',
+    addressingStyle: config['archive.s3.addressing.style'],
+    kmsKeyId: config['archive.s3.kms.key.id'],
+    signal,
+  });
 }
 
 /**
@@ -130,18 +159,22 @@ function s3Setting(config: NodeConfig, key: keyof typeof S3_VARIABLES): string {
 
 /**
  * Tests the object store by writing, reading, listing and deleting an object. Rejects with the
- * first StoreError.
+ * first StoreError. A locked bucket passes, and keeps the object.
  */
 export async function probeStore(store: ObjectStore, config: NodeConfig): Promise<void> {
   // A node always probes with the same key, so it also removes a probe object that a crash left.
   const node = [config['cluster.id'], config['node.id'], hostname(), resolve(config['log.dir'])];
   const content = createHash('sha256').update(node.join()).digest();
   const key = `probes/${content.toString('hex', 0, 8)}`;
-  await store.put(key, [content]);
+  const unlessLocked = (error: unknown): void => {
+    if (!(error instanceof StoreError && error.isLocked)) throw error;
+  };
+  await store.put(key, [content]).catch(unlessLocked);
   try {
     const isEqual = content.equals(await store.get(key));
     let isListed = false;
-    for await (const keys of store.list('probes/')) isListed ||= keys.includes(key);
+    for await (const page of store.list('probes/'))
+      isListed ||= page.some((object) => object.key === key);
     if (isEqual && isListed) return;
     throw new StoreError(
       'REFUSED',
@@ -149,7 +182,7 @@ export async function probeStore(store: ObjectStore, config: NodeConfig): Promis
         'use a store with strong consistency, and no cache in front of it',
     );
   } finally {
-    await store.delete(key);
+    await store.delete(key).catch(unlessLocked);
   }
 }
 

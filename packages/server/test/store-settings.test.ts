@@ -1,9 +1,11 @@
+import { execFileSync, spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readConfig } from '#compiled/config/config-file';
-import { openStore, readSecrets } from '#compiled/machine-setup';
+import { openStore, probeStore, readSecrets } from '#compiled/machine-setup';
 import { afterAll, expect, test } from 'vitest';
+import { LOCKS, fakeBucket } from '../../runtime/test/fake-bucket.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'relevo-store-'));
 afterAll(() => rmSync(root, { recursive: true }));
@@ -58,6 +60,36 @@ test('a login in a URL is refused, and not repeated', () => {
   }
 });
 
+function probe(endpoint: string, settings = {}) {
+  const config = configWith({
+    'archive.store': 's3://logs',
+    'archive.s3.endpoint': endpoint,
+    ...settings,
+  });
+  return probeStore(openStore(config), config);
+}
+
+test.each(LOCKS)('the probe passes under the lock of %s, but needs its rights', async (_, lock) => {
+  const bucket = await fakeBucket();
+  bucket.fault = (method, key) => method !== 'GET' && bucket.objects.has(key) && lock;
+  await probe(bucket.endpoint);
+  await probe(bucket.endpoint);
+  expect(bucket.objects.size).toBe(1);
+  for (const denied of ['PUT', 'DELETE']) {
+    bucket.fault = (method) => method === denied && [403, 'AccessDenied'];
+    await expect(probe(bucket.endpoint)).rejects.toThrow('allow s3:');
+  }
+});
+
+test('only writes name the KMS key', async () => {
+  const { endpoint, requests } = await fakeBucket();
+  await probe(endpoint, { 'archive.s3.kms.key.id': 'alias/logs' });
+  const keys = requests.map(
+    ({ headers }) => headers['x-amz-server-side-encryption-aws-kms-key-id'],
+  );
+  expect(keys).toEqual(['alias/logs', undefined, undefined, undefined]);
+});
+
 test('a secret fits however its file was saved', () => {
   const cipherOf = (text: string, encoding: BufferEncoding = 'utf8') => {
     writeFileSync(join(root, 'secret'), text, { encoding, mode: 0o600 });
@@ -65,11 +97,21 @@ test('a secret fits however its file was saved', () => {
   };
   const [secret, other] = ['café'.repeat(8), 'x'.repeat(32)];
   const message = cipherOf(secret).encrypt(Uint8Array.of(7));
-  for (const cipher of [
-    cipherOf(`\uFEFF${secret} \r\n`, 'utf16le'),
-    cipherOf(`# new\r${other}\r${other}\r\r${secret.normalize('NFD')}`),
-  ])
-    expect(cipher.decrypt(message)).toEqual(Uint8Array.of(7));
+  expect(cipherOf(`\uFEFF${secret} \r\n`, 'utf16le').decrypt(message)).toEqual(Uint8Array.of(7));
+  const cipher = cipherOf(`# new\r${other}\r${other}\r\r${secret.normalize('NFD')}`);
+  expect(cipher.decrypt(message)).toEqual(Uint8Array.of(7));
   expect(() => cipherOf(secret, 'latin1')).toThrow('is not UTF-8');
   expect(() => cipherOf('short')).toThrow('relevo secret create');
+  expect(() => cipher.encrypt(message)).toThrow(
+    expect.objectContaining({ code: 'INVALID_CONFIG' }),
+  );
+});
+
+test('a secret from a pipe is read once', () => {
+  const pipe = join(root, 'pipe');
+  execFileSync('mkfifo', ['-m', '600', pipe]);
+  spawn('sh', ['-c', `echo ${'x'.repeat(32)} > pipe`], { cwd: root });
+  const cipher = readSecrets(configWith({ 'archive.secret.file': pipe }), () => {}).archiveCipher;
+  rmSync(pipe);
+  expect(cipher.decrypt(cipher.encrypt(Uint8Array.of(7)))).toEqual(Uint8Array.of(7));
 });

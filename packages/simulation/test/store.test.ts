@@ -27,7 +27,7 @@ test('a listing has each key once, in pages and out of order', () =>
   staged(async (port, store) => {
     for (const key of [...KEYS, 'b/1']) await port.put(key, [BYTES]);
     const listed: string[] = [];
-    for await (const page of port.list('a/')) listed.push(...page);
+    for await (const page of port.list('a/')) listed.push(...page.map(({ key }) => key));
     expect(listed).not.toEqual(KEYS);
     expect(listed.sort()).toEqual(KEYS);
     expect(store.requests.list).toBeGreaterThan(3);
@@ -60,6 +60,17 @@ test('an outage hits the named host, and damage is served as it is', () =>
     end();
     store.damage('a/1', -1);
     expect(await port.get('a/1')).toEqual(Uint8Array.of(1, 2, 2));
+  }));
+
+test('a locked bucket refuses to replace or delete an object, and keeps it', () =>
+  staged(async (port, store) => {
+    store.refusesReplacing = true;
+    store.undeletable = (key) => key === 'a/1';
+    for (const key of ['a/1', 'a/2']) await port.put(key, [BYTES]);
+    await expect(port.put('a/1', [])).rejects.toMatchObject({ code: 'REFUSED' });
+    await expect(port.delete('a/1')).rejects.toMatchObject({ code: 'REFUSED' });
+    await port.delete('a/2');
+    expect([...store.objects]).toEqual([['a/1', BYTES]]);
   }));
 
 test('two clusters run in one world', () =>

@@ -126,6 +126,15 @@ describe.skipIf('missing' in MINIO)('an account', () => {
     expect(await store.get('a/b')).toEqual(Uint8Array.of(1, 1));
   });
 
+  test('objects are encrypted with the KMS key', async () => {
+    const store = storeWith(minio.environment, { kmsKeyId: 'archive-key' });
+    await store.put('a/b', [ONE]);
+    expect(await store.get('a/b')).toEqual(ONE);
+    const Key = `${store.location.replace('s3://archive/', '')}/a/b`;
+    const { SSEKMSKeyId } = await minio.client.headObject({ Bucket: 'archive', Key });
+    expect(SSEKMSKeyId).toBe('arn:aws:kms:archive-key');
+  });
+
   const CALLS = {
     's3:PutObject': (store) => store.put('a/b', [ONE]),
     's3:GetObject': (store) => store.get('a/b'),

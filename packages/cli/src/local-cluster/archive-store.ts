@@ -16,6 +16,8 @@ const KEYS = [
   'archive.store',
   'archive.s3.endpoint',
   'archive.s3.region',
+  'archive.s3.addressing.style',
+  'archive.s3.kms.key.id',
   'archive.secret.file',
 ] as const;
 
@@ -67,6 +69,8 @@ export async function planStore(
     const secret = config['archive.secret.file'];
     return {
       ...s3Settings(config),
+      'archive.s3.addressing.style': config['archive.s3.addressing.style'],
+      'archive.s3.kms.key.id': config['archive.s3.kms.key.id'],
       'archive.store': location,
       'archive.secret.file': secret && resolve(secret),
     };
@@ -107,6 +111,7 @@ export function writeStore(cluster: PlannedCluster, settings: StoreSettings): vo
     if (configIn(configFile)?.['archive.store'] !== '') continue;
     let text = savedText(readFileSync(configFile));
     for (const key of KEYS.filter((name) => settings[name] !== '')) {
+      if (key === 'archive.s3.addressing.style' && settings[key] === 'auto') continue;
       // The default store moves with the project's folder.
       const value =
         settings[key] === defaultStore(cluster) ? `../${basename(settings[key])}` : settings[key];

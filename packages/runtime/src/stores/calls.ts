@@ -35,8 +35,9 @@ export async function storeCall<Result>(
       run(call.signal).then(resolve, reject);
     });
   } catch (error) {
-    const code = error instanceof StoreError ? error.code : 'UNAVAILABLE';
-    throw new StoreError(code, `cannot ${operation} ${location}/${key}: ${messageOf(error)}`);
+    const message = `cannot ${operation} ${location}/${key}: ${messageOf(error)}`;
+    if (!(error instanceof StoreError)) throw new StoreError('UNAVAILABLE', message);
+    throw new StoreError(error.code, message, { isLocked: error.isLocked });
   } finally {
     clearTimeout(timer);
     signal?.removeEventListener('abort', close);

@@ -9,7 +9,7 @@ import type { FileHandle } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
-import type { ByteRange, ObjectStore } from '@relevo/base/object-store';
+import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { newBytes } from '../memory.ts';
 import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
@@ -20,6 +20,7 @@ const TIMEOUT_MS = 60_000;
 const STALE_MS = 3_600_000;
 /** A deletion may remove the empty folder that a write has just created. */
 const RENAME_ATTEMPTS_MAX = 10;
+const PAGE_KEYS_MAX = 256;
 const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
 
 export class DirectoryStore implements ObjectStore {
@@ -74,13 +75,14 @@ export class DirectoryStore implements ObjectStore {
     });
   }
 
-  async *list(folder: string): AsyncIterable<readonly string[]> {
+  async *list(folder: string): AsyncIterable<readonly StoredObject[]> {
     const all = await this.#call('list', folder, () =>
       this.#ifExists(readdir(join(this.location, folder), { withFileTypes: true })),
     );
     const entries = (all ?? []).filter(({ name }) => isKey(name));
     const keys = entries.filter((entry) => !entry.isDirectory()).map(({ name }) => folder + name);
-    if (keys.length > 0) yield keys;
+    while (keys.length > 0)
+      yield await this.#call('list', folder, () => this.#withSizes(keys.splice(0, PAGE_KEYS_MAX)));
     for (const entry of entries)
       if (entry.isDirectory()) yield* this.list(`${folder}${entry.name}/`);
   }
@@ -98,6 +100,16 @@ export class DirectoryStore implements ObjectStore {
       }
       return syncFolder(this.location);
     });
+  }
+
+  /** Asks for one size at a time, because a call has one thread. Leaves out deleted objects. */
+  async #withSizes(keys: readonly string[]): Promise<StoredObject[]> {
+    const objects: StoredObject[] = [];
+    for (const key of keys) {
+      const file = await this.#ifExists(stat(join(this.location, key)));
+      if (file) objects.push({ key, bytes: file.size });
+    }
+    return objects;
   }
 
   /** The folders between an object and the store's directory, the innermost first. */

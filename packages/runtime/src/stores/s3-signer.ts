@@ -1,4 +1,5 @@
 /** Amazon's libraries for credentials and signatures. Only a node with a bucket loads this file. */
+import type { Agent } from 'node:https';
 import { defaultProvider } from '@aws-sdk/credential-provider-node';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
@@ -10,8 +11,12 @@ const CREDENTIALS_TIMEOUT_MS = 10_000;
 export type Signer = Pick<SignatureV4, 'sign'>;
 
 /** The signer keeps its credentials, and renews those of a role before they expire. */
-export function createSigner(region: string): Signer {
-  const requestHandler = { requestTimeout: CREDENTIALS_TIMEOUT_MS, throwOnRequestTimeout: true };
+export function createSigner(region: string, httpsAgent: Agent): Signer {
+  const requestHandler = {
+    httpsAgent,
+    requestTimeout: CREDENTIALS_TIMEOUT_MS,
+    throwOnRequestTimeout: true,
+  };
   const provider = defaultProvider({ ignoreCache: true, clientConfig: { requestHandler } });
   const credentials = () =>
     provider({ callerClientConfig: { region: async () => region } }).catch((error: unknown) => {

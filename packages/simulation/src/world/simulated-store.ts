@@ -5,7 +5,12 @@
 import { assert, defined } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
-import type { ByteRange, ObjectStore, StoreErrorCode } from '@relevo/base/object-store';
+import type {
+  ByteRange,
+  ObjectStore,
+  StoredObject,
+  StoreErrorCode,
+} from '@relevo/base/object-store';
 import type { Prng } from './prng.ts';
 import type { EventOwner } from './scheduler.ts';
 import type { World } from './world.ts';
@@ -74,6 +79,10 @@ export class SimulatedStore {
   /** Called just before a request takes effect. */
   readonly listeners: Set<(request: StoreRequest) => void> = new Set();
   faults: StoreFaults = HEALTHY_STORE;
+  /** A write to a key that exists is REFUSED, as in a locked bucket. */
+  refusesReplacing = false;
+  /** The deletion of these keys is REFUSED. */
+  undeletable: (key: string) => boolean = () => false;
   /** The number of requests that have yet to take effect. */
   pending = 0;
   readonly #world: World;
@@ -144,7 +153,7 @@ export class SimulatedStore {
   }
 
   /** A listing is not a snapshot: it may or may not have the objects that are written or deleted meanwhile. */
-  async *#list(owner: EventOwner, folder: string): AsyncIterable<readonly string[]> {
+  async *#list(owner: EventOwner, folder: string): AsyncIterable<readonly StoredObject[]> {
     assert(folder === '' || folder.endsWith('/'), 'a folder ends with a slash', { folder });
     const ranks = new Map<string, number>();
     let reached = 0;
@@ -155,7 +164,9 @@ export class SimulatedStore {
         const from = reached;
         reached += this.#prng.integer(1, PAGE_KEYS_MAX) / keys.length;
         const isOnPage = (rank = 0): boolean => rank >= from && rank < reached;
-        return this.#prng.shuffled(keys.filter((key) => isOnPage(ranks.get(key))));
+        return this.#prng
+          .shuffled(keys.filter((key) => isOnPage(ranks.get(key))))
+          .map((key) => ({ key, bytes: this.objects.get(key)?.length ?? 0 }));
       });
       yield page ?? [];
     }
@@ -174,10 +185,13 @@ export class SimulatedStore {
     assert(error !== undefined || (effectMs ?? Infinity) <= answerMs, 'success needs an effect');
     this.requests[operation]++;
     let result: Result | undefined;
+    let isLocked = false;
     if (effectMs !== undefined) {
       this.pending++;
       scheduler.after(1000 * effectMs, { kind: operation, target: 'store' }, () => {
         this.pending--;
+        isLocked = this.#isLocked(request);
+        if (isLocked) return;
         if (operation === 'put' || operation === 'delete')
           this.#world.note('store', owner.host, `${operation} ${key}`);
         for (const listener of this.listeners) listener(request);
@@ -185,10 +199,17 @@ export class SimulatedStore {
       });
     }
     return new Promise((resolve, reject) => {
-      scheduler.after(1000 * answerMs, { kind: 'store', target: owner.name, owner }, () =>
-        error === undefined ? resolve(result) : reject(failure(error, key, `${operation} failed`)),
-      );
+      scheduler.after(1000 * answerMs, { kind: 'store', target: owner.name, owner }, () => {
+        if (error !== undefined) reject(failure(error, key, `${operation} failed`));
+        else if (isLocked) reject(failure('REFUSED', key, 'the object is locked', isLocked));
+        else resolve(result);
+      });
     });
+  }
+
+  #isLocked({ operation, key }: StoreRequest): boolean {
+    if (operation === 'put') return this.refusesReplacing && this.objects.has(key);
+    return operation === 'delete' && this.undeletable(key);
   }
 
   #outcomeOf(request: StoreRequest): Outcome {
@@ -225,5 +246,5 @@ function read(key: string, bytes: Uint8Array | undefined, range?: ByteRange): Ui
 const flipped = (bytes: Uint8Array, position: number): Uint8Array =>
   bytes.with(position, defined(bytes.at(position), 'the damage is inside the object') ^ 1);
 
-const failure = (code: StoreErrorCode, key: string, what: string): StoreError =>
-  new StoreError(code, `${STORE_LOCATION}/${key}: ${what}`);
+const failure = (code: StoreErrorCode, key: string, what: string, isLocked = false): StoreError =>
+  new StoreError(code, `${STORE_LOCATION}/${key}: ${what}`, { isLocked });
