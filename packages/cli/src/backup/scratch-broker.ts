@@ -1,0 +1,179 @@
+/**
+ * The throw-away broker of a drill. It runs in this process, so it cannot outlive the command.
+ * Other users of the machine can read neither its directory nor, without its random password, its
+ * port.
+ */
+import { randomUUID } from 'node:crypto';
+import { once, setMaxListeners } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer, type AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { defined } from '@relevo/base/assert';
+import { messageOf } from '@relevo/base/errors';
+import { Relevo, type Admin } from '@relevo/client';
+import { codecs } from '@relevo/runtime/compression';
+import { createPorts } from '@relevo/runtime/ports';
+import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
+import { readArchiveSettings } from '@relevo/server/config/archive-settings';
+import type { NodeConfig } from '@relevo/server/config/node-config';
+import { openStore, readSecrets } from '@relevo/server/machine-setup';
+import { createNode } from '@relevo/server/node';
+import type { NodeDeps } from '@relevo/server/node-deps';
+import type { BrokerParts, Node } from '@relevo/server/node-types';
+import type { Host } from '../context.ts';
+import { CommandError, EXIT } from '../exit-codes.ts';
+import { makeSecretFile } from '../local-cluster/secret-file.ts';
+import type { Settings } from '../setting-options.ts';
+import { overlayStore } from './overlay-store.ts';
+
+/** Where the `archive.*` settings come from, as for a broker. */
+export interface StoreSources {
+  readonly file: string | undefined;
+  readonly environment: Host['env'];
+  readonly flags: Settings;
+}
+
+export interface ScratchBroker extends Pick<BrokerParts, 'partitions'> {
+  readonly node: Node;
+  readonly admin: Admin;
+  /** Aborted by Ctrl-C, and when the broker or the store fails. */
+  readonly signal: AbortSignal;
+}
+
+const START_MS = 60_000;
+const POLL_MS = 20;
+const YEAR_MS = String(365 * 86_400_000);
+/**
+ * With these, the broker neither works in the background, nor deletes records, nor slows the drill.
+ * They are set for the cluster, so that a restore does not replace them with those of the point.
+ */
+const IDLE = {
+  'backup.interval.ms': '0',
+  'backup.restore.pause.ms': YEAR_MS,
+  'archive.gc.interval.ms': YEAR_MS,
+  'archive.range.ms': YEAR_MS,
+  'archive.scrub.interval.ms': '0',
+  'remote.log.manager.fetch.max.bytes.per.second': String(Number.MAX_SAFE_INTEGER),
+} satisfies Partial<Record<keyof NodeConfig, string>>;
+
+/** Runs `use` with an empty broker that can read the store, but not change it. */
+export async function withScratchBroker<Result>(
+  sources: StoreSources,
+  stop: AbortSignal,
+  use: (broker: ScratchBroker) => Promise<Result>,
+): Promise<Result> {
+  const end = new AbortController();
+  const signal = AbortSignal.any([stop, end.signal]);
+  // Each call to a store listens to it.
+  setMaxListeners(Infinity, signal);
+  const directory = mkdtempSync(resolve(tmpdir(), 'relevo-drill-'));
+  const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+  // A second Ctrl-C, or a crash, skips `finally`.
+  process.once('exit', remove);
+  let node: Node | undefined;
+  let relevo: Relevo | undefined;
+  try {
+    const address = await freeAddress();
+    const password = randomUUID();
+    const [config, deps] = setUp(sources, { directory, address, signal }, ({ message }) =>
+      end.abort(new CommandError(`the point could not be checked: ${message}`, EXIT.unavailable)),
+    );
+    let parts: BrokerParts | undefined;
+    node = createNode(
+      config,
+      { ...deps, adminPassword: password },
+      {
+        // Restored users and ACLs must open nothing.
+        authorizer: {
+          allows: ({ principal }) => principal.kind === 'user' && principal.isAdmin === true,
+        },
+        components: (given) => {
+          parts = given;
+          return [];
+        },
+      },
+    );
+    const failed = (error: unknown): void =>
+      end.abort(
+        new CommandError(`the drill's broker has failed: ${messageOf(error)}`, EXIT.unavailable),
+      );
+    node.onFatal(failed);
+    await node.start().catch(failed);
+    for (const endMs = performance.now() + START_MS; node.unready() !== undefined;) {
+      if (performance.now() > endMs) failed(node.unready());
+      await sleep(POLL_MS, undefined, { signal });
+    }
+    relevo = await Relevo.connect({
+      brokers: [address],
+      sasl: { mechanism: 'scram-sha-256', username: 'admin', password },
+      logLevel: 'silent',
+      signal,
+    });
+    const { admin } = relevo;
+    await admin.alterBrokerSettings({ set: IDLE, signal });
+    return await use({ node, admin, signal, partitions: defined(parts, 'a broker').partitions });
+  } catch (error) {
+    signal.throwIfAborted();
+    throw error;
+  } finally {
+    end.abort();
+    // A failed shutdown does not matter to data that is removed next.
+    await Promise.allSettled([relevo?.close(), node?.stop()]);
+    remove();
+    process.off('exit', remove);
+  }
+}
+
+function setUp(
+  { file, environment, flags }: StoreSources,
+  { directory, address, signal }: { directory: string; address: string; signal: AbortSignal },
+  onOutage: (error: Error) => void,
+): [NodeConfig, NodeDeps] {
+  const own = {
+    'cluster.id': 'drill',
+    'node.id': '1',
+    'log.dir': join(directory, 'data'),
+    'cluster.secret.file': join(directory, 'secret'),
+    'listener.grpc': `SASL_PLAINTEXT://${address}`,
+    'sasl.enabled.mechanisms': 'SCRAM-SHA-256',
+    'super.users': 'User:admin',
+    'controller.quorum.voters': `1@${address}`,
+    'default.replication.factor': '1',
+    'broker.session.timeout.ms': '60000',
+    'controlled.shutdown.timeout.ms': '0',
+  };
+  makeSecretFile(own['cluster.secret.file']);
+  try {
+    const config = readArchiveSettings(file, { environment, flags: { ...flags, ...own } });
+    const real = openStore(config, signal);
+    if (real === undefined)
+      throw new Error(
+        "archive.store is not set: use --config with a broker's file, or --set archive.store=STORE",
+      );
+    const scratch = new DirectoryStore(join(directory, 'store'), { signal });
+    const refuse = (): Promise<never> => Promise.reject(new Error('a drill has no network'));
+    return [
+      config,
+      {
+        ...createPorts({ logger: { level: 'silent' } }),
+        ...readSecrets(config, () => undefined),
+        objectStore: overlayStore({ real, scratch }, onOutage),
+        // Restored mirrors have the addresses and logins of their sources.
+        sockets: { connect: refuse, listen: refuse },
+        codecs,
+      },
+    ];
+  } catch (error) {
+    throw new CommandError(messageOf(error), EXIT.configuration, { cause: error });
+  }
+}
+
+async function freeAddress(): Promise<string> {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { address, port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return `${address}:${port}`;
+}
