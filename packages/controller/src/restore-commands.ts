@@ -72,7 +72,8 @@ export function decideRestoreFromPoint(
   const topics = stored.map((topic) => {
     const config = new Map(topic.source.config);
     if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
-    return { ...topic, source: { ...topic.source, config } };
+    const isMirrored = cluster !== undefined && isStillMirrored(cluster.source, topic.source);
+    return { ...topic, isMirrored, source: { ...topic.source, config } };
   });
   if (cluster === undefined) for (const topic of topics) checkNew(image, topic);
   else checkEmpty(image);
@@ -132,6 +133,10 @@ const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
   Object.values(MIRROR_FIELDS)
     .flatMap(({ snapshot }) => snapshot(source))
     .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
+
+/** Whether the topic's producers and transactions are those of a mirror's source. */
+export const isStillMirrored = ({ mirroredTopics }: ClusterImage, { id }: LiveTopic): boolean =>
+  (mirroredTopics.get(id)?.phase ?? 'promoted') !== 'promoted';
 
 export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
   const topic = [...storedTopics.values()].find((stored) => labelOf(stored) !== AUDIT_TOPIC);
@@ -272,11 +277,11 @@ function placement(
 
 function topicRecords(
   image: ClusterImage,
-  topic: TopicFromPoint,
+  topic: TopicFromPoint & { readonly isMirrored: boolean },
   placed: ReadonlyMap<number, BrokerId[][]>,
   defaults: ClusterDefaults,
 ): MetadataRecord[] {
-  const { source, topicId, name, pointers } = topic;
+  const { source, topicId, name, pointers, isMirrored } = topic;
   const { internal, config, partitions } = source;
   const isCopy = topicId !== source.id || name !== source.name;
   // Unless the topic is restored as a copy, keep its storage name (the permanent name of its
@@ -308,12 +313,10 @@ function topicRecords(
       { kind: 'pointerChange', topicId, partition, pointer: pointers[partition] },
     );
   }
-  // A topic restored under a new name or id contains batches that producers wrote to the original
-  // topic. Record the original's leader epochs, so that leaders can tell those batches and their
-  // sequence numbers from new writes.
-  const afterEpochs = isCopy
-    ? partitions.map((one) => one.leaderEpoch)
-    : source.restoredAfterEpochs;
+  // Producers may have dropped the sequence numbers that the restored batches have. Record the old
+  // leader epochs, so that leaders take no new batch for a repeat of one of those.
+  const hasProducers = isCopy || !(internal || isMirrored);
+  const afterEpochs = hasProducers ? partitions.map((one) => one.leaderEpoch) : source.restoredAfterEpochs;
   if (afterEpochs) records.push({ kind: 'topicRestoration', topicId, name, afterEpochs });
   return records;
 }

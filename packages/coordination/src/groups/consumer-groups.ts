@@ -207,10 +207,10 @@ export class ConsumerGroups {
     return { ...outcome, notices: [{ group: group.id, memberId: member.id }, ...outcome.notices] };
   }
 
-  /** They have left. */
-  removeMembers(group: ConsumerGroup, memberIds: readonly string[], now: Now): Outcome<undefined> {
+  /** Removes members. `why` follows each id in the group's history. */
+  removeMembers(group: ConsumerGroup, memberIds: readonly string[], now: Now, why = 'left'): Outcome<undefined> {
     const change = new GroupChange(group, now);
-    const reasons = memberIds.map((memberId) => `member ${memberId} left`);
+    const reasons = memberIds.map((memberId) => `member ${memberId} ${why}`);
     if (memberIds.length > 0) this.#remove(change, memberIds, listReasons(reasons));
     return this.#outcome(change, undefined, undefined);
   }

@@ -277,7 +277,9 @@ function notCurrent(known: Transaction, request: AddPartitions | EndTransaction)
 const fenced = (known: Transaction, { transactionalId, producerEpoch }: ProducerClaim): ApiError =>
   new ApiError(
     'PRODUCER_FENCED',
-    `another producer has taken over the transactional id "${transactionalId}" (it has epoch ${known.producerEpoch}, this one ${producerEpoch}): close this producer, and give each running instance its own id`,
+    known.producerEpoch > PRODUCER_EPOCH_MAX
+      ? `the cluster was restored, or another producer has taken over the transactional id "${transactionalId}": close this producer, and start a new one`
+      : `another producer has taken over the transactional id "${transactionalId}" (it has epoch ${known.producerEpoch}, this one ${producerEpoch}): close this producer, and give each running instance its own id`,
   );
 
 const cannotEnd = ({ state }: Transaction, { transactionalId, result }: EndTransaction): ApiError =>

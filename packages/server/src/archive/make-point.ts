@@ -3,9 +3,9 @@
  * controller takes the cluster image. The brokers upload their records. Finally the controller
  * writes the point's head (the root of its objects), and commits it to the metadata log.
  *
- * The high watermarks and the image are from one moment, so a restore is like a start after a power
- * cut: coordinators finish the decided transactions and abort the others. The commit proves that
- * this node was still the active controller.
+ * The high watermarks and the image are from one moment, so a restore can finish the decided
+ * transactions and abort the others. The commit proves that this node was still the active
+ * controller.
  */
 import type { Head } from '@relevo/archive/catalog';
 import { metadataFolder, newPointId, uniqueKey } from '@relevo/archive/keys';

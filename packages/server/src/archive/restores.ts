@@ -22,6 +22,7 @@ import type { RoleMember } from '@relevo/controller/parts/security';
 import {
   checkEmpty,
   checkNew,
+  isStillMirrored,
   restoredFactor,
   restoredRacksMax,
 } from '@relevo/controller/restore-commands';
@@ -29,6 +30,8 @@ import { factorOfTopic, liveBrokers } from '@relevo/controller/topic-commands';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
+import { fencesFor, withRecords } from './client-fences.ts';
+import type { Fences } from './client-fences.ts';
 import {
   LATEST,
   committingProducers,
@@ -85,9 +88,16 @@ export async function restoreCluster(
       `the point ${point.id} needs metadata.version ${level}: upgrade this cluster`,
     );
 
-  const restore = new Restore(deps, scope, head, await partitionsOf(deps.objects, head));
+  const backups = await partitionsOf(deps.objects, head);
+  // A plan does without the coordinators' logs, which can be large.
+  const fences = await fencesFor(deps, source, writes ? backups : []);
+  // Leaders end the open transactions before they lead. If they waited for the coordinator, an old
+  // producer could meanwhile add records of a later transaction to one whose commit is decided.
+  const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
+  const restore = new Restore(deps, scope, head, backups, fences);
   const isErased = await catalog.erasures(point.generation);
   const warnings = [
+    ...fences.warnings,
     ...differences(image, source),
     ...rackWarnings(deps, source.topicsById.values(), source.brokerSettings.get(ALL_BROKERS)),
   ];
@@ -99,7 +109,7 @@ export async function restoreCluster(
     // The audit topic is restored under another name, because this cluster has its own, or may
     // create it at any moment.
     const name = topic.name === AUDIT_TOPIC ? `${AUDIT_TOPIC}_${point.generation}` : topic.name;
-    return restore.add(topic, { topicId: topic.id, name });
+    return restore.add(topic, { topicId: topic.id, name }, isStillMirrored(source, topic) ? undefined : outcomes);
   });
   if (writes) {
     await restore.commit(source);
@@ -162,6 +172,7 @@ class Restore {
   readonly #scope: ArchiveChange;
   readonly #pointId: string;
   readonly #backups: ReadonlyMap<string, PartitionBackup>;
+  readonly #fences: Fences | undefined;
   readonly #seeds: ObjectBuilder;
   readonly #topics: TopicFromPoint[] = [];
   readonly #pausedUntilMs: number;
@@ -171,12 +182,14 @@ class Restore {
     scope: ArchiveChange,
     head: Head,
     backups: readonly PartitionBackup[],
+    fences?: Fences,
   ) {
     const { random, crc32c, clock, settings } = deps;
     this.#deps = deps;
     this.#scope = scope;
     this.#pointId = head.point.id;
     this.#backups = new Map(backups.map((one) => [`${one.topicId}-${one.partition}`, one]));
+    this.#fences = fences;
     this.#seeds = new ObjectBuilder(
       uniqueKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
       crc32c,
@@ -196,7 +209,9 @@ class Restore {
         throw unavailable(`the point ${this.#pointId} lacks ${source.name}-${number}`);
       const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
       bytes += manifestBytes + bytesOf(backup.tail);
-      const seed = PartitionSeedCodec.encode({ backup, outcomes });
+      const fences = this.#fences?.records.get(backup);
+      const fenced = fences ? withRecords(this.#deps, backup, fences, this.#seeds) : backup;
+      const seed = PartitionSeedCodec.encode({ backup: fenced, outcomes });
       return {
         version: 0,
         manifest,

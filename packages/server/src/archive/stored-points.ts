@@ -8,8 +8,9 @@ import { unavailable } from '@relevo/archive/objects';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { printable } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';
+import type { CoordinatorRecord } from '@relevo/coordination/shard';
 import { TransactionTable } from '@relevo/coordination/transactions/transaction-table';
-import { recordCountAt } from '@relevo/record/batch-header';
+import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import { openRecords } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
@@ -102,23 +103,32 @@ export async function imageAt(
  * `states` are the backups of the partitions of `__transaction_state`.
  */
 export async function committingProducers(
-  { objects, codecs }: ArchiveDeps,
+  deps: ArchiveDeps,
   states: readonly PartitionBackup[],
 ): Promise<number[]> {
   const table = new TransactionTable();
-  for (const backup of states) {
-    for await (const batches of readBackup(objects, backup, backup.startOffset)) {
-      for (const { at } of batchesOf(batches)) {
-        if (recordCountAt(batches, at) === 0) continue;
-        const records = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
-        while (records.next()) {
-          const { key, value } = records;
-          if (key !== null) table.replay({ key, value });
-        }
+  for (const backup of states) await replayBackup(deps, backup, table);
+  return committingIn(table);
+}
+
+export const committingIn = ({ open }: TransactionTable): number[] =>
+  [...open.values()].filter(({ state }) => state === 'PrepareCommit').map(({ producerId }) => producerId);
+
+/** Passes the records of a coordinator's partition to `state`, without transaction markers. */
+export async function replayBackup(
+  { objects, codecs }: ArchiveDeps,
+  backup: PartitionBackup,
+  state: { replay(record: CoordinatorRecord): void },
+): Promise<void> {
+  for await (const batches of readBackup(objects, backup, backup.startOffset)) {
+    for (const { at } of batchesOf(batches)) {
+      const { recordCount, isControl } = readBatchHeader(batches, at);
+      if (recordCount === 0 || isControl) continue;
+      const records = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+      while (records.next()) {
+        const { key, value } = records;
+        if (key !== null) state.replay({ key, value });
       }
     }
   }
-  return [...table.open.values()]
-    .filter(({ state }) => state === 'PrepareCommit')
-    .map(({ producerId }) => producerId);
 }

@@ -186,10 +186,11 @@ export class ArchiveChecker {
     const seed = walk.seed(pointer);
     if (seed !== undefined) {
       const [first = cluster] = this.#clusters.keys();
-      walk.blocks(seed);
+      // The records that fence old clients follow those of the point, in the object of the seed.
+      const fences = walk.blocks(seed).find(({ extent }) => extent?.key === pointer.seed?.key);
       partitions.restored(
         at,
-        below(first.monitor.partitions.commits(seed, seed.leaderEpoch), seed.endOffset),
+        below(first.monitor.partitions.commits(seed, seed.leaderEpoch), fences?.startOffset ?? seed.endOffset),
       );
     }
     if (pointer.manifest === undefined) return;
@@ -219,9 +220,14 @@ export class ArchiveChecker {
       checkCopy(`${name} in point ${id}`, walk.batches(backup), batches, backup);
       return { ...backup, batches };
     });
+    const origin = this.points.get(image.archive?.restoredFrom ?? '');
     for (const topic of image.topicsById.values()) {
-      // It may have been hidden at the point.
-      if (topic.restoredAfterEpochs !== undefined) continue;
+      // It may have been hidden at the point, unless its last restore was that of the cluster.
+      const [epoch] = topic.restoredAfterEpochs ?? [];
+      const cameWithCluster = origin?.partitions.some(
+        (each) => each.topicId === topic.id && each.partition === 0 && each.leaderEpoch === epoch,
+      );
+      if (epoch !== undefined && cameWithCluster !== true) continue;
       for (const partition of topic.partitions.keys()) {
         if (partitions.some((each) => each.topicId === topic.id && each.partition === partition))
           continue;

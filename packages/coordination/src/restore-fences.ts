@@ -1,0 +1,83 @@
+/**
+ * The records that a cluster restore adds to the coordinators' logs, to fence the clients of the
+ * old cluster. What those clients did after the restore point is lost. If they could go on, they
+ * would commit half a transaction, or the offsets of records that no longer exist.
+ */
+import { recordType } from '@relevo/kafka/coordinator-record';
+import { groupMetadataRecord } from '@relevo/kafka/gen/record-kinds';
+import { ClassicGroup } from './groups/classic-group.ts';
+import { classicGroupRecord, readClassicGroup } from './groups/classic-records.ts';
+import { epochRecord } from './groups/consumer-group-records.ts';
+import { ConsumerGroups } from './groups/consumer-groups.ts';
+import type { GroupSettings } from './groups/group-settings.ts';
+import { SHARE_RECORD_TYPES, replayShareRecord, shareEpochRecord, shareMemberRecords } from './groups/share-group.ts';
+import type { ShareGroup } from './groups/share-group.ts';
+import type { TopicCatalog } from './groups/topic-catalog.ts';
+import type { CoordinatorRecord } from './shard.ts';
+import { PRODUCER_EPOCH_MAX } from './transactions/transaction.ts';
+import type { TransactionTable } from './transactions/transaction-table.ts';
+
+/**
+ * How much a restore adds to group epochs. A member joins again under its old id, and must not get
+ * an epoch that it had in the old cluster.
+ */
+const EPOCHS_PASSED = 10_000;
+
+/**
+ * Aborts the undecided transactions, and uses up the epochs of every producer id. One more epoch
+ * would not do, because the old cluster may have issued it too. The next producer that initializes
+ * a transactional id gets a new producer id.
+ */
+export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
+  [...table.all].flatMap(([id, known]) =>
+    table.recordsFor(id, {
+      ...known,
+      state: known.state === 'Ongoing' ? 'PrepareAbort' : known.state,
+      producerEpoch: PRODUCER_EPOCH_MAX + 1,
+      nextProducerId: -1,
+      former: undefined,
+      updatedMs: wallMs,
+    }),
+  );
+
+/** The groups of one partition of `__consumer_offsets` at a restore point, without their offsets. */
+export class RestoredGroups {
+  readonly #consumers: ConsumerGroups;
+  readonly #classic = new Map<string, ClassicGroup | undefined>();
+  readonly #shares = new Map<string, ShareGroup>();
+
+  constructor(settings: GroupSettings, topics: TopicCatalog) {
+    this.#consumers = new ConsumerGroups(settings, { topics, hasOffset: () => true }, () => true);
+  }
+
+  replay(record: CoordinatorRecord): void {
+    const type = recordType(record.key);
+    if (type === groupMetadataRecord.type) {
+      const { id, group } = readClassicGroup(record);
+      this.#classic.set(id, group);
+    } else if (SHARE_RECORD_TYPES.has(type)) replayShareRecord(this.#shares, type, record, 0);
+    else this.#consumers.replay(type, record);
+  }
+
+  /** Removes all members, as if they had left now. */
+  *fenceMembers(wallMs: number): Generator<CoordinatorRecord> {
+    const now = { wallMs, monotonicMs: 0 };
+    for (const group of this.#consumers.groups.values()) {
+      const memberIds = [...group.members.keys()];
+      yield* this.#consumers.removeMembers(group, memberIds, now, 'was removed by a restore').records;
+      yield epochRecord(group.id, { epoch: group.epoch + EPOCHS_PASSED, topicsHash: 0 });
+    }
+    for (const group of this.#classic.values()) {
+      if (group === undefined || group.members.size === 0) continue;
+      const empty = new ClassicGroup(group.id);
+      empty.generation = group.generation + 1;
+      empty.protocolType = group.protocolType;
+      empty.restore(wallMs);
+      yield classicGroupRecord(empty);
+    }
+    for (const { id, epoch, members } of this.#shares.values()) {
+      for (const memberId of members.keys()) yield* shareMemberRecords(id, memberId);
+      yield shareEpochRecord(id, epoch + EPOCHS_PASSED);
+    }
+  }
+}

@@ -1,0 +1,83 @@
+/** Real clusters that are restored while the clients of the old one keep running. */
+import { ERRORS } from '@relevo/base/errors';
+import * as apis from '@relevo/kafka/gen/apis';
+import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
+import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
+import { initProducerIdRequest } from '@relevo/kafka/gen/init-producer-id-request';
+import { joinGroupRequest } from '@relevo/kafka/gen/join-group-request';
+import { syncGroupRequest } from '@relevo/kafka/gen/sync-group-request';
+import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
+import { crc32c } from '@relevo/record/crc32c';
+import { expect, onTestFinished, test } from 'vitest';
+import type { TestCluster } from '../../lib/cluster.ts';
+import { KafkaConnection } from '../../lib/kafka-connection.ts';
+import { storeDirectory } from '../../lib/store-directory.ts';
+import { until } from '../../lib/wait.ts';
+import { operate } from './operator.ts';
+
+/** A client of Kafka's protocol. It can use the identity that it got from another cluster. */
+async function kafkaOf(cluster: TestCluster) {
+  const connection = await KafkaConnection.open(cluster.kafka);
+  onTestFinished(() => connection.close());
+  const call = (api, request, version: number) =>
+    until('a final answer', async () => {
+      const answer = await connection.call(api, request, version);
+      const codes = [...JSON.stringify(answer).matchAll(/rrorCode":(\d+)/g)].map(([, n]) => +n);
+      const retries = Object.values(ERRORS).some((one) => one.retriable && codes.includes(one.number));
+      return !retries && { ...answer, errorCode: Math.max(...codes) };
+    });
+  const write = ({ transactionalId = null, ...producer }, baseSequence: number, value: string) => {
+    const builder = new BatchBuilder(100);
+    builder.append(null, value, NO_HEADERS, Date.now());
+    const options = { ...producer, baseSequence, isTransactional: transactionalId !== null };
+    const partitionData = [{ index: 0, records: builder.build(options, crc32c) }];
+    const topicData = [{ name: 'ledger', partitionData }];
+    return call(apis.ProduceApi, { transactionalId, acks: -1, timeoutMs: 5000, topicData }, 8);
+  };
+  const init = async (transactionalId: string | null) => {
+    const request = initProducerIdRequest({ transactionalId, transactionTimeoutMs: 900_000 });
+    return { transactionalId, ...(await call(apis.InitProducerIdApi, request, 4)) };
+  };
+  return { call, write, init };
+}
+
+test("a restore fences Kafka's producers and members, and drops the offsets in their transactions", async () => {
+  const store = storeDirectory();
+  const settings = { 'transaction.state.log.num.partitions': 1, 'group.initial.rebalance.delay.ms': 0 };
+  const [old, fresh] = await Promise.all([operate(store, { settings }), operate(store)]);
+  await old.ok('topic create ledger -p 1');
+  const { call, write, init } = await kafkaOf(old.cluster);
+  for (const keyType of [0, 1])
+    await call(apis.FindCoordinatorApi, findCoordinatorRequest({ key: 'g', keyType }), 2);
+  const protocols = [{ name: 'any', metadata: new Uint8Array() }];
+  const joining = { groupId: 'g', protocolType: 'other', sessionTimeoutMs: 300_000, rebalanceTimeoutMs: 60_000, protocols };
+  const { memberId, generationId } = await call(apis.JoinGroupApi, joinGroupRequest(joining), 3);
+  const member = { groupId: 'g', memberId, generationId };
+  const [teller, idempotent] = [await init('teller'), await init(null)];
+  const partitions = [{ partitionIndex: 0, committedOffset: 1, committedMetadata: '' }];
+  const answers = [
+    await call(apis.SyncGroupApi, syncGroupRequest(member), 2),
+    await write(idempotent, 0, 'first'),
+    await call(apis.AddPartitionsToTxnApi, {
+      v3AndBelowTransactionalId: 'teller', v3AndBelowProducerId: teller.producerId,
+      v3AndBelowProducerEpoch: teller.producerEpoch, v3AndBelowTopics: [{ name: 'ledger', partitions: [0] }] }, 2),
+    await write(teller, 0, 'debit'),
+    await call(apis.AddOffsetsToTxnApi, { ...teller, groupId: 'g' }, 2),
+    await call(apis.TxnOffsetCommitApi, { ...teller, groupId: 'g', topics: [{ name: 'ledger', partitions }] }, 1),
+  ];
+  expect(answers.filter(({ errorCode }) => errorCode !== 0)).toEqual([]);
+  await old.ok('backup create');
+  await write(teller, 1, 'credit');
+
+  await fresh.ok('backup restore latest --execute');
+  const later = await kafkaOf(fresh.cluster);
+  const commit = await later.call(apis.EndTxnApi, { ...teller, committed: true }, 3);
+  expect.soft(commit.errorCode).toBe(ERRORS.PRODUCER_FENCED.number);
+  const heartbeat = await later.call(apis.HeartbeatApi, heartbeatRequest(member), 2);
+  expect.soft(heartbeat.errorCode).toBe(ERRORS.UNKNOWN_MEMBER_ID.number);
+  const offsets = await later.call(apis.OffsetFetchApi, { groupId: 'g', topics: [{ name: 'ledger', partitionIndexes: [0] }], requireStable: true }, 7);
+  expect.soft(offsets.topics[0].partitions[0].committedOffset).toBe(-1);
+  // A producer that has seen the cluster without its topic may begin at sequence 0 again.
+  await later.write(idempotent, 0, 'second');
+  expect(await fresh.ok('consume ledger --from earliest --isolation read_committed')).toContain('first\nsecond\n');
+});
