@@ -1,4 +1,6 @@
 /** What a restore does about the clients and the settings of the cluster before it. */
+import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
+import { connectClient } from '@relevo/simulation/workload';
 import { expect, test } from 'vitest';
 import { numbers, staged } from './archive-stage.ts';
 import type { Stage } from './archive-stage.ts';
@@ -117,4 +119,69 @@ test('damage in the log of a coordinator is named, and does not keep the topics 
     const { warnings } = await fresh.backups.restoreCluster('latest', { wait: false });
     expect(warnings.join()).toContain('the clients of __transaction_state-0 are not fenced');
     expect(await fresh.read('t')).toEqual(numbers(0, 10));
+  }));
+
+const FOREVER = { 'log.retention.ms': '-1', 'backup.restore.pause.ms': '0' };
+const configOf = ({ cluster }: Stage, topic: string) =>
+  Object.fromEntries(cluster.parts(0)?.image().topicsByName.get(topic)?.config ?? []);
+
+test('a restored cluster keeps the limits of retention that its own files would lower', () =>
+  staged({ ...FOREVER, 'log.retention.bytes': '100000' }, async (old) => {
+    const topics = { t: {}, own: { 'retention.ms': 5 }, table: { 'cleanup.policy': 'compact' } };
+    for (const [topic, config] of Object.entries(topics)) await old.create(topic, config);
+    await old.write('t', 0, 5);
+    const offsets = [{ topic: 't', partition: 0, offset: 3 }];
+    await old.admin.resetGroupOffsets({ group: 'g', to: { offsets }, execute: true });
+    await old.backups.create();
+
+    const fresh = await old.another('second', 3, {
+      'log.retention.ms': '1000',
+      'log.retention.bytes': '-1',
+      'offsets.retention.minutes': '1',
+    });
+    const { warnings } = await fresh.backups.restoreCluster('latest', { validateOnly: true });
+    expect(warnings).toEqual([
+      expect.stringMatching(/^retention.ms=-1 is set on "t" as /),
+      expect.stringMatching(/^offsets.retention.minutes=10080 is set/),
+    ]);
+    await fresh.backups.restoreCluster('latest');
+    await fresh.world.sleep(5000);
+    expect(await fresh.read('t')).toEqual(numbers(0, 5));
+    expect(Object.keys(topics).map((topic) => configOf(fresh, topic))).toEqual([
+      { 'retention.ms': '-1' },
+      { 'retention.ms': '5' },
+      topics.table,
+    ]);
+    expect([...(fresh.cluster.parts(0)?.image().brokerSettings.values() ?? [])]).toEqual([
+      new Map([['offsets.retention.minutes', '10080']]),
+    ]);
+  }));
+
+test('a restored topic keeps the default that was lowered after the point', () =>
+  staged(FOREVER, async (stage) => {
+    await stage.create('t', {});
+    await stage.backups.create();
+    await stage.admin.alterBrokerSettings({ set: { 'log.retention.bytes': '1' } });
+    await stage.backups.restoreTopic('latest', { topic: 't', as: 'copy' });
+    expect(configOf(stage, 'copy')).toEqual({ 'retention.bytes': '-1' });
+  }));
+
+test('the files of the brokers count, not that of a node that is only a controller', () =>
+  staged({}, async (stage) => {
+    const { world, store } = stage;
+    const start = async (name: string, ofBroker: string, ofController: string) => {
+      const settings = (id: number) => ({
+        'process.roles': id === 0 ? 'broker' : 'controller',
+        'log.retention.ms': id === 0 ? ofBroker : ofController,
+      });
+      const options = { store, name, brokers: 2, voters: [1], settings };
+      const cluster = new SimulatedCluster(world, options);
+      cluster.bootAll();
+      await world.sleep(3000);
+      return (await connectClient(world, name, [cluster.addressOf(0)])).admin;
+    };
+    const [old, fresh] = [await start('old', '-1', '1000'), await start('fresh', '1000', '-1')];
+    await old.createTopic({ topic: 't', assignment: [[0]] });
+    const { warnings } = await fresh.backups.restoreCluster((await old.backups.create()).id);
+    expect(warnings.join()).toContain('retention.ms=-1 is set on "t"');
   }));

@@ -1,5 +1,8 @@
 /** Real clusters that are restored while the clients of the old one keep running. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { ERRORS } from '@relevo/base/errors';
+import { Relevo } from '@relevo/client';
 import * as apis from '@relevo/kafka/gen/apis';
 import { findCoordinatorRequest } from '@relevo/kafka/gen/find-coordinator-request';
 import { heartbeatRequest } from '@relevo/kafka/gen/heartbeat-request';
@@ -11,8 +14,10 @@ import { crc32c } from '@relevo/record/crc32c';
 import { expect, onTestFinished, test } from 'vitest';
 import type { TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
+import { ROOT } from '../../lib/paths.ts';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';
+import { readRecorded, unpackRecorded } from '../../upgrade/recorded-cluster.ts';
 import { operate } from './operator.ts';
 
 /** A client of Kafka's protocol. It can use the identity that it got from another cluster. */
@@ -80,4 +85,34 @@ test("a restore fences Kafka's producers and members, and drops the offsets in t
   // A producer that has seen the cluster without its topic may begin at sequence 0 again.
   await later.write(idempotent, 0, 'second');
   expect(await fresh.ok('consume ledger --from earliest --isolation read_committed')).toContain('first\nsecond\n');
+});
+
+test('a ledger of 90 days outlives the default retention of the new cluster', async () => {
+  const store = storeDirectory();
+  const settings = { 'backup.restore.pause.ms': 0, 'log.retention.check.interval.ms': 100 };
+  const old = await operate(store, { settings: { 'log.retention.ms': -1 } });
+  const fresh = await operate(store, { settings });
+  const fill = async ({ ok, cluster }, topic: string) => {
+    await ok(`topic create ${topic} -p 1`);
+    await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+    await relevo.producer().send({ topic, value: 'ancient', timestamp: Date.now() - 90 * 86_400_000 });
+  };
+  const has = async (topic: string) => (await fresh.ok(`consume ${topic} --from earliest`)).includes('ancient');
+  await fill(old, 'ledger');
+  await old.ok('backup create');
+  expect.soft(await fresh.ok('backup restore latest')).toContain('retention.ms=-1 is set on "ledger"');
+  await fresh.ok('backup restore latest --execute');
+  await fill(fresh, 'new');
+  await until('retention in a new topic', async () => !(await has('new')));
+  expect(await has('ledger')).toBe(true);
+});
+
+test('the plan for a point of an earlier version names the topics that retention will shorten', async () => {
+  const { archive } = readRecorded(join(ROOT, 'test/upgrade/2026-12-29-level-13.json.gz'));
+  const root = storeDirectory();
+  unpackRecorded({ files: archive.store }, root);
+  const secret = join(root, 'secret');
+  writeFileSync(secret, 'the secret of the recorded restore point\n', { mode: 0o600 });
+  const { ok } = await operate(join(root, 'store'), { settings: { 'archive.secret.file': secret } });
+  expect(await ok('backup restore latest --execute')).toMatch(/log.retention.ms=604800000 will delete .*"tiered"/);
 });

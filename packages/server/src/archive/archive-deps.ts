@@ -6,7 +6,7 @@ import type { TopicSettings } from '@relevo/controller/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { ControllerService } from '../controller/controller-service.ts';
 import type { NodeDeps } from '../node-deps.ts';
-import type { Connections } from '../peers/connections.ts';
+import type { BrokerCalls } from '../peers/broker-calls.ts';
 
 export interface ArchiveControllerDeps
   extends
@@ -16,7 +16,7 @@ export interface ArchiveControllerDeps
       'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
     > {
   readonly controller: Pick<ControllerService, 'execute' | 'confirmed' | 'isActive'>;
-  readonly brokerCalls: Pick<Connections, 'call'>;
+  readonly brokerCalls: Pick<BrokerCalls, 'call' | 'sender'>;
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;

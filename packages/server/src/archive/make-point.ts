@@ -24,6 +24,7 @@ import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import { PointHeadCodec, PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import { encodeSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
+import { LIMITS_OWNER, limitsInEffect } from './retention-limits.ts';
 
 const PREPARE_MS = 30_000;
 const HOLD_MS = 1000;
@@ -46,6 +47,7 @@ interface Cut {
 export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promise<Head> {
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
+  const limits = await limitsInEffect(deps);
   const id = newPointId(clock.wallMs(), random);
   const { image, timeMs, uploads } = await cut(deps, id);
 
@@ -55,7 +57,8 @@ export async function makePoint(deps: ArchiveDeps, isRequested: boolean): Promis
     crc32c,
   );
   const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
-  const snapshot = encodeSnapshot({ ...image, mirrors, points: new Map(), pointers: new Map() });
+  const brokerSettings = new Map(image.brokerSettings).set(LIMITS_OWNER, limits);
+  const snapshot = encodeSnapshot({ ...image, mirrors, brokerSettings, points: new Map(), pointers: new Map() });
   const all = [...image.topicsById.values()];
   const topics = all.filter(({ internal }) => !internal);
   const names = new Map(all.map((topic) => [topic.id, topic.name]));

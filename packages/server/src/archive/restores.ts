@@ -32,6 +32,7 @@ import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/clust
 import type { ArchiveDeps } from './archive-deps.ts';
 import { fencesFor, withRecords } from './client-fences.ts';
 import type { Fences } from './client-fences.ts';
+import { LIMITS_OWNER, keepOffsets, keepRecords, limitsAfterRestore, limitsInEffect } from './retention-limits.ts';
 import {
   LATEST,
   committingProducers,
@@ -96,23 +97,26 @@ export async function restoreCluster(
   const outcomes = fences.committed && { committed: fences.committed, timeMs: point.timeMs };
   const restore = new Restore(deps, scope, head, backups, fences);
   const isErased = await catalog.erasures(point.generation);
+  const all = [...source.topicsById.values()];
+  const limits = limitsAfterRestore(await limitsInEffect(deps), image, source);
+  const kept = keepRecords(source, all.filter(({ id }) => !isErased(id)), limits);
+  const offsets = keepOffsets(image, source, limits);
   const warnings = [
     ...fences.warnings,
     ...differences(image, source),
-    ...rackWarnings(deps, source.topicsById.values(), source.brokerSettings.get(ALL_BROKERS)),
+    ...rackWarnings(deps, all, source.brokerSettings.get(ALL_BROKERS)),
+    ...all.filter(({ id }) => isErased(id)).map(({ name }) => `topic "${name}" was erased, and does not come back`),
+    ...kept.warnings,
+    ...offsets.warnings,
   ];
-  const topics = [...source.topicsById.values()].flatMap((topic) => {
-    if (isErased(topic.id)) {
-      warnings.push(`topic "${topic.name}" was erased, and does not come back`);
-      return [];
-    }
+  const topics = kept.topics.map((topic) => {
     // The audit topic is restored under another name, because this cluster has its own, or may
     // create it at any moment.
     const name = topic.name === AUDIT_TOPIC ? `${AUDIT_TOPIC}_${point.generation}` : topic.name;
     return restore.add(topic, { topicId: topic.id, name }, isStillMirrored(source, topic) ? undefined : outcomes);
   });
   if (writes) {
-    await restore.commit(source);
+    await restore.commit(offsets.source);
     logger.info('restored the cluster', { point: point.id, topics: point.topics });
   }
   const ownUsers = ownUsersOf(image, source);
@@ -150,7 +154,11 @@ export async function restoreTopic(
       backups.filter((one) => one.topicId === statesId),
     );
     const restore = new Restore(deps, scope, head, backups);
-    const restored = restore.add(topic, target, { committed, timeMs: head.point.timeMs });
+    const { topics, warnings } = keepRecords(source, [topic], await limitsInEffect(deps));
+    const kept = defined(topics[0], 'the restored topic');
+    const restored = restore.add(kept, target, { committed, timeMs: head.point.timeMs });
+    for (const warning of warnings)
+      deps.logger.warn('check the retention of a restored topic', { topic: target.name, warning });
     for (const warning of rackWarnings(deps, [topic]))
       deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
@@ -284,7 +292,7 @@ function differences(image: ClusterImage, source: ClusterImage): string[] {
     warnings.push(
       `${thinner.length} topic(s) get fewer replicas than they had, because too few brokers are up`,
     );
-  if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS))
+  if ([...source.brokerSettings.keys()].some((id) => id !== ALL_BROKERS && id !== LIMITS_OWNER))
     warnings.push('the settings of single brokers do not come back');
   return warnings;
 }

@@ -101,16 +101,27 @@ export class BrokerCalls extends Connections implements Component {
   define<Request, Response>(
     call: Call<Request, Response>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    { lane = '', attach, older }: NoInfer<CallOptions<Request, Response>> = {},
+    options: NoInfer<CallOptions<Request, Response>> = {},
   ): BrokerCall<Request, Response> {
     const { name } = call;
+    const { attach } = options;
     assert(!this.#handlers.has(name), `the call "${name}" is defined once`);
     const serve = (request: unknown): Promise<unknown> => handler(checkedRequest(call, request));
     this.#handlers.set(name, { serve, ...(attach && { attach }) });
+    return this.sender(call, options, handler);
+  }
+
+  /** Returns a function that sends `call` to other brokers, and to `handler` for this one. */
+  sender<Request, Response>(
+    call: Call<Request, Response>,
+    { lane = '', attach, older }: NoInfer<CallOptions<Request, Response>> = {},
+    handler?: NoInfer<(request: Request) => Promise<Response>>,
+  ): BrokerCall<Request, Response> {
+    const { name } = call;
     const link = this.#lanes.get(lane) ?? this.#newLane(attach !== undefined);
     this.#lanes.set(lane, link);
     return async (broker, request, deadlineMs = DEADLINE_MS) => {
-      if (broker === this.#localId) return handler(request);
+      if (broker === this.#localId && handler) return handler(request);
       try {
         if (older !== undefined && this.#isBelowLevel)
           return await older(broker, request, deadlineMs);
