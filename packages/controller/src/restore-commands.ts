@@ -24,6 +24,7 @@ import type {
 } from './commands.ts';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from './features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
+import { pointerOf } from './parts/archive.ts';
 import { ALL_BROKERS } from './parts/broker-settings.ts';
 import { MIRROR_FIELDS } from './parts/mirrors.ts';
 import { sizeOf } from './parts/schemas.ts';
@@ -148,6 +149,18 @@ export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): vo
     `a restore overwrites nothing, and this cluster ${what}: start one with empty data directories and keep clients ` +
       'away from it until it is restored, or restore a single topic',
   );
+}
+
+/**
+ * Whether the cluster is not restored yet, and has never had data of its own. The first entries of
+ * a large restore do not count as such. They begin by skipping producer ids, and their topics have
+ * a pause of retention.
+ */
+export function isUnused(image: ClusterImage): boolean {
+  if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
+  for (const topic of image.storedTopics.values())
+    if (labelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0) return false;
+  return image.schemas.size === 0 || image.nextProducerId >= PRODUCER_IDS_PASSED;
 }
 
 export function checkNew(

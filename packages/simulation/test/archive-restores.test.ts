@@ -185,3 +185,36 @@ test('the files of the brokers count, not that of a node that is only a controll
     const { warnings } = await fresh.backups.restoreCluster((await old.backups.create()).id);
     expect(warnings.join()).toContain('retention.ms=-1 is set on "t"');
   }));
+
+const WAIT = { 'backup.restore.wait': 'true' };
+
+test('clients wait with a cluster for its restore, and then go on', () =>
+  staged({}, async (stage) => {
+    const { relevo, world } = stage;
+    await stage.create('t', {});
+    await stage.write('t', 0, 5);
+    await stage.backups.create();
+    await replace(stage, { ...WAIT, 'cluster.id': 'next' });
+    const seen: number[] = [];
+    const consumer = relevo.consumer({ group: 'g', topics: ['t'], from: 'earliest' });
+    void consumer.run({ handler: ({ offset }) => void seen.push(offset) });
+    const writes = [stage.write('t', 5, 6), teller(stage).transaction((tx) => tx.send(entry(6)))];
+    await expect(stage.admin.createTopic({ topic: 'u', timeoutMs: 5000 })).rejects.toThrow(
+      'waits for its restore',
+    );
+    await stage.backups.restoreCluster('latest');
+    await Promise.all(writes);
+    await world.until('the group has read all', () => seen.length === 7, 30_000);
+    await stage.restart();
+    await stage.create('u', {});
+  }));
+
+test('a cluster that has had a topic waits for no restore', () =>
+  staged({}, async (stage) => {
+    await stage.create('t', {});
+    Object.assign(stage.settings, WAIT);
+    for (const id of stage.cluster.ids) stage.cluster.reconfigure(id);
+    await stage.restart();
+    await stage.admin.deleteTopic('t', { purge: true });
+    await expect(stage.create('u', {})).resolves.toBeDefined();
+  }));

@@ -11,10 +11,14 @@ import { joinGroupRequest } from '@relevo/kafka/gen/join-group-request';
 import { syncGroupRequest } from '@relevo/kafka/gen/sync-group-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { crc32c } from '@relevo/record/crc32c';
+import { connectAsync } from 'mqtt';
 import { expect, onTestFinished, test } from 'vitest';
 import type { TestCluster } from '../../lib/cluster.ts';
+import { basicLogin, httpClient } from '../../lib/http.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { ROOT } from '../../lib/paths.ts';
+import { freePorts } from '../../lib/ports.ts';
+import { ADMIN, secureFiles } from '../../lib/secure-files.ts';
 import { storeDirectory } from '../../lib/store-directory.ts';
 import { until } from '../../lib/wait.ts';
 import { readRecorded, unpackRecorded } from '../../upgrade/recorded-cluster.ts';
@@ -115,4 +119,45 @@ test('the plan for a point of an earlier version names the topics that retention
   writeFileSync(secret, 'the secret of the recorded restore point\n', { mode: 0o600 });
   const { ok } = await operate(join(root, 'store'), { settings: { 'archive.secret.file': secret } });
   expect(await ok('backup restore latest --execute')).toMatch(/log.retention.ms=604800000 will delete .*"tiered"/);
+});
+
+test('a cluster that waits for its restore serves its operator, and no client at any door', async () => {
+  const store = storeDirectory();
+  const [port] = await freePorts(1);
+  const settings = { 'backup.restore.wait': true, 'listener.mqtt': `127.0.0.1:${port}` };
+  const [old, { ok, cluster }] = await Promise.all([operate(store), operate(store, { settings })]);
+  await old.ok('topic create ledger -p 1');
+  await old.ok('backup create');
+  const http = httpClient([cluster.broker(1).httpAddress]);
+  await using relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
+  const doors = {
+    grpc: () => relevo.admin.createTopic({ topic: 'a', timeoutMs: 2000 }),
+    http: () => http.ok('POST /v1/topics', { name: 'b' }),
+    registry: () => http.ok('POST /subjects/s/versions', { schema: '"int"' }),
+    mqtt: async () => (await connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 }, false)).end(),
+    async kafka() {
+      const connection = await KafkaConnection.open(cluster.kafka);
+      await connection.call(apis.FindCoordinatorApi, findCoordinatorRequest({ key: 'g' }), 2);
+      connection.close();
+    },
+  };
+  for (const [door, use] of Object.entries(doors))
+    expect.soft(await use().then(() => 'served', String), door).toMatch(/waits for its restore|closed|connect/);
+  expect(await http.send('GET /v1/topics')).toMatchObject({ status: 503 });
+  for (const path of ['/healthz', '/readyz', '/v1/backups'])
+    expect(await http.send(`GET ${path}`)).toMatchObject({ status: 200 });
+  for (const line of ['doctor', 'cluster status', 'backup status', 'backup list', 'backup verify']) await ok(line);
+  await ok('backup restore latest --execute');
+  for (const use of Object.values(doors)) await use();
+});
+
+test('a user whom the restore will bring back is told to try again', async () => {
+  const files = await secureFiles();
+  const env = { RELEVO_CA: files.settings['ssl.ca.location'], RELEVO_PASSWORD: ADMIN.password };
+  const settings = { ...files.settings, 'sasl.plaintext.secrets.allowed': true, 'backup.restore.wait': true };
+  const { ok, cluster } = await operate(storeDirectory(), { settings, env });
+  await ok('backup list --user admin');
+  const options = { headers: basicLogin('anna', 'hers') };
+  const { text } = await httpClient([cluster.broker(1).httpAddress], options).send('GET /v1/session');
+  expect(JSON.parse(text)).toMatchObject({ code: 'LOGIN_UNAVAILABLE', retriable: true });
 });

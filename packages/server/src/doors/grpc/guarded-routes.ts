@@ -25,6 +25,12 @@ import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';
 
 /** The longest wait for a byte quota. A call that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
+/** The services and methods for operators, which work while the cluster waits for its restore. */
+const BEFORE_RESTORE: readonly RegExp[] = [
+  /\.(Backups|Balancer|Metadata|Moves|Security)\//,
+  /\.(Admin|Mirrors)\/(Describe|List)/,
+  /\.Admin\/(AlterBrokerSettings|UnregisterBroker|AddVoter|RemoveVoter)$/,
+];
 
 export type GuardDeps = SecurityServices &
   Pick<Ports, 'clock' | 'timers' | 'cryptography' | 'random'>;
@@ -60,7 +66,9 @@ class Guard {
 
   around(route: Route): Route {
     const { path } = route.method;
+    const isForOperators = BEFORE_RESTORE.some((pattern) => pattern.test(path));
     const admit: Route['admit'] = (asked) => {
+      if (!isForOperators) this.#deps.sessions.checkServesClients();
       const context = { ...asked, arrivedMs: this.#deps.clock.monotonicMs() };
       const login = this.#door.loginOf(context);
       return login instanceof Promise

@@ -14,6 +14,7 @@ import { everLed } from '../../services/core/metadata-watches.ts';
 import type { MetadataWatches } from '../../services/core/metadata-watches.ts';
 import { distinct } from '../../services/core/request-limits.ts';
 import type { MissingTopic, Topic, Topics } from '../../services/core/topics.ts';
+import type { Sessions } from '../../services/security/sessions.ts';
 import { grpcCaller } from './grpc-caller.ts';
 import type { UnadvertisedNames } from './unadvertised-names.ts';
 
@@ -21,13 +22,16 @@ export interface MetadataDoorDeps {
   readonly topics: Topics;
   readonly watches: MetadataWatches;
   readonly admin: Admin;
+  readonly sessions: Sessions;
   readonly names: UnadvertisedNames;
 }
 
-export const metadataRoutes = ({ topics, watches, admin, names }: MetadataDoorDeps): Route[] => [
+export const metadataRoutes = ({ topics, watches, admin, sessions, names }: MetadataDoorDeps): Route[] => [
   route(methods.getMetadata, async (request, context) => {
     names.reached(context);
     const wanted = request.topics.length === 0 ? undefined : distinct('topics', request.topics);
+    // A client gives up on an unknown topic, which a restore may yet bring back.
+    if (wanted !== undefined) sessions.checkServesClients();
     const metadata = await topics.describe(grpcCaller(context), wanted);
     return { ...metadata, topics: metadata.topics.map(entryOf) };
   }),

@@ -32,6 +32,8 @@ import { whenClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */
 const QUOTA_WAIT_MAX_MS = 10_000;
+/** The routes for operators, which work while the cluster waits for its restore. */
+const BEFORE_RESTORE = /^\/v1\/(backups|cluster|security|session)\b/;
 
 export type AnyHandler = (
   input: never,
@@ -127,12 +129,13 @@ export class Requests {
   }
 
   async #inSession(
-    route: Pick<Route, 'isOpen'>,
+    route: Pick<Route, 'isOpen'> & { readonly path?: string },
     { request, raw }: FastifyReply,
     { host, tls }: Origin,
     work: (call: Omit<Call, 'body'>) => Promise<void>,
   ): Promise<void> {
     const { config, sessions } = this.#deps;
+    if (!BEFORE_RESTORE.test(route.path ?? '')) sessions.checkServesClients();
     const { headers } = request;
     const atMs = this.#deps.clock.monotonicMs();
     const from = {

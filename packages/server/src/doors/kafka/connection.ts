@@ -388,8 +388,9 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
       isAbandoned: this.#isGone,
       pipeline: this.#pipeline,
     }));
-    if (LOGIN_APIS.has(apiKey)) return asking;
     try {
+      if (apiKey !== ApiVersionsApi.key) this.#deps.sessions.checkServesClients();
+      if (LOGIN_APIS.has(apiKey)) return asking;
       const caller = this.#login.admit(
         waitsForQuota(apiKey, version) ? { ...asking, waitsForQuota: true } : asking,
       );

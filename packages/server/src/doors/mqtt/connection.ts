@@ -296,6 +296,7 @@ export class Connection implements SocketEvents, OutboundEvents {
       clientId: this.#clientId,
       protocol: 'mqtt',
     });
+    sessions.checkServesClients();
     const login = await logIn(
       logins,
       { caller: callerOf(ANONYMOUS), security, tls: origin.tls },

@@ -2,6 +2,7 @@
 import { isMutated } from '@relevo/base/mutations';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
+import { isUnused } from '@relevo/controller/restore-commands';
 import type { Component } from '../../component.ts';
 import {
   aclModeOf,
@@ -93,6 +94,7 @@ export function createSecurity(
   const passwords = new Passwords(deps);
   const sessions = new Sessions(config['security.stale.metadata.max.ms'], {
     ...deps,
+    awaitsRestore: () => config['backup.restore.wait'] && isUnused(image()),
     isBroker: deps.partitions !== undefined,
     access,
     passwords,

@@ -198,12 +198,15 @@ export class Logins {
     this.#penalties.set(key, penalty);
     await penalty;
     // Audit the name only if the user exists: an unknown name may be a password in the wrong field.
-    throw this.refused(
+    const refusal = this.refused(
       applicant,
       mechanism,
       loginRefusal('wrong user name or password'),
       exists ? user : undefined,
     );
+    // A restore may yet bring the user back, so the client must not give up.
+    if (!passwords.isAdmin(user)) this.#deps.sessions.checkServesClients('LOGIN_UNAVAILABLE');
+    throw refusal;
   }
 
   /** A token that stands for a login with a password, so that a browser need not keep the password. */

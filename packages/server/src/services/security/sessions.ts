@@ -11,6 +11,7 @@
  * come on different streams. All this upholds invariant A1: what was revoked gives no more access.
  */
 import { ApiError } from '@relevo/base/errors';
+import type { ErrorCode } from '@relevo/base/errors';
 import { isMutated } from '@relevo/base/mutations';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
@@ -48,6 +49,8 @@ export interface Session {
 
 export interface SessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly isBroker: boolean;
+  /** Whether `backup.restore.wait` keeps clients away now. Default: never. */
+  readonly awaitsRestore?: () => boolean;
   readonly access: Access;
   readonly passwords: Passwords;
   readonly freshness: Pick<MetadataFreshness, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
@@ -96,6 +99,18 @@ export class Sessions {
       access.review(Object.assign(principal, next.principal));
     };
     return { principal, renew, close };
+  }
+
+  /**
+   * Throws a retriable error while the cluster waits for its restore. Doors call this before the
+   * login, which would fail for good until the users are restored.
+   */
+  checkServesClients(code: ErrorCode = 'LEADER_NOT_AVAILABLE'): void {
+    if (this.#deps.awaitsRestore?.() !== true) return;
+    const message = this.#deps.freshness.isInformed
+      ? 'this cluster waits for its restore (backup.restore.wait), so its topics and users are not back yet: try again after "relevo backup restore"'
+      : 'this node is starting: try again shortly';
+    throw new ApiError(code, message);
   }
 
   /** Throws if the login no longer holds. */
