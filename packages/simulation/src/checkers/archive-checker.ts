@@ -14,7 +14,7 @@ import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { SimulatedStore, StoreRequest } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
-import { BucketWalk } from './bucket.ts';
+import { BucketWalk, originalOf, redactedCopies } from './bucket.ts';
 import { difference, lastValues, visibleRecords } from './commits.ts';
 import type { Commit, PlainRecord } from './commits.ts';
 import { decodeBatch } from './log-recorder.ts';
@@ -78,13 +78,16 @@ export class ArchiveChecker {
     });
   }
 
-  /** The objects in the cluster's folder that no root reaches. The marks of erased topics stay for ever. */
+  /** The objects in the cluster's folder that no root reaches. The marks of erased topics stay, and so does one heartbeat. */
   garbage({ image }: Watched): string[] {
+    const roundOf = (key: string): number => Number(key.split('-').at(-2));
+    const heartbeat = this.store.keys(`${image.archive?.generation}/heartbeats/`).sort((a, b) => roundOf(a) - roundOf(b)).at(-1);
     return this.store
       .keys(`${image.archive?.generation}/`)
       .filter(
         (key) =>
           !key.includes('/erased/') &&
+key !== heartbeat &&
           this.#rootOf(key) === undefined &&
           !image.points.has(key.split('/points/')[1] ?? ''),
       );
@@ -100,7 +103,7 @@ export class ArchiveChecker {
 
   #rootOf(key: string): string | undefined {
     for (const roots of [...this.#clusters.values(), this.#pins])
-      for (const [name, keys] of roots) if (keys.has(key)) return name;
+      for (const [name, keys] of roots) if (keys.has(originalOf(key))) return name;
     return undefined;
   }
 
@@ -126,7 +129,8 @@ export class ArchiveChecker {
       for (const cluster of this.#clusters.keys()) this.#imageChanged(cluster, cluster.image);
     } else if (operation === 'delete') {
       const root = this.#rootOf(key);
-      if (root !== undefined) throw new Error(`B3: ${host} deletes ${key}, which ${root} needs`);
+      const hasCopy = redactedCopies(this.store, originalOf(key)).some((copy) => copy !== key);
+      if (root !== undefined && !hasCopy) throw new Error(`B3: ${host} deletes ${key}, which ${root} needs`);
       this.#world.count('archive: objects deleted');
     }
   }

@@ -24,6 +24,14 @@ const HEAD_PREFIX_BYTES = 5;
 type Uploads = Pick<PartitionBackup, 'manifest' | 'startOffset'> &
   Partial<Pick<PartitionBackup, 'tail'>>;
 
+/** The copies that erasures have made of an object in `tails/`. Any of them can stand in for it. */
+export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
+  key.includes('/tails/') ? store.keys(`${key.replace('/tails/', '/redacted/')}/`) : [];
+
+/** For a copy of an index or a redacted copy, the key of the object that it was made from. */
+export const originalOf = (key: string): string =>
+  key.replace('/indexes/', '/ranges/').replace(/\/redacted\/(.+)\/\d+$/, '/tails/$1');
+
 /** One walk through the objects. It throws if it meets one that is missing or damaged. */
 export class BucketWalk {
   /** The keys of all objects that it has reached. */
@@ -41,7 +49,7 @@ export class BucketWalk {
     const listed = (page?.entries ?? [])
       .filter(({ endOffset }) => endOffset > startOffset)
       .flatMap((entry) =>
-        entry.height === 0 ? entry : this.blocks({ manifest: entry.extent, startOffset }),
+        entry.height === 0 ? entry : this.blocks({ manifest: entry.extent, startOffset }).filter((block) => block.startOffset < entry.endOffset),
       );
     const blocks = [...listed, ...tail];
     for (const { extent } of blocks) this.#object(extent?.key ?? '');
@@ -93,7 +101,8 @@ export class BucketWalk {
   }
 
   #object(key: string): Uint8Array {
-    const bytes = this.#store.objects.get(key);
+    const { objects } = this.#store;
+    const bytes = objects.get(key) ?? objects.get(redactedCopies(this.#store, key)[0] ?? key);
     if (bytes === undefined) throw new Error(`B3: ${key} is needed, but is not in the store`);
     this.keys.add(key);
     return bytes;
